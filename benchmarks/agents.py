@@ -10,10 +10,9 @@ from multiprocessing.synchronize import Barrier
 from random import Random
 from time import time_ns
 
-import uvloop
-
 from core import codec
 from core.clock import SECOND, SteadyClock
+from core.event_loop import run_on_event_loop
 from core.interpreter import tune_interpreter
 from core.logs import configure
 from core.model import Role
@@ -60,7 +59,7 @@ def run_fleet(
     prepared.wait()
     with suppress(KeyboardInterrupt):
         os.nice(10)  # the managers get CPU time first, because real agents run on other machines
-        uvloop.run(_run_connected(held, manager, nodes, preparation_time))
+        run_on_event_loop(_run_connected(held, manager, nodes, preparation_time))
 
 
 async def _run_connected(held: Mapping[str, Credentials], manager: str, nodes: int, preparation_time: float) -> None:

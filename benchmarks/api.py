@@ -21,11 +21,11 @@ from typing import Any
 
 import aiohttp
 import psutil
-import uvloop
 from aiohttp import web
 
 from benchmarks.fleet import _create, agents_in_processes, leader, until_ready, wait_until
 from benchmarks.report import publish, report_progress, summary
+from core.event_loop import run_on_event_loop
 from core.interpreter import tune_interpreter
 from core.logs import configure
 from core.model import TaskState
@@ -112,7 +112,7 @@ async def in_other_process(work: Callable[..., Any], *arguments: Any) -> Any:
 
 
 def _send(connection: Any, work: Callable[..., Any], arguments: Sequence[Any]) -> None:
-    connection.send(uvloop.run(work(*arguments)))
+    connection.send(run_on_event_loop(work(*arguments)))
 
 
 async def get_for(path: Path, target: str, seconds: float, connections: int = 4) -> tuple[float, int]:
@@ -272,7 +272,7 @@ def main() -> None:
     arguments = parser.parse_args()
     configure(level="error")
     tune_interpreter()
-    publish("api", uvloop.run(measure(arguments)))
+    publish("api", run_on_event_loop(measure(arguments)))
 
 
 if __name__ == "__main__":

@@ -16,11 +16,11 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import psutil
-import uvloop
 
 from benchmarks.agents import Authority, run_agents, run_fleet
 from benchmarks.report import publish, report_progress, summary
 from core.clock import SteadyClock
+from core.event_loop import run_on_event_loop
 from core.ids import new_id
 from core.interpreter import tune_interpreter
 from core.logs import configure
@@ -181,11 +181,15 @@ def ready_nodes(manager: Manager) -> int:
 
 
 class ReadyNodes:
-    """The ids of the ready nodes in a manager's store. Each change costs the same time in clusters of all sizes."""
+    """The ids of the ready nodes in a manager's store. Each change costs the same time in clusters of all sizes.
+
+    `downs` counts how often a node was marked as down.
+    """
 
     def __init__(self, manager: Manager) -> None:
         self._store = manager.store
         self.ids = self._stored()
+        self.downs = 0
         self.unwatch = manager.store.watch(self._take)
 
     def _stored(self) -> set[str]:
@@ -198,6 +202,7 @@ class ReadyNodes:
             if isinstance(event.object, Node):
                 is_ready = event.object.status.state is NodeState.READY
                 (self.ids.add if is_ready else self.ids.discard)(event.object.id)
+                self.downs += event.object.status.state is NodeState.DOWN
 
 
 async def until_ready(manager: Manager, count: int) -> None:
@@ -241,19 +246,19 @@ async def many_replicas(manager: Manager, agents: Fleet, replicas: int, publishe
     If `published` is true, the manager also sends each replica's address to all nodes.
     """
     watch, progress = LoopWatch(), Progress(manager)
-    own, others = _cpu([psutil.Process()]), _cpu(agents)
+    own, others = cpu_seconds([psutil.Process()]), cpu_seconds(agents)
     begin = time.monotonic()
     service = await _create(manager, "many", replicas, published)
     assigned = await progress.reached(TaskState.ASSIGNED, replicas) - begin
-    until_assigned = _cpu([psutil.Process()]) - own
+    until_assigned = cpu_seconds([psutil.Process()]) - own
     running = await progress.reached(TaskState.RUNNING, replicas) - begin
     result = {
         "replicas": replicas,
         "scheduled_s": round(assigned, 2),
         "scheduled_leader_cpu_s": round(until_assigned, 2),
         "running_s": round(running, 2),
-        "running_leader_cpu_s": round(_cpu([psutil.Process()]) - own, 2),
-        "running_agents_cpu_s": round(_cpu(agents) - others, 2),
+        "running_leader_cpu_s": round(cpu_seconds([psutil.Process()]) - own, 2),
+        "running_agents_cpu_s": round(cpu_seconds(agents) - others, 2),
         "longest_hold_ms": watch.stop(),
     }
     progress.close()
@@ -264,14 +269,17 @@ async def many_replicas(manager: Manager, agents: Fleet, replicas: int, publishe
 
 
 async def idle(manager: Manager, agents: Fleet) -> dict[str, Any]:
-    """Measure an idle cluster: CPU use in per cent of a core, and the leader's memory."""
-    own = psutil.Process()
-    begin, used, others = time.monotonic(), _cpu([own]), _cpu(agents)
+    return await measure_idle(psutil.Process(), agents)
+
+
+async def measure_idle(own: psutil.Process, agents: Fleet) -> dict[str, Any]:
+    """Measure an idle cluster: CPU use in per cent of a core, and the memory of the leader's process `own`."""
+    begin, used, others = time.monotonic(), cpu_seconds([own]), cpu_seconds(agents)
     await asyncio.sleep(IDLE_SECONDS)
     seconds = time.monotonic() - begin
     return {
-        "leader_cpu_percent": round(100 * (_cpu([own]) - used) / seconds, 1),
-        "agents_cpu_percent": round(100 * (_cpu(agents) - others) / seconds, 1),
+        "leader_cpu_percent": round(100 * (cpu_seconds([own]) - used) / seconds, 1),
+        "agents_cpu_percent": round(100 * (cpu_seconds(agents) - others) / seconds, 1),
         "leader_pss_mb": round(own.memory_full_info().pss / 2**20, 1),
     }
 
@@ -279,28 +287,20 @@ async def idle(manager: Manager, agents: Fleet) -> dict[str, Any]:
 async def reconnection(manager: Manager, agents: Fleet) -> dict[str, Any]:
     """Suspend all agents until their nodes are down, and resume them together.
 
-    Measure the seconds until all nodes are ready again, and count the nodes that were marked as down meanwhile.
+    Measure the seconds until all nodes are ready again. Each node should be marked as down once.
     """
     count = ready_nodes(manager)
     for process in agents:
         process.suspend()
     await wait_until(manager, lambda: ready_nodes(manager) == 0)
-    down: list[str] = []
-
-    def take(commit: Commit) -> None:
-        nodes = [event.object for event in commit.events if isinstance(event.object, Node)]
-        down.extend(node.id for node in nodes if node.status.state is NodeState.DOWN)
-
-    unwatch = manager.store.watch(take)
     begin = time.monotonic()
     for process in agents:
         process.resume()
     await until_ready(manager, count)
-    unwatch()
-    return {"ready_s": round(time.monotonic() - begin, 2), "marked_as_down": len(down)}
+    return {"ready_s": round(time.monotonic() - begin, 2), "suspended": count}
 
 
-def _cpu(processes: Sequence[psutil.Process]) -> float:
+def cpu_seconds(processes: Sequence[psutil.Process]) -> float:
     return sum(sum(process.cpu_times()[:2]) for process in processes)
 
 
@@ -320,17 +320,20 @@ async def measure(arguments: argparse.Namespace) -> dict[str, Any]:
         else:
             running = agents_in_processes(authority, node_ids, arguments.processes)
         async with running as fleet:
-            begin, own, others = time.monotonic(), _cpu([psutil.Process()]), _cpu(fleet)
+            begin, own, others = time.monotonic(), cpu_seconds([psutil.Process()]), cpu_seconds(fleet)
+            nodes = ReadyNodes(manager)
             await until_ready(manager, arguments.agents)
             results["registration"] = {
                 "ready_s": round(time.monotonic() - begin, 2),
-                "leader_cpu_s": round(_cpu([psutil.Process()]) - own, 2),
-                "agents_cpu_s": round(_cpu(fleet) - others, 2),
+                "leader_cpu_s": round(cpu_seconds([psutil.Process()]) - own, 2),
+                "agents_cpu_s": round(cpu_seconds(fleet) - others, 2),
+                "marked_as_down": nodes.downs,
             }
             report_progress(f"registration: {results['registration']}")
             for name, part in parts.items():
                 if not arguments.only or name in arguments.only:
-                    results[name] = await part(manager, fleet)
+                    downs = nodes.downs
+                    results[name] = await part(manager, fleet) | {"marked_as_down": nodes.downs - downs}
                     report_progress(f"{name}: {results[name]}")
     return results
 
@@ -345,7 +348,7 @@ def main() -> None:
     arguments = parser.parse_args()
     configure(level="error")
     tune_interpreter()
-    publish("fleet", uvloop.run(measure(arguments)))
+    publish("fleet", run_on_event_loop(measure(arguments)))
 
 
 if __name__ == "__main__":

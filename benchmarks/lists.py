@@ -28,7 +28,6 @@ from typing import Any
 from urllib.parse import quote
 
 import aiohttp
-import uvloop
 from aiohttp import web
 
 from benchmarks.agents import Authority
@@ -36,6 +35,7 @@ from benchmarks.api import serve_api
 from benchmarks.fleet import PORT, LoopWatch
 from benchmarks.report import publish, report_progress
 from core.clock import SteadyClock
+from core.event_loop import run_on_event_loop
 from core.ids import new_id
 from core.interpreter import tune_interpreter
 from core.logs import configure
@@ -211,7 +211,7 @@ async def follow(authority: Authority, node_id: str, found: Callable[[str], None
 def _follow(authority: Authority, node_id: str, pipe: Any) -> None:
     configure(level="error")
     tune_interpreter()
-    uvloop.run(follow(authority, node_id, pipe.send))
+    run_on_event_loop(follow(authority, node_id, pipe.send))
 
 
 @asynccontextmanager
@@ -314,7 +314,7 @@ def main() -> None:
     arguments = parser.parse_args()
     configure(level="error")
     tune_interpreter()
-    publish("lists", uvloop.run(measure(arguments)))
+    publish("lists", run_on_event_loop(measure(arguments)))
 
 
 if __name__ == "__main__":

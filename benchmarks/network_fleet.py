@@ -14,11 +14,11 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 import psutil
-import uvloop
 
 from benchmarks.fleet import PORT, Progress, agents_in_processes, leader, ready_nodes, until_ready
 from benchmarks.report import publish, report_progress
 from core.clock import SECOND
+from core.event_loop import run_on_event_loop
 from core.interpreter import tune_interpreter
 from core.logs import configure
 from core.model import (
@@ -143,7 +143,7 @@ def main() -> None:
     changes = parser.parse_args().changes
     configure(level="error")
     tune_interpreter()
-    publish("network_fleet", uvloop.run(measure_all(changes)))
+    publish("network_fleet", run_on_event_loop(measure_all(changes)))
 
 
 if __name__ == "__main__":

@@ -14,8 +14,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-import uvloop
-
 from benchmarks.raft_etcd import Etcd
 from benchmarks.raft_machines import Pairs, Tasks
 from benchmarks.raft_measures import Found, catch_up, fail_over, hold, idle, throughput
@@ -23,6 +21,7 @@ from benchmarks.raft_member import PyswarmLog
 from benchmarks.raft_target import Target
 from benchmarks.report import publish, report_progress
 from core.errors import Unavailable
+from core.event_loop import run_on_event_loop
 
 _ATTEMPTS = 5
 
@@ -146,7 +145,7 @@ def main() -> None:
     parser.add_argument("--only", action="append", help="measure only this result (can be repeated)")
     options = parser.parse_args()
     with TemporaryDirectory(dir=options.dir, prefix="raft-") as folder:
-        results = uvloop.run(measure(options, Path(folder)))
+        results = run_on_event_loop(measure(options, Path(folder)))
     verdicts = [verdict for bound in BOUNDS if (verdict := bound.verdict(results)) is not None]
     publish("raft", {"verdicts": verdicts} | results)
 

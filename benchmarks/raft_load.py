@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from multiprocessing.connection import Connection
 
 import grpc
-import uvloop
 
 from core.errors import Unavailable
+from core.event_loop import run_on_event_loop
 from core.interpreter import tune_interpreter
 from identity.channels import secure_channel
 from identity.model import PemBundle
@@ -74,7 +74,7 @@ class Load:
 def _run(endpoint: Endpoint, clients: int, seconds: float, results: Connection) -> None:
     tune_interpreter()
     try:
-        results.send(uvloop.run(_load(endpoint, clients, seconds)))
+        results.send(run_on_event_loop(_load(endpoint, clients, seconds)))
     except grpc.aio.AioRpcError as error:
         results.send(error.details())
 

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 import grpc
-import uvloop
 
 from benchmarks.agents import Authority
 from benchmarks.raft_holds import Holds
@@ -19,6 +18,7 @@ from benchmarks.raft_load import Endpoint
 from benchmarks.raft_machines import Machine, Pairs
 from benchmarks.raft_target import HOST, MEMBERS, Target, free_port
 from core.errors import PyswarmError
+from core.event_loop import run_on_event_loop
 from core.ids import new_id
 from core.interpreter import tune_interpreter
 from core.logs import configure
@@ -121,7 +121,7 @@ class PyswarmLog(Target):
 def _run(settings: Settings) -> None:
     configure(level="error")
     tune_interpreter()
-    uvloop.run(_serve(settings))
+    run_on_event_loop(_serve(settings))
 
 
 async def _serve(settings: Settings) -> None:

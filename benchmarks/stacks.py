@@ -17,11 +17,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-import uvloop
-
 from benchmarks.api import NODES, serve_api, verdict
 from benchmarks.fleet import agents_in_processes, leader, until_ready, wait_until
 from benchmarks.report import publish, report_progress, summary
+from core.event_loop import run_on_event_loop
 from core.interpreter import tune_interpreter
 from core.logs import configure
 from manager.manager import Manager
@@ -136,7 +135,7 @@ def main() -> None:
     arguments = parser.parse_args()
     configure(level="error")
     tune_interpreter()
-    publish("stacks", uvloop.run(measure(arguments)))
+    publish("stacks", run_on_event_loop(measure(arguments)))
 
 
 if __name__ == "__main__":

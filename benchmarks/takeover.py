@@ -1,7 +1,8 @@
 """Measures how a cluster with many agents survives the loss of its leader. `python -m benchmarks.takeover` prints JSON.
 
 Each of the three managers runs in its own process. The agents, with simulated containers, run in separate processes.
-Each agent runs a task. After the agents have spare connections to all managers, the leader is killed.
+Each agent runs several tasks. After the agents have spare connections to all managers, the idle leader is measured, and
+then killed.
 """
 
 import argparse
@@ -15,13 +16,13 @@ from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple, Protocol
 
 import psutil
-import uvloop
 
 from benchmarks.agents import Authority
-from benchmarks.fleet import PORT, ReadyNodes, agents_in_processes
+from benchmarks.fleet import PORT, ReadyNodes, agents_in_processes, cpu_seconds, measure_idle
 from benchmarks.report import publish, report_progress
 from core import codec
-from core.clock import SteadyClock
+from core.clock import SECOND, SteadyClock
+from core.event_loop import run_on_event_loop
 from core.ids import new_id
 from core.interpreter import tune_interpreter
 from core.logs import configure
@@ -30,7 +31,6 @@ from core.model import (
     ContainerSpec,
     Node,
     NodeSpec,
-    NodeState,
     Role,
     ServiceSpec,
     Task,
@@ -39,6 +39,7 @@ from core.model import (
 )
 from manager.ca import new_cluster
 from manager.config import Founding, ManagerConfig
+from manager.dispatcher.liveness import MISSED, heartbeat_period
 from manager.manager import Manager
 from manager.store import Commit, EventKind
 
@@ -56,7 +57,7 @@ _IDLE_PERCENT = 15.0
 
 
 class State(NamedTuple):
-    """The counts that a manager reports. It counts `downs` and `new_tasks` only while it leads."""
+    """The counts that a manager reports. It counts `new_tasks` only while it leads."""
 
     leads: int = 0
     members: int = 0
@@ -82,7 +83,7 @@ class Watch:
         self._manager = manager
         self._ready = ReadyNodes(manager)
         self._running: set[str] = set()
-        self._downs = self._new_tasks = 0
+        self._new_tasks = 0
         manager.store.watch(self._take)
 
     def _take(self, commit: Commit) -> None:
@@ -92,9 +93,7 @@ class Watch:
         leads = self._manager.is_leader
         for event in commit.events:
             item = event.object
-            if isinstance(item, Node):
-                self._downs += leads and item.status.state is NodeState.DOWN
-            elif isinstance(item, Task):
+            if isinstance(item, Task):
                 runs = item.status.state is TaskState.RUNNING
                 (self._running.add if runs else self._running.discard)(item.id)
                 self._new_tasks += leads and event.kind is EventKind.CREATE
@@ -102,7 +101,7 @@ class Watch:
     def state(self) -> State:
         manager = self._manager
         counts = (len(manager._dispatcher.sessions), len(self._ready.ids), len(self._running))
-        return State(int(manager.is_leader), len(manager.members), *counts, self._downs, self._new_tasks)
+        return State(int(manager.is_leader), len(manager.members), *counts, self._ready.downs, self._new_tasks)
 
 
 class Founded(NamedTuple):
@@ -113,13 +112,14 @@ class Founded(NamedTuple):
     managers: Sequence[str]
     """The ids of all managers."""
     agents: Sequence[str]
+    replicas: int
 
 
 def run_manager(authority: Authority, number: int, node_id: str, founded: Founded | None, shared: Shared) -> None:
     """Run a manager until the process is killed. It creates the cluster `founded`, or joins the first manager."""
     configure(level="error")
     tune_interpreter()
-    uvloop.run(_manage(authority, number, node_id, founded, shared))
+    run_on_event_loop(_manage(authority, number, node_id, founded, shared))
 
 
 async def _manage(authority: Authority, number: int, node_id: str, founded: Founded | None, shared: Shared) -> None:
@@ -140,7 +140,8 @@ async def _manage(authority: Authority, number: int, node_id: str, founded: Foun
             if founded and not has_tasks and state.ready >= len(founded.agents):
                 has_tasks = True
                 task = TaskSpec(container=ContainerSpec(image="fake"))
-                await manager.control.create_service(ServiceSpec("all", task=task, replicas=state.ready), b"benchmark")
+                spec = ServiceSpec("all", task=task, replicas=founded.replicas)
+                await manager.control.create_service(spec, b"benchmark")
             shared[:] = list(state)
             await asyncio.sleep(_REPORT_INTERVAL)
 
@@ -177,12 +178,12 @@ async def _until_connected(managers: Sequence[psutil.Process], agents: int) -> N
                 return
 
 
-async def measure(agents: int, agent_processes: int) -> dict[str, Any]:
+async def measure(agents: int, replicas: int, agent_processes: int) -> dict[str, Any]:
     cluster = new_cluster(time.time_ns(), new_id)
     authority = Authority(cluster.id, cluster.root_ca.cert, cluster.root_ca.key)
     managers = [new_id() for _ in range(_MANAGERS)]
     node_ids = [new_id() for _ in range(agents)]
-    founded = Founded(codec.dump(cluster), managers, node_ids)
+    founded = Founded(codec.dump(cluster), managers, node_ids, replicas)
     spawn = multiprocessing.get_context("spawn")
     shared: list[Any] = [spawn.Array("q", State()) for _ in managers]
     processes: list[Any] = []
@@ -199,27 +200,40 @@ async def measure(agents: int, agent_processes: int) -> dict[str, Any]:
             await until(shared[:1], lambda state: state.ready >= agents)
             ready = time.monotonic()
             report_progress(f"ready: {ready - begin:.1f} s")
-            before = await until(shared[:1], lambda state: state.running >= agents)
+            await until(shared[:1], lambda state: state.running >= replicas)
             running = time.monotonic()
             report_progress(f"running: {running - ready:.1f} s")
-            await _until_connected([psutil.Process(process.pid) for process in processes], agents)
+            first, *others = (psutil.Process(process.pid) for process in processes)
+            await _until_connected([first, *others], agents)
             report_progress(f"spare connections: {time.monotonic() - running:.1f} s")
-            if not State(*shared[0][:]).leads:
+            idle = await measure_idle(first, fleet)
+            report_progress(f"idle: {idle}")
+            before = State(*shared[0][:])
+            if not before.leads:
                 raise RuntimeError("the first manager has lost the leadership before it was killed: try again")
-            processes[0].kill()
+            managers_cpu, agents_cpu = cpu_seconds(others), cpu_seconds(fleet)
+            first.kill()
             killed = time.monotonic()
             await until(shared[1:], lambda state: state.leads == 1)
             elected = time.monotonic()
             await until(shared[1:], lambda state: state.leads == 1 and state.sessions >= agents)
             connected = time.monotonic()
-            after = await until(shared[1:], lambda state: state.leads == 1 and state.ready >= agents)
+            await until(shared[1:], lambda state: state.leads == 1 and state.ready >= agents)
+            all_ready = time.monotonic()
+            managers_cpu, agents_cpu = cpu_seconds(others) - managers_cpu, cpu_seconds(fleet) - agents_cpu
+            # Wait for missed heartbeats, which would show only after three periods.
+            await asyncio.sleep(MISSED * heartbeat_period(SECOND, agents) / SECOND)
+            after = await until(shared[1:], lambda state: state.leads == 1)
             return {
                 "agents": agents,
                 "ready_s": round(ready - begin, 2),
                 "tasks_running_s": round(running - ready, 2),
+                "idle": idle,
                 "elected_s": round(elected - killed, 2),
                 "all_sessions_s": round(connected - killed, 2),
-                "all_ready_s": round(time.monotonic() - killed, 2),
+                "all_ready_s": round(all_ready - killed, 2),
+                "managers_cpu_s": round(managers_cpu, 2),
+                "agents_cpu_s": round(agents_cpu, 2),
                 "nodes_marked_as_down": after.downs,
                 "tasks_replaced": after.new_tasks,
                 "tasks_running": [before.running, after.running],
@@ -230,10 +244,12 @@ async def measure(agents: int, agent_processes: int) -> dict[str, Any]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--agents", type=int, default=1000)
+    parser.add_argument("--tasks", type=int, default=10, help="number of tasks on each agent")
     parser.add_argument("--processes", type=int, default=1, help="number of processes for the agents")
     arguments = parser.parse_args()
     configure(level="error")
-    publish("takeover", uvloop.run(measure(arguments.agents, arguments.processes)))
+    replicas = arguments.agents * arguments.tasks
+    publish("takeover", run_on_event_loop(measure(arguments.agents, replicas, arguments.processes)))
 
 
 if __name__ == "__main__":

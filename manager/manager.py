@@ -8,6 +8,7 @@ import grpc
 
 from core.clock import Clock, WallClock
 from core.errors import FailedPrecondition, PyswarmError, Unavailable
+from core.event_loop import catch_up_with_grpc
 from core.ids import new_id
 from core.logs import logger
 from core.model import Cluster
@@ -79,6 +80,7 @@ class Manager:
             self._raft.members,
             self._leader_addr,
             self._wake_controllers,
+            catch_up_with_grpc,
             credentials.timeout_factor,
         )
         self._logs = LogBroker(self.store, self._dispatcher.sessions, clock, new_id)

@@ -12,6 +12,7 @@ from core.logs import logger
 from core.model import NodeDescription, Role
 from identity.model import NodeIdentity
 from manager.dispatcher.leader_term import LeaderTerm
+from manager.dispatcher.liveness import CatchUp
 from manager.dispatcher.session import AgentSession
 from manager.replicator import Replicator
 from manager.store import Store
@@ -34,6 +35,7 @@ class Dispatcher:
         members: Callable[[], Sequence[Member]],
         leader_addr: Callable[[], str],
         on_suspicion: Callable[[], None],
+        catch_up: CatchUp,
         timeout_factor: int = 1,
     ) -> None:
         self._store = store
@@ -41,7 +43,7 @@ class Dispatcher:
         self._leader_addr = leader_addr
         self._term: LeaderTerm | None = None
         self._new_term = partial(
-            LeaderTerm, store, replicator, clock, ids, members, on_suspicion, self._sessions, timeout_factor
+            LeaderTerm, store, replicator, clock, ids, members, on_suspicion, self._sessions, catch_up, timeout_factor
         )
 
     @property

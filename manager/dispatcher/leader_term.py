@@ -28,7 +28,7 @@ from manager.dispatcher.acks import GRACE, AckTimer
 from manager.dispatcher.info import cluster_info, session_info
 from manager.dispatcher.ingress_broadcast import IngressBroadcast
 from manager.dispatcher.ingress_state import IngressTable
-from manager.dispatcher.liveness import Liveness, LivenessMonitor
+from manager.dispatcher.liveness import CatchUp, Liveness, LivenessMonitor
 from manager.dispatcher.network_sync import NetworkSync
 from manager.dispatcher.nodes import RegistrationLimit
 from manager.dispatcher.reports import read_report
@@ -62,6 +62,7 @@ class LeaderTerm:
         members: Callable[[], Sequence[Member]],
         on_suspicion: Callable[[], None],
         sessions: dict[str, AgentSession],
+        catch_up: CatchUp,
         timeout_factor: int,
     ) -> None:
         self._store = store
@@ -86,7 +87,7 @@ class LeaderTerm:
         self._drain = AckTimer(clock, call_later, GRACE, self._touch_task)
         """Delays the stop of tasks until no node sends new connections to their published ports."""
         self.networks = NetworkSync(store, clock, call_later, sessions, self._touch_task)
-        self._monitor = LivenessMonitor(self.liveness, self._writes, clock, self._heartbeats_missed)
+        self._monitor = LivenessMonitor(self.liveness, self._writes, clock, catch_up, self._heartbeats_missed)
         self._ended = False
 
     async def run(self) -> None:

@@ -1,7 +1,8 @@
 """Marks a node as down if it sends no heartbeats."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 
 from core.clock import SECOND, Clock
@@ -147,10 +148,17 @@ _MOST_NAMED = 10
 log = logger("manager.dispatcher")
 
 
+CatchUp = Callable[[], Awaitable[None]]
+"""Waits until this manager has read the messages that it has received."""
+
+
 class LivenessMonitor:
     """Calls `on_overdue` for each node that sends no heartbeats. Then marks the node as down in the store."""
 
-    def __init__(self, liveness: Liveness, writes: WriteQueue, clock: Clock, on_overdue: Callable[[str], None]) -> None:
+    def __init__(
+        self, liveness: Liveness, writes: WriteQueue, clock: Clock, catch_up: CatchUp, on_overdue: Callable[[str], None]
+    ) -> None:
+        self._catch_up = catch_up
         self._liveness = liveness
         self._writes = writes
         self._clock = clock
@@ -162,26 +170,32 @@ class LivenessMonitor:
         self._liveness.expect(node_ids, self._clock.now())
 
     async def run(self) -> None:
-        loop = asyncio.get_running_loop()
         async with asyncio.TaskGroup() as writing:
             while True:
-                overdue = self._find()
-                if overdue:
-                    writing.create_task(self._set_states(overdue, NodeState.DOWN, "heartbeat failure"))
-                period = self._liveness.period
-                deadline = self._liveness.next_deadline()
-                pause = period if deadline is None else min(period, max(0, deadline - self._clock.now()))
-                woken = loop.time() + pause / SECOND
-                await asyncio.sleep(pause / SECOND)
-                late = int((loop.time() - woken) * SECOND)
-                if late > period // 2:
-                    log.warning(
-                        "this manager did not run for a while: extending heartbeat deadlines", seconds=late / SECOND
-                    )
-                    self._liveness.extend_deadlines(late)
+                now, deadline = self._clock.now(), self._liveness.next_deadline()
+                pause = self._liveness.period if deadline is None else min(self._liveness.period, deadline - now)
+                with self._extending_deadlines(max(0, pause)):
+                    if pause > 0:
+                        await asyncio.sleep(pause / SECOND)
+                        continue
+                    # A busy manager may not have read heartbeats that have arrived in time.
+                    await self._catch_up()
+                    if overdue := self._find(now):
+                        writing.create_task(self._set_states(overdue, NodeState.DOWN, "heartbeat failure"))
 
-    def _find(self) -> list[str]:
-        overdue = self._liveness.take_overdue(self._clock.now())
+    @contextmanager
+    def _extending_deadlines(self, expected: int) -> Iterator[None]:
+        """Extend the deadlines if the block takes much longer than `expected` (ns)."""
+        time = asyncio.get_running_loop().time
+        begin = time()
+        yield
+        late = int((time() - begin) * SECOND) - expected
+        if late > self._liveness.period // 2:
+            log.warning("this manager did not run for a while: extending heartbeat deadlines", seconds=late / SECOND)
+            self._liveness.extend_deadlines(late)
+
+    def _find(self, now: int) -> list[str]:
+        overdue = self._liveness.take_overdue(now)
         if overdue:
             log.warning("nodes are down", count=len(overdue), nodes=overdue[:_MOST_NAMED])
         for node_id in overdue:

@@ -7,10 +7,9 @@ import resource
 import signal
 from contextlib import suppress
 
-import uvloop
-
 from core import logs
 from core.errors import PyswarmError, Unavailable
+from core.event_loop import run_on_event_loop
 from core.interpreter import tune_interpreter
 from core.late_imports import import_late
 from pyswarm.engineapi.app import make_app
@@ -39,7 +38,7 @@ def run(config: DaemonConfig) -> int:
     tune_interpreter()
     logs.configure("json" if config.log_format == "json" else "human", config.log_level)
     try:
-        uvloop.run(_serve(config))
+        run_on_event_loop(_serve(config))
     except PyswarmError as error:
         log.critical("the daemon cannot start", reason=error.message)
         return 1

@@ -94,6 +94,7 @@ class SlowManager:
             self.consensus.members,
             lambda: self.consensus.leadership.leader_addr,
             lambda: self._loop.wake(),
+            lambda: asyncio.sleep(0),  # messages wait in the same queue as this program's tasks
         )
         self._loop = LeaderLoop(
             store, self.replicator, clock, lambda: new_controllers(new_id, self.dispatcher.is_suspect)

@@ -11,6 +11,7 @@ import grpc
 
 from core.clock import Clock, ManualClock, SteadyClock
 from core.codec import encode
+from core.event_loop import catch_up_with_grpc
 from core.ids import new_id
 from core.model import (
     ContainerStatus,
@@ -82,6 +83,7 @@ class Leader(OneManager):
             lambda: tuple(self.members),
             lambda: self.consensus.leadership.leader_addr,
             self._suspects,
+            catch_up_with_grpc,
         )
         self.logs = LogBroker(self.store, self.dispatcher.sessions, clock, new_id, timeouts)
         self.addr = ""

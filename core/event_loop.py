@@ -1,0 +1,52 @@
+"""The daemon's event loop, which receives gRPC's events in batches.
+
+A thread of gRPC queues its events, such as received messages, and writes one byte for each event to a socket. gRPC
+reads only one of these bytes in each iteration of the event loop. The socket is full after about 280 bytes. Then the
+thread blocks, and the loop receives only one event in each iteration. A leader whose iterations take 10 ms would read
+100 heartbeats in a second, although it has the time for thousands.
+"""
+
+import socket
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from functools import partial
+from typing import Any, TypeVar
+
+import grpc
+import uvloop
+
+T = TypeVar("T")
+
+_GRPC_HANDLER = "PollerCompletionQueue._handle_events"
+_MOST_BYTES = 4096
+
+
+class EventLoop(uvloop.Loop):
+    """Empties gRPC's socket in each iteration. If gRPC stops using such a socket, this class has no effect."""
+
+    def add_reader(self, fd: Any, callback: Callable[..., Any], *args: Any) -> None:
+        if isinstance(callback, partial) and getattr(callback.func, "__qualname__", "") == _GRPC_HANDLER:
+            callback = partial(_handle_grpc_events, fd, callback)
+        super().add_reader(fd, callback, *args)
+
+
+def run_on_event_loop(main: Coroutine[Any, Any, T]) -> T:
+    """Run `main` on a new EventLoop, and return its result."""
+    return uvloop.run(main, loop_factory=EventLoop)
+
+
+async def catch_up_with_grpc() -> None:
+    """Wait until the event loop has handled the events that are in gRPC's queue now, such as received messages."""
+    # This call fails at once, and its failure goes to the end of the queue.
+    async with grpc.aio.insecure_channel("unix:/dev/null") as channel:
+        with suppress(grpc.aio.AioRpcError):
+            await channel.unary_unary("/")(b"", timeout=0)
+
+
+def _handle_grpc_events(signals: socket.socket, handle: Callable[[], None]) -> None:
+    """Read all bytes but one, which `handle` reads. `handle` then handles all queued events."""
+    with suppress(BlockingIOError):  # the loop of another thread has read the bytes
+        waiting = len(signals.recv(_MOST_BYTES, socket.MSG_PEEK))
+        if waiting > 1:
+            signals.recv(waiting - 1)
+    handle()

@@ -124,13 +124,17 @@ def _message_type(kind: type[object]) -> Any:
 def _codec(kind: Any, leave_out: str = "") -> tuple[_Encode, _Decode]:
     hints = get_type_hints(kind)
     encoders: list[tuple[str, Any, _Encode | None]] = []
-    decoders: list[tuple[str, _Decode]] = []
+    decoders: dict[str, _Decode | None] = {}
+    absent: dict[str, Any] = {}
+    """The values of absent fields, if they are not the dataclass's defaults."""
     for field in dataclasses.fields(kind):
         if field.metadata.get("shared") or field.name == leave_out:
             continue
-        encoder, reader = _field(field.name, hints[field.name])
-        encoders.append((field.name, _default(field), encoder))
-        decoders.append((field.name, reader))
+        encoder, decoders[field.name], empty = _field(hints[field.name])
+        default = field.default if field.default is not dataclasses.MISSING else None
+        encoders.append((field.name, default, encoder))
+        if empty != (field.default if field.default_factory is dataclasses.MISSING else field.default_factory()):
+            absent[field.name] = empty
 
     def encode_object(value: Any) -> dict[str, Any]:
         arguments = {}
@@ -142,61 +146,39 @@ def _codec(kind: Any, leave_out: str = "") -> tuple[_Encode, _Decode]:
         return arguments
 
     def decode_object(message: Any, **shared: Any) -> Any:
-        return kind(**{name: reader(message) for name, reader in decoders}, **shared)
+        arguments = absent | shared
+        for descriptor, item in message.ListFields():  # much faster than reading absent fields too
+            name = descriptor.name
+            if name in decoders:
+                decoder = decoders[name]
+                arguments[name] = item if decoder is None else decoder(item)
+        return kind(**arguments)
 
     return encode_object, decode_object
 
 
-def _default(field: "dataclasses.Field[Any]") -> Any:
-    return field.default if field.default is not dataclasses.MISSING else None
+def _field(hint: Any) -> tuple[_Encode | None, _Decode | None, Any]:
+    """Return a field's encoder, its decoder, and its value if the message lacks the field.
 
-
-def _field(name: str, hint: Any) -> tuple[_Encode | None, _Decode]:
-    """Return a field's encoder and decoder. The decoder takes the whole message.
-
-    The encoder is None if the value needs no conversion.
+    The encoder and the decoder are None if the value needs no conversion.
     """
-    optional = get_origin(hint) in (Union, types.UnionType)
-    if optional:
+    if get_origin(hint) in (Union, types.UnionType):
         (hint,) = (item for item in get_args(hint) if item is not type(None))
-    origin = get_origin(hint)
-    if origin is tuple:
-        encode_item, decode_item = _value(get_args(hint)[0])
-        if encode_item is None:
-            return None, lambda message: tuple(getattr(message, name))
-        item_encoder = encode_item
-        return (
-            lambda items: [item_encoder(item) for item in items],
-            lambda message: tuple(decode_item(item) for item in getattr(message, name)),
-        )
-    if origin is Mapping:
-        return dict, lambda message: dict(getattr(message, name))
-    encoder, decoder = _value(hint)
-    if dataclasses.is_dataclass(hint) or optional:
-        absent = None if optional else hint
-        return encoder, _optional_field(name, decoder, absent)
-    if encoder is None and decoder is _same:
-        return None, lambda message: getattr(message, name)
-    return encoder, lambda message: decoder(getattr(message, name))
+        return *_value(hint), None
+    if get_origin(hint) is Mapping:
+        return dict, dict, {}
+    if get_origin(hint) is not tuple:
+        return *_value(hint), hint(0) if issubclass(hint, IntEnum) else hint()
+    encode_item, decode_item = _value(get_args(hint)[0])
+    if encode_item is None or decode_item is None:
+        return None, tuple, ()
+    return lambda items: list(map(encode_item, items)), lambda items: tuple(map(decode_item, items)), ()
 
 
-def _optional_field(name: str, decoder: _Decode, absent: Callable[[], Any] | None) -> _Decode:
-    def read(message: Any) -> Any:
-        if message.HasField(name):
-            return decoder(getattr(message, name))
-        return absent() if absent is not None else None
-
-    return read
-
-
-def _same(value: Any) -> Any:
-    return value
-
-
-def _value(hint: Any) -> tuple[_Encode | None, _Decode]:
+def _value(hint: Any) -> tuple[_Encode | None, _Decode | None]:
     if dataclasses.is_dataclass(hint):
         kind: Any = hint
         return _codec(kind)
     if isinstance(hint, type) and issubclass(hint, IntEnum):
-        return int, hint
-    return None, _same
+        return int, cache(hint)
+    return None, None

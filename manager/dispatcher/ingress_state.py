@@ -53,7 +53,8 @@ class IngressTable:
         for service in view.services():
             self._put(service.id, _ports_of_service(service), version)
         for task in view.tasks():
-            self._put(task.id, _ports_of_task(task, view), version)
+            if task.ports:
+                self._put(task.id, _ports_of_task(task, view), version)
 
     def observe(self, view: View, events: Iterable[Event], version: int) -> Change:
         """Apply the events of a log entry. `view` is the state after this entry, and `version` is its index."""

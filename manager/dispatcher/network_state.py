@@ -66,7 +66,7 @@ class NetworkTable:
             *view.networks(),
             *view.nodes(),
             *view.services(),
-            *view.tasks(),
+            *(task for task in view.tasks() if task.addresses),
             *view.attached_containers(),
         )
         self.begun = self.observe(view, [Event(EventKind.CREATE, item) for item in objects], version)
@@ -197,6 +197,8 @@ class NetworkTable:
 
     def _update_task(self, task: Task, view: View | None, version: int, effect: Effect) -> set[str]:
         """Return the ids of changed networks. Without `view`, remove the task's peers."""
+        if not task.addresses and task.id not in self._peers:
+            return set()
         node = view.node(task.node_id) if view is not None else None
         peers = peers_of(task, node, self._ingress) if node is not None else {}
         self._note_progress(task, self._peers.get(task.id, {}), peers, effect)

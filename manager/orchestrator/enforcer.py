@@ -68,6 +68,8 @@ class _FreeResources:
 
     def reserve(self, task: Task) -> bool:
         """Reserve the task's resources, and return whether they were available."""
+        if task.spec.resources is None and not task.generic:
+            return True
         asked = _reservations(task)
         named = {item for item in task.generic if item.id}
         counted = [item for item in task.generic if not item.id]

@@ -1,6 +1,7 @@
 """The replicated state of the cluster. Each manager keeps this state in memory."""
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import lru_cache
 
 from core.errors import FailedPrecondition
 from core.levels import LEVEL
@@ -14,6 +15,9 @@ from manager.store.transaction import Change, Transaction
 from manager.store.view import View
 
 Watcher = Callable[[Commit], None]
+
+_meta = lru_cache(maxsize=256)(Meta)
+"""Returns one object for equal values, because many tasks are created and changed together. This saves memory."""
 
 
 class Store(View):
@@ -96,7 +100,7 @@ class Store(View):
         before = self._tables.get(type(item), item.id)
         item = with_omitted_data(item, before)
         created_at = before.meta.created_at if before is not None else now
-        stamped = changed(item, meta=Meta(index, created_at, now))
+        stamped = changed(item, meta=_meta(index, created_at, now))
         return Event(change.kind, stamped, self._tables.put(stamped))
 
     def _notify(self, commit: Commit) -> None:

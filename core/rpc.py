@@ -45,6 +45,8 @@ async def abort(context: "grpc.aio.ServicerContext[object, object]", error: erro
         metadata = (*metadata, (LEADER_KEY, error.leader))
     elif isinstance(error, errors.Removed):
         metadata = (*metadata, (REMOVED_KEY, error.node_id))
+    # gRPC keeps the error in a reference cycle. With its traceback, the call's objects would stay in memory too.
+    error.__traceback__ = None
     await context.abort(grpc.StatusCode[error.code], shortened(error.message, _MAX_MESSAGE), trailing_metadata=metadata)
     raise AssertionError("abort returned")
 

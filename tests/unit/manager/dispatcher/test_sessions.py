@@ -4,7 +4,9 @@ The ids in the test names refer to docs/swarm-behaviour.md.
 """
 
 import asyncio
+import gc
 import time
+import weakref
 from dataclasses import replace
 
 import pytest
@@ -350,3 +352,16 @@ async def test_session_ends_if_a_demoted_manager_does_not_reconnect(
             await leader.change(lambda tx: tx.update(replace(tx.node("m1"), role=Role.WORKER)))
             assert (await agent.next("info")).node.role == Role.WORKER
             assert "no longer a manager" in str(await agent.end())
+
+
+async def test_ended_session_is_freed_without_the_garbage_collector() -> None:
+    async with leading() as leader, leader.agent("n1") as agent:
+        await agent.welcomed()
+        session = weakref.ref(leader.dispatcher.sessions["n1"])
+        gc.disable()
+        try:
+            await leader.change(lambda tx: tx.delete(Node, "n1"))
+            await agent.end()
+            await eventually("the session is freed", lambda: session() is None)
+        finally:
+            gc.enable()

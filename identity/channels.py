@@ -2,6 +2,7 @@
 
 import resource
 from collections.abc import Iterable, Sequence
+from ipaddress import IPv4Address
 
 import grpc
 
@@ -40,6 +41,11 @@ def _max_connections(share: int, most: int, reserved: int = 1 << 20) -> Option:
 SERVER_OPTIONS: tuple[Option, ...] = (
     *_KEEPALIVE,
     ("grpc.enable_channelz", 0),  # channelz collects debugging data: 2 KB for each connection
+    # gRPC would measure the network with a ping after almost every heartbeat, to choose the size of its receive window.
+    # These pings would take a third of an idle leader's CPU time. The fixed window allows 40 MB/s if a round trip takes
+    # 100 ms.
+    ("grpc.http2.bdp_probe", 0),
+    ("grpc.http2.lookahead_bytes", 4 << 20),
     (_HANDSHAKE_TIMEOUT, 30 * _MILLISECONDS),  # thousands of nodes can connect to a new leader at the same time
     ("grpc.keepalive_time_ms", 5 * _MILLISECONDS),
     # Nodes of large clusters keep spare connections. Those of lost nodes would stay open without this limit.
@@ -123,4 +129,15 @@ def secure_channel(
     `options` replace default options of the same name. `timeout_factor` multiplies the connection's time-outs.
     """
     merged = {**dict(CHANNEL_OPTIONS), **dict(options), "grpc.ssl_target_name_override": server}
-    return grpc.aio.secure_channel(addr, credentials, options=with_longer_timeouts(merged.items(), timeout_factor))
+    longer = with_longer_timeouts(merged.items(), timeout_factor)
+    return grpc.aio.secure_channel(_target(addr), credentials, options=longer)
+
+
+def _target(addr: str) -> str:
+    """Return gRPC's name for host:port. Without a scheme, gRPC would set up a DNS resolver even for an IP address."""
+    host, _, port = addr.rpartition(":")
+    try:
+        IPv4Address(host)
+    except ValueError:
+        return addr
+    return f"ipv4:{addr}" if port.isdecimal() else addr

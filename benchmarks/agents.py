@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
@@ -21,13 +21,13 @@ from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
 from identity.root import issue
 from manager.dispatcher.liveness import heartbeat_period, reconnection_spread
-from proto import dispatcher_pb2 as pb
 from worker.agent import Agent
 from worker.connections import Connections
 from worker.database import MemoryDatabase, SessionTimes
 from worker.executor.fake import FakeExecutor
 from worker.link import Connect
 from worker.published import NoPublishedPorts
+from worker.standby import CHECK_SPREADS
 
 _DAY = 24 * 3600 * SECOND
 
@@ -48,7 +48,7 @@ class Authority:
 
 
 def run_fleet(
-    authority: Authority, node_ids: Sequence[str], nodes: int, preparation_time: float, manager: str, prepared: Barrier
+    authority: Authority, node_ids: Sequence[str], nodes: int, standby_spreads: float, manager: str, prepared: Barrier
 ) -> None:
     """Create the agents' certificates, wait at `prepared`, and run the agents over gRPC until the process is killed."""
     configure(level="error")
@@ -59,32 +59,19 @@ def run_fleet(
     prepared.wait()
     with suppress(KeyboardInterrupt):
         os.nice(10)  # the managers get CPU time first, because real agents run on other machines
-        run_on_event_loop(_run_connected(held, manager, nodes, preparation_time))
+        run_on_event_loop(_run_connected(held, manager, nodes, standby_spreads))
 
 
-async def _run_connected(held: Mapping[str, Credentials], manager: str, nodes: int, preparation_time: float) -> None:
-    connections = {
-        node_id: Connections(credentials.channel, Random(node_id), preparation_time)
-        for node_id, credentials in held.items()
-    }
-    links = {node_id: connection.connect for node_id, connection in connections.items()}
-    started: set[str] = set()
-    async with asyncio.TaskGroup() as group:
-
-        def follow(info: pb.SessionInfo) -> None:
-            connections[info.node.id].follow(info)
-            if info.node.id not in started:
-                started.add(info.node.id)
-                group.create_task(connections[info.node.id].run())
-
-        await run_agents(links, manager, nodes, follow)
+async def _run_connected(held: Mapping[str, Credentials], manager: str, nodes: int, standby_spreads: float) -> None:
+    links = {node_id: Connections(credentials.channel).connect for node_id, credentials in held.items()}
+    await run_agents(links, manager, nodes, standby_spreads)
 
 
 async def run_agents(
     links: Mapping[str, Connect],
     manager: str,
     nodes: int,
-    on_info: Callable[[pb.SessionInfo], None] = lambda info: None,
+    standby_spreads: float = CHECK_SPREADS,
 ) -> None:
     """Run an agent for each node id in `links` until this call is cancelled. The cluster has `nodes` nodes.
 
@@ -95,12 +82,10 @@ async def run_agents(
     times = SessionTimes(period / SECOND, spread / SECOND)
     async with asyncio.TaskGroup() as group:
         for node_id, connect in links.items():
-            group.create_task(_agent(node_id, connect, manager, times, on_info).run())
+            group.create_task(_agent(node_id, connect, manager, times, standby_spreads).run())
 
 
-def _agent(
-    node_id: str, connect: Connect, manager: str, times: SessionTimes, on_info: Callable[[pb.SessionInfo], None]
-) -> Agent:
+def _agent(node_id: str, connect: Connect, manager: str, times: SessionTimes, standby_spreads: float) -> Agent:
     database = MemoryDatabase()
     database.put_session_times(times)
     return Agent(
@@ -111,5 +96,6 @@ def _agent(
         published_ports=NoPublishedPorts(),
         clock=SteadyClock(),
         rng=Random(node_id),
-        on_info=on_info,
+        on_info=lambda info: None,
+        standby_spreads=standby_spreads,
     )

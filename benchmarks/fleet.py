@@ -46,7 +46,7 @@ from manager.dispatcher.liveness import reconnection_spread
 from manager.manager import Manager
 from manager.store import Commit
 from tests.support.direct import connect_directly
-from worker.connections import PREPARATION_TIME
+from worker.standby import CHECK_SPREADS
 
 PORT = 24377
 IDLE_SECONDS = 20.0
@@ -126,12 +126,12 @@ async def leader(agents: int, spec: ClusterSpec | None = None) -> AsyncIterator[
 
 @asynccontextmanager
 async def agents_in_processes(
-    authority: Authority, node_ids: Sequence[str], processes: int, preparation_time: float = PREPARATION_TIME
+    authority: Authority, node_ids: Sequence[str], processes: int, standby_spreads: float = CHECK_SPREADS
 ) -> AsyncIterator[Fleet]:
     """Start the agents in other processes, after all of them have their certificates."""
     spawn = multiprocessing.get_context("spawn")
     prepared = spawn.Barrier(processes + 1)
-    common = (len(node_ids), preparation_time, f"127.0.0.1:{PORT}", prepared)
+    common = (len(node_ids), standby_spreads, f"127.0.0.1:{PORT}", prepared)
     shares = [(authority, node_ids[number::processes], *common) for number in range(processes)]
     children = [spawn.Process(target=run_fleet, args=share, daemon=True) for share in shares]
     try:
@@ -183,7 +183,7 @@ def ready_nodes(manager: Manager) -> int:
 class ReadyNodes:
     """The ids of the ready nodes in a manager's store. Each change costs the same time in clusters of all sizes.
 
-    `downs` counts how often a node was marked as down.
+    `downs` counts how often a worker was marked as down. The benchmarks' managers have no agents.
     """
 
     def __init__(self, manager: Manager) -> None:
@@ -202,7 +202,7 @@ class ReadyNodes:
             if isinstance(event.object, Node):
                 is_ready = event.object.status.state is NodeState.READY
                 (self.ids.add if is_ready else self.ids.discard)(event.object.id)
-                self.downs += event.object.status.state is NodeState.DOWN
+                self.downs += event.object.status.state is NodeState.DOWN and event.object.role is Role.WORKER
 
 
 async def until_ready(manager: Manager, count: int) -> None:

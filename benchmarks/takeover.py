@@ -1,13 +1,14 @@
 """Measures how a cluster with many agents survives the loss of its leader. `python -m benchmarks.takeover` prints JSON.
 
 Each of the three managers runs in its own process. The agents, with simulated containers, run in separate processes.
-Each agent runs several tasks. After the agents have spare connections to all managers, the idle leader is measured, and
-then killed.
+After the agents have standby sessions with both followers, each agent gets several tasks. Then the idle leader is
+measured, and killed.
 """
 
 import argparse
 import asyncio
 import multiprocessing
+import signal
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
@@ -39,9 +40,12 @@ from core.model import (
 )
 from manager.ca import new_cluster
 from manager.config import Founding, ManagerConfig
+from manager.dispatcher.leader_term import LeaderTerm
 from manager.dispatcher.liveness import MISSED, heartbeat_period
+from manager.dispatcher.session import AgentSession
 from manager.manager import Manager
 from manager.store import Commit, EventKind
+from proto.dispatcher_pb2 import AgentMessage
 
 _MANAGERS = 3
 _PORTS = 10
@@ -49,11 +53,8 @@ _PORTS = 10
 _BATCH = 500
 _REPORT_INTERVAL = 0.1
 _TIMEOUT = 900.0
-_PREPARATION_TIME = 0.03
-"""The agents open their spare connections within this time (s), multiplied by the number of agents."""
-_IDLE_SECONDS = 3.0
-_IDLE_PERCENT = 15.0
-"""A follower uses less than this percentage of a core after its TLS handshakes with the agents."""
+_STANDBY_SPREADS = 15
+"""The agents open their standby sessions within 30 ms for each agent. This is sooner than in a real cluster."""
 
 
 class State(NamedTuple):
@@ -61,7 +62,11 @@ class State(NamedTuple):
 
     leads: int = 0
     members: int = 0
+    term: int = 0
+    """The Raft term."""
+    standbys: int = 0
     sessions: int = 0
+    """Nodes that have answered this manager in a session."""
     ready: int = 0
     running: int = 0
     downs: int = 0
@@ -85,6 +90,14 @@ class Watch:
         self._running: set[str] = set()
         self._new_tasks = 0
         manager.store.watch(self._take)
+        self._answered: set[str] = set()
+        receive = LeaderTerm.receive
+
+        def count(term: LeaderTerm, session: AgentSession, message: AgentMessage) -> None:
+            self._answered.add(session.node_id)
+            receive(term, session, message)
+
+        LeaderTerm.receive = count  # type: ignore[method-assign]
 
     def _take(self, commit: Commit) -> None:
         if commit.restored:
@@ -100,8 +113,17 @@ class Watch:
 
     def state(self) -> State:
         manager = self._manager
-        counts = (len(manager._dispatcher.sessions), len(self._ready.ids), len(self._running))
-        return State(int(manager.is_leader), len(manager.members), *counts, self._ready.downs, self._new_tasks)
+        return State(
+            leads=int(manager.is_leader),
+            members=len(manager.members),
+            term=manager._raft.leadership.term,
+            standbys=len(manager._dispatcher._standbys._turns),
+            sessions=len(self._answered),
+            ready=len(self._ready.ids),
+            running=len(self._running),
+            downs=self._ready.downs,
+            new_tasks=self._new_tasks,
+        )
 
 
 class Founded(NamedTuple):
@@ -115,14 +137,18 @@ class Founded(NamedTuple):
     replicas: int
 
 
-def run_manager(authority: Authority, number: int, node_id: str, founded: Founded | None, shared: Shared) -> None:
+def run_manager(
+    authority: Authority, number: int, node_id: str, founded: Founded | None, shared: Sequence[Shared]
+) -> None:
     """Run a manager until the process is killed. It creates the cluster `founded`, or joins the first manager."""
     configure(level="error")
     tune_interpreter()
     run_on_event_loop(_manage(authority, number, node_id, founded, shared))
 
 
-async def _manage(authority: Authority, number: int, node_id: str, founded: Founded | None, shared: Shared) -> None:
+async def _manage(
+    authority: Authority, number: int, node_id: str, founded: Founded | None, shared: Sequence[Shared]
+) -> None:
     port = PORT + number * _PORTS
     with TemporaryDirectory() as folder:
         config = ManagerConfig(Path(folder), f"127.0.0.1:{port}", "127.0.0.1", port, is_large=True)
@@ -137,13 +163,17 @@ async def _manage(authority: Authority, number: int, node_id: str, founded: Foun
         has_tasks = False
         while True:
             state = watch.state()
-            if founded and not has_tasks and state.ready >= len(founded.agents):
+            if founded and not has_tasks and _have_standbys(shared, len(founded.agents)):
                 has_tasks = True
                 task = TaskSpec(container=ContainerSpec(image="fake"))
                 spec = ServiceSpec("all", task=task, replicas=founded.replicas)
                 await manager.control.create_service(spec, b"benchmark")
-            shared[:] = list(state)
+            shared[number][:] = list(state)
             await asyncio.sleep(_REPORT_INTERVAL)
+
+
+def _have_standbys(shared: Sequence[Shared], agents: int) -> bool:
+    return all(State(*one[:]).standbys >= agents for one in shared[1:])
 
 
 def _manager_node(node_id: str) -> Node:
@@ -167,18 +197,16 @@ async def until(shared: Sequence[Shared], condition: Callable[[State], bool]) ->
             await asyncio.sleep(_REPORT_INTERVAL)
 
 
-async def _until_connected(managers: Sequence[psutil.Process], agents: int) -> None:
-    """Wait until all agents have a connection to each manager, and the managers have finished the TLS handshakes."""
-    async with asyncio.timeout(_TIMEOUT):
-        while True:
-            for manager in managers:
-                manager.cpu_percent()  # begins the measurement
-            await asyncio.sleep(_IDLE_SECONDS)
-            if all(manager.num_fds() > agents and manager.cpu_percent() < _IDLE_PERCENT for manager in managers[1:]):
-                return
+async def _until_first(shared: Sequence[Shared], condition: Callable[[State], bool]) -> State:
+    """Wait until the first manager's state meets the condition. Raises RuntimeError if it loses the leadership."""
+    term = State(*shared[0][:]).term
+    state = await until(shared[:1], lambda state: state.term != term or condition(state))
+    if state.term != term or not state.leads:
+        raise RuntimeError("the first manager has lost the leadership before it was killed")
+    return state
 
 
-async def measure(agents: int, replicas: int, agent_processes: int) -> dict[str, Any]:
+async def measure(agents: int, replicas: int, agent_processes: int, freezes: bool) -> dict[str, Any]:
     cluster = new_cluster(time.time_ns(), new_id)
     authority = Authority(cluster.id, cluster.root_ca.cert, cluster.root_ca.key)
     managers = [new_id() for _ in range(_MANAGERS)]
@@ -189,30 +217,29 @@ async def measure(agents: int, replicas: int, agent_processes: int) -> dict[str,
     processes: list[Any] = []
     with ExitStack() as stack:
         for number, node_id in enumerate(managers):
-            arguments = (authority, number, node_id, None if number else founded, shared[number])
+            arguments = (authority, number, node_id, None if number else founded, shared)
             process = spawn.Process(target=run_manager, args=arguments, daemon=True)
             process.start()
             stack.callback(process.kill)
             processes.append(process)
             await until(shared[:1], lambda state, members=number + 1: state.members == members)
-        async with agents_in_processes(authority, node_ids, agent_processes, agents * _PREPARATION_TIME) as fleet:
+        async with agents_in_processes(authority, node_ids, agent_processes, _STANDBY_SPREADS) as fleet:
             begin = time.monotonic()
-            await until(shared[:1], lambda state: state.ready >= agents)
+            await _until_first(shared, lambda state: state.ready >= agents)
             ready = time.monotonic()
             report_progress(f"ready: {ready - begin:.1f} s")
-            await until(shared[:1], lambda state: state.running >= replicas)
+            await _until_first(shared, lambda _: _have_standbys(shared, agents))
+            created = time.monotonic()
+            report_progress(f"standby sessions: {created - ready:.1f} s")
+            await _until_first(shared, lambda state: state.running >= replicas)
             running = time.monotonic()
-            report_progress(f"running: {running - ready:.1f} s")
+            report_progress(f"running: {running - created:.1f} s")
             first, *others = (psutil.Process(process.pid) for process in processes)
-            await _until_connected([first, *others], agents)
-            report_progress(f"spare connections: {time.monotonic() - running:.1f} s")
             idle = await measure_idle(first, fleet)
             report_progress(f"idle: {idle}")
-            before = State(*shared[0][:])
-            if not before.leads:
-                raise RuntimeError("the first manager has lost the leadership before it was killed: try again")
+            before = await _until_first(shared, lambda _: True)
             managers_cpu, agents_cpu = cpu_seconds(others), cpu_seconds(fleet)
-            first.kill()
+            first.send_signal(signal.SIGSTOP if freezes else signal.SIGKILL)
             killed = time.monotonic()
             await until(shared[1:], lambda state: state.leads == 1)
             elected = time.monotonic()
@@ -221,14 +248,15 @@ async def measure(agents: int, replicas: int, agent_processes: int) -> dict[str,
             await until(shared[1:], lambda state: state.leads == 1 and state.ready >= agents)
             all_ready = time.monotonic()
             managers_cpu, agents_cpu = cpu_seconds(others) - managers_cpu, cpu_seconds(fleet) - agents_cpu
-            # Wait for missed heartbeats, which would show only after three periods.
+            # Missed heartbeats show only after three periods.
             await asyncio.sleep(MISSED * heartbeat_period(SECOND, agents) / SECOND)
             after = await until(shared[1:], lambda state: state.leads == 1)
             return {
                 "agents": agents,
                 "ready_s": round(ready - begin, 2),
-                "tasks_running_s": round(running - ready, 2),
+                "tasks_running_s": round(running - created, 2),
                 "idle": idle,
+                "elections": after.term - before.term,
                 "elected_s": round(elected - killed, 2),
                 "all_sessions_s": round(connected - killed, 2),
                 "all_ready_s": round(all_ready - killed, 2),
@@ -237,6 +265,7 @@ async def measure(agents: int, replicas: int, agent_processes: int) -> dict[str,
                 "nodes_marked_as_down": after.downs,
                 "tasks_replaced": after.new_tasks,
                 "tasks_running": [before.running, after.running],
+                "managers_pss_mb": [round(process.memory_full_info().pss / 2**20) for process in others],
                 "agents_mb": round(sum(process.memory_info().rss for process in fleet) / 2**20),
             }
 
@@ -246,10 +275,11 @@ def main() -> None:
     parser.add_argument("--agents", type=int, default=1000)
     parser.add_argument("--tasks", type=int, default=10, help="number of tasks on each agent")
     parser.add_argument("--processes", type=int, default=1, help="number of processes for the agents")
+    parser.add_argument("--freeze", action="store_true", help="suspend the leader, so that its connections stay open")
     arguments = parser.parse_args()
     configure(level="error")
     replicas = arguments.agents * arguments.tasks
-    publish("takeover", run_on_event_loop(measure(arguments.agents, replicas, arguments.processes)))
+    publish("takeover", run_on_event_loop(measure(arguments.agents, replicas, arguments.processes, arguments.freeze)))
 
 
 if __name__ == "__main__":

@@ -24,7 +24,7 @@ _MOST_BYTES = 4096
 class EventLoop(uvloop.Loop):
     """Empties gRPC's socket in each iteration. If gRPC stops using such a socket, this class has no effect."""
 
-    def add_reader(self, fd: Any, callback: Callable[..., Any], *args: Any) -> None:
+    def add_reader(self, fd: Any, callback: Callable[..., Any], *args: Any) -> None:  # type: ignore[override]
         if isinstance(callback, partial) and getattr(callback.func, "__qualname__", "") == _GRPC_HANDLER:
             callback = partial(_handle_grpc_events, fd, callback)
         super().add_reader(fd, callback, *args)
@@ -40,7 +40,8 @@ async def catch_up_with_grpc() -> None:
     # This call fails at once, and its failure goes to the end of the queue.
     async with grpc.aio.insecure_channel("unix:/dev/null") as channel:
         with suppress(grpc.aio.AioRpcError):
-            await channel.unary_unary("/")(b"", timeout=0)
+            call: Any = channel.unary_unary("/")
+            await call(b"", timeout=0)
 
 
 def _handle_grpc_events(signals: socket.socket, handle: Callable[[], None]) -> None:

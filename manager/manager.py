@@ -78,7 +78,7 @@ class Manager:
             clock,
             new_id,
             self._raft.members,
-            self._leader_addr,
+            lambda: self._raft.leadership,
             self._wake_controllers,
             catch_up_with_grpc,
             credentials.timeout_factor,
@@ -263,9 +263,6 @@ class Manager:
 
     def _wake_controllers(self) -> None:
         self._loop.wake()
-
-    def _leader_addr(self) -> str:
-        return self._raft.leadership.leader_addr
 
     def _only_root(self) -> bytes:
         return only_root(self.store.cluster, self._credentials.bundle.certificate)

@@ -104,6 +104,7 @@ class Register(_message.Message):
     ACCEPTS_STREAMS_FIELD_NUMBER: _builtins.int
     ACCEPTS_INGRESS_CHANGES_FIELD_NUMBER: _builtins.int
     ACCEPTS_FOLLOWING_FIELD_NUMBER: _builtins.int
+    STANDBY_FIELD_NUMBER: _builtins.int
     addr: _builtins.str
     """the node's advertised address; empty: the source address of the connection"""
     accepts_streams: _builtins.bool
@@ -112,6 +113,10 @@ class Register(_message.Message):
     """the node receives `DispatcherMessage.ingress_change` instead of `ingress`"""
     accepts_following: _builtins.bool
     """the node handles `DispatcherMessage.following`"""
+    standby: _builtins.bool
+    """A follower answers only when it becomes the leader, or when the agent sends another message. A leader refuses the
+    registration. Older managers ignore this field.
+    """
     @_builtins.property
     def description(self) -> _model_pb2.NodeDescription: ...
     def __init__(
@@ -122,10 +127,11 @@ class Register(_message.Message):
         accepts_streams: _builtins.bool = ...,
         accepts_ingress_changes: _builtins.bool = ...,
         accepts_following: _builtins.bool = ...,
+        standby: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_following", b"accepts_following", "accepts_ingress_changes", b"accepts_ingress_changes", "accepts_streams", b"accepts_streams", "addr", b"addr", "description", b"description"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_following", b"accepts_following", "accepts_ingress_changes", b"accepts_ingress_changes", "accepts_streams", b"accepts_streams", "addr", b"addr", "description", b"description", "standby", b"standby"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -281,9 +287,12 @@ class Welcome(_message.Message):
     SESSION_ID_FIELD_NUMBER: _builtins.int
     INFO_FIELD_NUMBER: _builtins.int
     ACCEPTS_FOLLOWING_FIELD_NUMBER: _builtins.int
+    TERM_FIELD_NUMBER: _builtins.int
     session_id: _builtins.str
     accepts_following: _builtins.bool
     """the manager handles `AgentMessage.following`"""
+    term: _builtins.int
+    """the leader's Raft term"""
     @_builtins.property
     def info(self) -> Global___SessionInfo: ...
     def __init__(
@@ -292,10 +301,11 @@ class Welcome(_message.Message):
         session_id: _builtins.str = ...,
         info: Global___SessionInfo | None = ...,
         accepts_following: _builtins.bool = ...,
+        term: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["info", b"info"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_following", b"accepts_following", "info", b"info", "session_id", b"session_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_following", b"accepts_following", "info", b"info", "session_id", b"session_id", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

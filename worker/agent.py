@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from random import Random
 
+from core import codec
 from core.clock import SECOND, Clock
 from core.model import (
     Dependency,
@@ -17,7 +18,6 @@ from core.model import (
     IngressState,
     NetworkError,
     NetworkUpdate,
-    NodeDescription,
     PublishedPorts,
     Task,
 )
@@ -37,6 +37,7 @@ from worker.node_watch import NodeWatch
 from worker.published import PortsFollower
 from worker.reporter import Reporter
 from worker.session import DEFAULT_HEARTBEAT, Session
+from worker.standby import CHECK_SPREADS, Standbys
 from worker.streams import StreamServer
 from worker.task_manager import TaskManager
 from worker.worker import Worker
@@ -52,7 +53,7 @@ class Agent:
     """`addr` is the node's address. If it is empty, managers use the source address of the node's connection.
 
     `data_path_addr` is the node's address for VXLAN packets, or empty if there is no separate address.
-    `on_info` is called on the event loop.
+    `on_info` is called on the event loop. `standby_spreads` replaces `worker.standby.CHECK_SPREADS`.
     """
 
     def __init__(
@@ -73,10 +74,10 @@ class Agent:
         networks: Networks | None = None,
         streams: StreamServer | None = None,
         timeout_factor: int = 1,
+        standby_spreads: float = CHECK_SPREADS,
     ) -> None:
         self.addr = addr
         self.data_path_addr = data_path_addr
-        self._connect = connect
         self._managers = ManagerList([*database.managers(), *managers])
         self._executor = executor
         self._dependencies = dependencies or Dependencies()
@@ -92,6 +93,7 @@ class Agent:
         self._streams = streams
         self._node = NodeWatch(executor, own_networks, self.reconnect)
         self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor)
+        self._standbys = Standbys(connect, self._registration, self._keeper.switch_to, rng, standby_spreads)
         self._keeping: asyncio.Task[None] | None = None
         self._session: Session | None = None
         self._connected = False
@@ -141,7 +143,7 @@ class Agent:
                 group.create_task(self._node.run())
                 group.create_task(self._ports.run())
                 group.create_task(self._networks.run())
-                self._keeping = group.create_task(self._keeper.run())
+                self._keeping = group.create_task(self._keep_sessions())
         finally:
             if self._streams is not None:
                 await self._streams.close()
@@ -156,6 +158,7 @@ class Agent:
         """Call this when the node's certificate, address or description has changed."""
         if self._streams is not None:
             self._streams.certificate_changed()
+        self._standbys.close()
         if self._session is not None:
             self._session.end()
 
@@ -163,6 +166,7 @@ class Agent:
         """Call this when the root that the node trusts has changed."""
         if self._streams is not None:
             self._streams.certificate_changed()
+        self._standbys.close()
         if self._session is not None and self._connected:
             self._session.send_certificate(self._held())
 
@@ -180,29 +184,42 @@ class Agent:
             await asyncio.wait([self._keeping])
         await self._worker.remove_everything()
 
+    async def _keep_sessions(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._standbys.run())
+            group.create_task(self._keeper.run())
+
     async def _hold_session(self, addr: str, connect_timeout: float) -> None:
         spread = self._times.reconnection_spread
         self._timeouts = session_timeouts(connect_timeout, self._times.heartbeat_period, spread, self._keeper.patience)
-        async with self._connect(addr, self._timeouts) as dispatcher:
+        async with self._standbys.connect(addr, self._timeouts) as dispatcher:
             self._session = Session(dispatcher, self, self._reporter)
             try:
-                await self._session.run(self._description(), self.addr, connect_timeout, spread)
+                await self._session.run(self._registration(), connect_timeout, spread)
             finally:
                 self._session = None
                 self._connected = False
 
-    def _description(self) -> NodeDescription:
+    def _registration(self) -> pb.Register:
         held = self._held()
-        return replace(
+        description = replace(
             self._node.description,
             certificate_issuer=held.issuer,
             trust_root=held.trust_root,
             data_path_addr=self.data_path_addr,
         )
+        return pb.Register(
+            description=codec.encode(description),
+            addr=self.addr,
+            accepts_streams=True,
+            accepts_ingress_changes=True,
+            accepts_following=True,
+        )
 
     # The next methods implement `worker.session.Handler`.
 
-    def on_welcome(self) -> None:
+    def on_welcome(self, term: int) -> None:
+        self._standbys.term = term
         self._connected = True
         self._welcomed.set()
         self._keeper.welcomed()
@@ -217,7 +234,9 @@ class Agent:
         if self._session is not None and (became_large or pings_often):
             self._session.end_within(self._rng.uniform(0, _RENEWAL_TIME))
         self._keeper.spread = times.reconnection_spread
-        self.set_managers([manager.addr for manager in info.managers if manager.addr])
+        managers = [manager.addr for manager in info.managers if manager.addr]
+        self.set_managers(managers)
+        self._standbys.follow(managers, times)
         self._on_info(info)
 
     def on_dependencies(self, complete: bool, items: list[Dependency], removed: list[DependencyKey]) -> None:
@@ -228,7 +247,8 @@ class Agent:
 
     def on_complete(self, tasks: list[Task]) -> None:
         self._worker.assign(tasks)
-        self._reporter.restart(self._worker.statuses())
+        statuses = self._worker.statuses()
+        self._reporter.restart({task.id: statuses[task.id] for task in tasks if statuses[task.id] != task.status})
 
     def on_incremental(self, tasks: list[Task], removed: list[str]) -> None:
         self._worker.update(tasks, removed)

@@ -3,28 +3,21 @@
 import asyncio
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
-from random import Random
 from typing import Any
 
 import grpc
 
-from core.clock import SECOND
 from core.errors import DeadlineExceeded, NotLeader, Unavailable
 from proto import dispatcher_pb2 as pb
 from proto.dispatcher_pb2_grpc import DispatcherStub
 from worker.link import Dispatcher, OpenChannel, Stream, Timeouts
 
-PREPARATION_TIME = 1000.0
-"""Seconds within which all agents of a large cluster open their spare connections. Each agent checks its spare
-connections again at this interval."""
-_ATTEMPT = 30.0
+OPENING_TIME = 30.0
 """Seconds for opening a connection in a large cluster. A busy manager may need this long for the TLS handshake."""
 _READY = grpc.ChannelConnectivity.READY
 _OPENING = (grpc.ChannelConnectivity.IDLE, grpc.ChannelConnectivity.CONNECTING)
 _TOLERANCE = 3
 """A session uses a spare connection if its time-outs differ from the wanted ones at most by this factor."""
-_SPARE_TOLERANCE = 1.25
-"""Spare connections whose time-outs differ by more than this factor are replaced, because the cluster has grown."""
 _SHORTEST_PING_TIME = 2.0
 """In seconds. A new leader marks a node as down after three heartbeat periods and 1 s. Until then, the node must notice
 that the old leader does not answer, and connect to the new one."""
@@ -48,52 +41,36 @@ def session_timeouts(connection: float, heartbeat_period: float, spread: float, 
     return Timeouts(connection, ping * (_LARGE_CLUSTER_PINGS if spread else 1), answer, is_patient=spread > 0)
 
 
+def are_similar(timeouts: Timeouts, wanted: Timeouts, tolerance: float) -> bool:
+    """Return whether a connection's time-outs for pings differ from the wanted ones at most by `tolerance`."""
+    has_similar_pings = wanted.ping / tolerance <= timeouts.ping <= wanted.ping * tolerance
+    return has_similar_pings and wanted.ping_answer / tolerance <= timeouts.ping_answer
+
+
 class Connections:
     """Opens a connection for each session, and closes it with the session.
 
-    In large clusters, it keeps connections for later sessions, and has a spare one to each manager. A new leader could
-    not accept thousands of new connections within seconds, because of their TLS handshakes.
+    In large clusters, it keeps connections for later sessions, because TLS handshakes cost a busy manager much time.
     """
 
-    def __init__(self, channel: OpenChannel, rng: Random, preparation_time: float = PREPARATION_TIME) -> None:
+    def __init__(self, channel: OpenChannel) -> None:
         self._channel = channel
-        self._rng = rng
-        self._preparation_time = preparation_time
-        self._managers: frozenset[str] = frozenset()
-        """The addresses of all managers if the cluster is large; else empty."""
         self._spare: dict[str, _Connection] = {}
-        self._used = ""
-        """The address of the last session."""
-        self._spare_timeouts = session_timeouts(_ATTEMPT, 0, 0)
         self._round = 0
         """The number of calls of `renew`."""
-
-    def follow(self, info: pb.SessionInfo) -> None:
-        """Keep spare connections to the managers in `info` if the cluster is large."""
-        addrs = [manager.addr for manager in info.managers if manager.addr]
-        self._managers = frozenset(addrs if info.reconnection_spread else ())
-        period, spread = info.heartbeat_period / SECOND, info.reconnection_spread / SECOND
-        self._spare_timeouts = session_timeouts(_ATTEMPT, period, spread)
 
     def renew(self) -> None:
         """Use new connections from now on, because the node's certificate or its trusted roots have changed."""
         self._round += 1
 
-    async def run(self) -> None:
-        """Open spare connections, and replace broken ones, until cancelled."""
-        try:
-            await asyncio.sleep(self._rng.uniform(0, self._preparation_time))
-            while True:
-                await self._prepare()
-                await asyncio.sleep(PREPARATION_TIME)
-        finally:
-            while self._spare:
-                _, connection = self._spare.popitem()
-                await connection.close()
+    async def close(self) -> None:
+        """Close the spare connections."""
+        while self._spare:
+            _, connection = self._spare.popitem()
+            await connection.close()
 
     @asynccontextmanager
     async def connect(self, addr: str, timeouts: Timeouts) -> AsyncIterator[Dispatcher]:
-        self._used = addr
         connection = await self._take(addr, timeouts)
         keep = False
         try:
@@ -115,28 +92,11 @@ class Connections:
         finally:
             await self._give_back(connection, keep)
 
-    async def _prepare(self) -> None:
-        for addr in self._spare.keys() - self._managers:
-            await self._spare.pop(addr).close()
-        for addr in self._managers:
-            if addr == self._used:
-                continue
-            connection = await self._take(addr, self._spare_timeouts, _SPARE_TOLERANCE)
-            await self._give_back(connection, keep=addr != self._used)
-            if self._spare.get(addr) is connection and await connection.open(_ATTEMPT) is not _READY:
-                await self._drop(connection)
-
-    async def _drop(self, connection: "_Connection") -> None:
-        """Close the connection unless a session has taken it meanwhile."""
-        if self._spare.get(connection.addr) is connection:
-            del self._spare[connection.addr]
-            await connection.close()
-
-    async def _take(self, addr: str, timeouts: Timeouts, tolerance: float = _TOLERANCE) -> "_Connection":
+    async def _take(self, addr: str, timeouts: Timeouts) -> "_Connection":
         """Return a spare connection if there is a suitable one, else a new one."""
         spare = self._spare.pop(addr, None)
         if spare is not None:
-            if spare.round == self._round and spare.suits(timeouts, tolerance):
+            if spare.round == self._round and spare.suits(timeouts):
                 return spare
             await spare.close()
         return _Connection(self._channel, addr, timeouts, self._round)
@@ -158,7 +118,7 @@ class _Connection:
         self.round = opened_in
         self._open_channel = channel
         self._timeouts = timeouts
-        attempt = _ATTEMPT if timeouts.is_patient else timeouts.connection + 1
+        attempt = OPENING_TIME if timeouts.is_patient else timeouts.connection + 1
         options = (
             # gRPC gives up a connection attempt after this time. The session's own time-out must end earlier.
             ("grpc.min_reconnect_backoff_ms", int(1000 * attempt)),
@@ -191,15 +151,13 @@ class _Connection:
         """Whether the last attempt to connect has failed. gRPC would try again every two seconds."""
         return self._channel.get_state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE
 
-    def suits(self, wanted: Timeouts, tolerance: float) -> bool:
-        """Return whether the time-outs differ at most by `tolerance`, and the last attempt to connect has not failed.
+    def suits(self, wanted: Timeouts) -> bool:
+        """Return whether the time-outs are similar, and the last attempt to connect has not failed.
 
         Agents double the times when a session breaks early. One broken session is no reason to give up all spare
         connections.
         """
-        has_similar_pings = wanted.ping / tolerance <= self._timeouts.ping <= wanted.ping * tolerance
-        waits_long_enough = wanted.ping_answer / tolerance <= self._timeouts.ping_answer
-        return has_similar_pings and waits_long_enough and not self.has_failed
+        return are_similar(self._timeouts, wanted, _TOLERANCE) and not self.has_failed
 
     async def open(self, limit: float) -> grpc.ChannelConnectivity:
         """Open the connection if it is not open yet. Return its state when this is done, or after `limit` seconds."""

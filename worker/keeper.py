@@ -65,6 +65,8 @@ class SessionKeeper:
         self._failed_after = 0.0
         """Duration of the last failed connection attempt in seconds. The next pause is shorter by this time, so that
         the node finds a new leader before the leader marks the node as down."""
+        self._new_leader = ""
+        self._interruption: asyncio.Timeout | None = None
 
     @property
     def refusal(self) -> str:
@@ -87,15 +89,33 @@ class SessionKeeper:
         """
         return self._patience if self.spread else 1
 
+    def switch_to(self, addr: str) -> None:
+        """End the present session, attempt or pause, and open a session with the new leader at `addr`."""
+        self._new_leader = addr
+        if self._interruption is not None and not self._interruption.expired():
+            self._interruption.reschedule(asyncio.get_running_loop().time())
+
     async def run(self) -> None:
         """Open one session after another until cancelled."""
         while not is_cancelled():
-            self._addr = self._managers.next()
-            self._broken = False
-            if not (self._addr and await self._try()):
-                await asyncio.sleep(max(0.0, self._backoff.next() - self._failed_after))
-            if self._broken and self.spread:
-                await asyncio.sleep(self._rng.uniform(0, self.spread))
+            self._addr, self._new_leader = self._new_leader or self._managers.next(), ""
+            try:
+                async with asyncio.timeout(None) as self._interruption:
+                    await self._try_and_pause()
+            except TimeoutError:
+                log.info("another manager has become the leader", addr=self._new_leader)
+            finally:
+                self._interruption = None
+
+    async def _try_and_pause(self) -> None:
+        self._broken = False
+        at_once = self._addr and await self._try()
+        if is_cancelled():
+            return
+        if not at_once:
+            await asyncio.sleep(max(0.0, self._backoff.next() - self._failed_after))
+        if self._broken and self.spread:
+            await asyncio.sleep(self._rng.uniform(0, self.spread))
 
     async def _try(self) -> bool:
         """Run one session. Return whether to open the next session without a pause."""

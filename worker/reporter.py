@@ -63,7 +63,7 @@ class Reporter:
         self.on_pending()
 
     def restart(self, statuses: Mapping[str, TaskStatus]) -> None:
-        """Report all `statuses`. Call this at the start of a session, because a new leader may not have them."""
+        """Report only `statuses`. Call this at the start of a session, with the statuses that the leader lacks."""
         self._pending = dict(statuses)
         self._sent = {}
         self._first.clear()

@@ -20,7 +20,6 @@ from core.model import (
     IngressState,
     NetworkAck,
     NetworkUpdate,
-    NodeDescription,
     Secret,
     Task,
 )
@@ -53,7 +52,7 @@ log = logger("worker.session")
 class Handler(Protocol):
     """The `on_` methods must not block the event loop."""
 
-    def on_welcome(self) -> None: ...
+    def on_welcome(self, term: int) -> None: ...
     def on_info(self, info: pb.SessionInfo) -> None: ...
     def on_dependencies(self, complete: bool, items: list[Dependency], removed: list[DependencyKey]) -> None:
         """Secrets and configs arrive before the tasks that use them.
@@ -104,7 +103,7 @@ class Session:
         self._applied: int | None = None
         """The sequence number of the last `Assignments` that were applied; None before the first."""
 
-    async def run(self, description: NodeDescription, addr: str, connect_timeout: float, spread: float = 0.0) -> None:
+    async def run(self, registration: pb.Register, connect_timeout: float, spread: float = 0.0) -> None:
         """Handle messages until `end` is called. `spread` is `SessionTimes.reconnection_spread`.
 
         Raises DeadlineExceeded if the connection is not open within `connect_timeout` seconds, or the manager does not
@@ -116,14 +115,7 @@ class Session:
         self._reporter.on_pending = self._wake.set
         try:
             async with asyncio.timeout(limit):
-                register = pb.Register(
-                    description=codec.encode(description),
-                    addr=addr,
-                    accepts_streams=True,
-                    accepts_ingress_changes=True,
-                    accepts_following=True,
-                )
-                await self._call.write(pb.AgentMessage(register=register))
+                await self._call.write(pb.AgentMessage(register=registration))
             limit = registration_timeout
             async with asyncio.timeout(limit):
                 first = await self._receive()
@@ -148,11 +140,13 @@ class Session:
             if self._end_timer is not None:
                 self._end_timer.cancel()
             self._call.cancel()
-            if writer is not None:
-                writer.cancel()
-                await asyncio.wait([writer])
-            if self._logs is not None:
-                await self._logs.close()
+            try:
+                if writer is not None:
+                    writer.cancel()
+                    await asyncio.wait([writer])
+            finally:
+                if self._logs is not None:
+                    await self._logs.close()
 
     def end(self) -> None:
         self._ended = True
@@ -186,7 +180,7 @@ class Session:
             raise FailedPrecondition("the manager did not accept the session in its first message")
         self._logs = LogPublisher(self._dispatcher, message.welcome.session_id, self._handler.controller)
         self._accepts_following = message.welcome.accepts_following
-        self._handler.on_welcome()
+        self._handler.on_welcome(message.welcome.term)
         self._handle_info(message.welcome.info)
 
     def _handle(self, message: pb.DispatcherMessage) -> None:

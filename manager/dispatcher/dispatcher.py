@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from typing import Any
 
 from core.clock import Clock
 from core.errors import FailedPrecondition, NotLeader, Unavailable
@@ -13,18 +14,20 @@ from core.model import NodeDescription, Role
 from identity.model import NodeIdentity
 from manager.dispatcher.leader_term import LeaderTerm
 from manager.dispatcher.liveness import CatchUp
+from manager.dispatcher.nodes import is_registered
 from manager.dispatcher.session import AgentSession
+from manager.dispatcher.standbys import Standbys
 from manager.replicator import Replicator
 from manager.store import Store
 from proto.streams_pb2 import StreamInvitation
-from raft import Member
+from raft import Leadership, Member
 
 log = logger("manager.dispatcher")
 
 
 class Dispatcher:
-    """`leader_addr` returns the leader's host:port; empty if unknown. `on_suspicion` is called when the result of
-    `is_suspect` may have changed. `timeout_factor` multiplies the heartbeat period."""
+    """`on_suspicion` is called when the result of `is_suspect` may have changed. `timeout_factor` multiplies the
+    heartbeat period."""
 
     def __init__(
         self,
@@ -33,14 +36,15 @@ class Dispatcher:
         clock: Clock,
         ids: IdSource,
         members: Callable[[], Sequence[Member]],
-        leader_addr: Callable[[], str],
+        leadership: Callable[[], Leadership],
         on_suspicion: Callable[[], None],
         catch_up: CatchUp,
         timeout_factor: int = 1,
     ) -> None:
         self._store = store
         self._sessions: dict[str, AgentSession] = {}
-        self._leader_addr = leader_addr
+        self._leadership = leadership
+        self._standbys = Standbys()
         self._term: LeaderTerm | None = None
         self._new_term = partial(
             LeaderTerm, store, replicator, clock, ids, members, on_suspicion, self._sessions, catch_up, timeout_factor
@@ -81,15 +85,31 @@ class Dispatcher:
 
     async def run(self) -> None:
         """Run this only while this manager leads."""
-        self._term = self._new_term()
+        self._term = self._new_term(self._leadership().term)
         log.info("dispatcher started")
         try:
-            await self._term.run()
+            await self._term.run(self._standbys.release())
         finally:
             self._term = None
             for session in self._sessions.values():
                 session.close(self._not_leader())
             self._sessions.clear()
+
+    async def stand_by(
+        self, node_id: str, description: NodeDescription, addr: str, asked: "asyncio.Future[Any]"
+    ) -> None:
+        """Wait until this manager leads and has time for the node's registration.
+
+        Raises NotLeader if `asked` is done before this manager leads. Raises Unavailable if this manager leads already,
+        or if the registration has become outdated.
+        """
+        if self._term is not None:
+            raise Unavailable("this manager is the leader: open a normal session")
+        await self._standbys.wait(node_id, asked)
+        if self._term is None:
+            raise self._not_leader()
+        if not is_registered(self._store.node(node_id), description, addr):
+            raise Unavailable(f"node {node_id} is down or has changed since its standby session began: register again")
 
     async def register(
         self, identity: NodeIdentity, description: NodeDescription, addr: str
@@ -101,4 +121,4 @@ class Dispatcher:
         return term, await term.register(identity, description, addr)
 
     def _not_leader(self) -> NotLeader:
-        return NotLeader(self._leader_addr())
+        return NotLeader(self._leadership().leader_addr)

@@ -1,7 +1,7 @@
 """Serves the agents' sessions while this manager is the leader."""
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 
 from core.clock import SECOND, Clock
@@ -50,7 +50,7 @@ class LeaderTerm:
     """Call `run` right after the creation, so that no change of the store is missed.
 
     The open sessions are stored in `sessions`; the keys are node ids. `on_suspicion` is called when the set of suspect
-    nodes changes. The connection of a suspect node is broken.
+    nodes changes. The connection of a suspect node is broken. `number` is the Raft term.
     """
 
     def __init__(
@@ -64,7 +64,9 @@ class LeaderTerm:
         sessions: dict[str, AgentSession],
         catch_up: CatchUp,
         timeout_factor: int,
+        number: int,
     ) -> None:
+        self._number = number
         self._store = store
         self._clock = clock
         self._ids = ids
@@ -90,12 +92,13 @@ class LeaderTerm:
         self._monitor = LivenessMonitor(self.liveness, self._writes, clock, catch_up, self._heartbeats_missed)
         self._ended = False
 
-    async def run(self) -> None:
+    async def run(self, standbys: Collection[str]) -> None:
+        """`standbys` are the ids of the nodes whose standby sessions wait for their turn."""
         unwatch = self._store.watch(self._store_changed)
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._writes.run())
-                group.create_task(self._adopt_nodes())
+                group.create_task(self._adopt_nodes(standbys))
                 group.create_task(self._refresh_periodically())
                 group.create_task(self._monitor.run())
                 group.create_task(self._broadcast.run())
@@ -133,7 +136,7 @@ class LeaderTerm:
         node = self._store.node(node_id)
         if node is None:
             raise Removed(node_id)
-        session = AgentSession(self._ids(), node_id, identity.role, self._wake_queue)
+        session = AgentSession(self._ids(), node_id, identity.role, self._number, self._wake_queue)
         self._close(node_id, Unavailable(f"node {node_id} has opened another session"))
         self._sessions[node_id] = session
         session.send_info(session_info(self._cluster, node))
@@ -210,12 +213,12 @@ class LeaderTerm:
 
     # Missed heartbeats
 
-    async def _adopt_nodes(self) -> None:
+    async def _adopt_nodes(self, standbys: Collection[str]) -> None:
         alive = [node.id for node in self._store.nodes() if node.status.state is not NodeState.DOWN]
         stopping = [task.id for task in self._store.tasks() if _is_stopping(task)]
         self._drain.begin(self._ingress.version, stopping, alive)
         self.networks.adopt(alive)
-        await self._monitor.expect(alive)
+        await self._monitor.expect(alive, standbys)
 
     def _heartbeats_missed(self, node_id: str) -> None:
         self._close(node_id, Unavailable("the node's heartbeats did not arrive in time"))

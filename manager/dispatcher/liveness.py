@@ -1,7 +1,7 @@
 """Marks a node as down if it sends no heartbeats."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 
@@ -164,9 +164,10 @@ class LivenessMonitor:
         self._clock = clock
         self._on_overdue = on_overdue
 
-    async def expect(self, node_ids: Sequence[str]) -> None:
-        """Mark the nodes as UNKNOWN until they connect to this new leader."""
-        await self._set_states(node_ids, NodeState.UNKNOWN, "a new leader waits for the node to connect")
+    async def expect(self, node_ids: Sequence[str], standbys: Collection[str]) -> None:
+        """Mark the nodes as UNKNOWN until they connect to this new leader. `standbys` are connected already."""
+        unknown = [node_id for node_id in node_ids if node_id not in standbys]
+        await self._set_states(unknown, NodeState.UNKNOWN, "a new leader waits for the node to connect")
         self._liveness.expect(node_ids, self._clock.now())
 
     async def run(self) -> None:

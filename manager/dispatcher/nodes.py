@@ -62,6 +62,13 @@ def register(tx: Transaction, node_id: str, description: NodeDescription, addr: 
     _update(tx, node, replace(node, status=NodeStatus(state, description.engine_error, addr), description=description))
 
 
+def is_registered(node: Node | None, description: NodeDescription, addr: str) -> bool:
+    """Return whether the node has this description and address, and is not down."""
+    if node is None or node.status.state is NodeState.DOWN:
+        return False
+    return (node.description, node.status.addr) == (description, addr)
+
+
 def with_certificate(node: Node, issuer: str, trust_root: str) -> Node:
     if node.description is None:
         return node

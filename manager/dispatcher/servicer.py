@@ -2,7 +2,7 @@
 statuses."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable
 
 from core.errors import DeadlineExceeded, Internal, InvalidArgument, PyswarmError
 from core.following import separated
@@ -31,15 +31,26 @@ class DispatcherServicer(dispatcher_pb2_grpc.DispatcherServicer):
         self, request_iterator: AsyncIterator[pb.AgentMessage], context: Context
     ) -> AsyncIterator[pb.DispatcherMessage]:
         """Serve one agent's session. The first message must be a registration."""
-        first = await _first(request_iterator)
+        requests = aiter(request_iterator)
+        first = await _first(requests)
+        identity = peer_identity(context)
         description, addr = read_register(first, context.peer())
-        term, session = await self._dispatcher.register(peer_identity(context), description, addr)
+        second: asyncio.Future[pb.AgentMessage | None] | None = None
+        try:
+            if first.standby:
+                second = asyncio.ensure_future(anext(requests, None))
+                await self._dispatcher.stand_by(identity.node_id, description, addr, second)
+            term, session = await self._dispatcher.register(identity, description, addr)
+        except BaseException:
+            if second is not None:
+                second.cancel()
+            raise
         session.accepts_streams = first.accepts_streams
         session.accepts_following = first.accepts_following
         session.ports.accepts_changes = first.accepts_ingress_changes
-        del first, description  # free their memory, because a session can last for months
+        reader = asyncio.create_task(_read(term, session, second or anext(requests, None), requests))
+        del first, second, description  # free their memory, because a session can last for months
         self._logs.node_came(session)
-        reader = asyncio.create_task(_read(term, session, request_iterator))
         try:
             async for message in session.messages(term):
                 yield message
@@ -70,7 +81,7 @@ class DispatcherServicer(dispatcher_pb2_grpc.DispatcherServicer):
 async def _first(requests: AsyncIterator[pb.AgentMessage]) -> pb.Register:
     try:
         async with asyncio.timeout(_REGISTER_LIMIT):
-            first = await anext(aiter(requests), None)
+            first = await anext(requests, None)
     except TimeoutError:
         raise DeadlineExceeded(f"no registration arrived within {_REGISTER_LIMIT:g} s") from None
     if first is None or first.WhichOneof("body") != "register":
@@ -78,11 +89,18 @@ async def _first(requests: AsyncIterator[pb.AgentMessage]) -> pb.Register:
     return first.register
 
 
-async def _read(term: LeaderTerm, session: AgentSession, requests: AsyncIterator[pb.AgentMessage]) -> None:
+async def _read(
+    term: LeaderTerm,
+    session: AgentSession,
+    reading: Awaitable[pb.AgentMessage | None],
+    requests: AsyncIterator[pb.AgentMessage],
+) -> None:
+    """Handle the result of `reading`, and then all further `requests`."""
     try:
-        async for request in requests:
+        while (request := await reading) is not None:
             for message in separated(request):
                 term.receive(session, message)
+            reading = anext(requests, None)
     except PyswarmError as error:
         log.warning("session refused", node=session.node_id, reason=error.message)
         session.close(error)

@@ -131,11 +131,12 @@ class AgentSession:
     An agent that reads slowly receives only the newest state.
     """
 
-    def __init__(self, session_id: str, node_id: str, role: Role, wake_queue: WakeQueue) -> None:
+    def __init__(self, session_id: str, node_id: str, role: Role, term: int, wake_queue: WakeQueue) -> None:
         self.id = session_id
         self.node_id = node_id
         self.role = role
         """The role in the certificate with which the session was opened."""
+        self._term = term
         self.assignments = NodeAssignments(node_id)
         self.networks = NodeNetworks(node_id)
         self.inbox = StatusInbox()
@@ -240,7 +241,7 @@ class AgentSession:
             before = self._sent_info
             self._sent_info = sha256(info.SerializeToString(deterministic=True)).digest()
             if not before:
-                welcome = pb.Welcome(session_id=self.id, info=info, accepts_following=True)
+                welcome = pb.Welcome(session_id=self.id, info=info, accepts_following=True, term=self._term)
                 yield pb.DispatcherMessage(welcome=welcome)
             elif self._sent_info != before:
                 yield pb.DispatcherMessage(info=info)

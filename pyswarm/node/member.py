@@ -102,7 +102,7 @@ class Member:
         self.attachments = self._new_attachments(engine)
         self.meter = Meter(lambda: self._agent.tasks)
         self._cleanup = Cleanup(engine, state.execs)
-        self._connections = Connections(credentials.channel, Random())
+        self._connections = Connections(credentials.channel)
         self._agent = Agent(
             connect=self._connections.connect,
             managers=membership.managers,
@@ -232,7 +232,6 @@ class Member:
         self._cleanup.resume()
         await self._ports.start()
         self._spawn(self._agent.run())
-        self._spawn(self._connections.run())
         self._spawn(self._networks.run())
         self._spawn(self.attachments.run())
         self._spawn(self._renewer.run())
@@ -261,6 +260,7 @@ class Member:
         await self._close()
 
     async def _close(self) -> None:
+        await self._connections.close()
         await self._cleanup.close()
         await self._networks.close()
         # The agent also closes the executor and the database, but only if it has run.
@@ -311,7 +311,6 @@ class Member:
 
     def _on_info(self, info: dispatcher_pb2.SessionInfo) -> None:
         self._reported_managers = tuple(ManagerPeer(peer.node_id, peer.addr) for peer in info.managers)
-        self._connections.follow(info)
         self._renewer.set_wanted(Wanted(Role(info.node.role), info.certificate_issuer, info.root_ca))
 
     def _saved_certificate(self) -> dispatcher_pb2.HeldCertificate:

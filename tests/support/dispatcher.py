@@ -45,11 +45,13 @@ class FakeSession:
     def send(self, **body: Any) -> None:
         self._put(pb.DispatcherMessage(**body))
 
-    def welcome(self, managers: Collection[str] = (), heartbeat_period: int = 10**9) -> None:
-        """Accept the session, and send the managers' addresses and the heartbeat period."""
+    def welcome(
+        self, managers: Collection[str] = (), heartbeat_period: int = 10**9, spread: int = 0, term: int = 0
+    ) -> None:
+        """Accept the session, and send the managers' addresses and the session's times."""
         peers = [pb.ManagerPeer(node_id=addr, addr=addr) for addr in managers]
-        info = pb.SessionInfo(managers=peers, heartbeat_period=heartbeat_period)
-        self.send(welcome=pb.Welcome(session_id="session", info=info))
+        info = pb.SessionInfo(managers=peers, heartbeat_period=heartbeat_period, reconnection_spread=spread)
+        self.send(welcome=pb.Welcome(session_id="session", info=info, term=term))
 
     def complete(self, *tasks: Task) -> None:
         """Send all tasks of the node."""

@@ -92,7 +92,7 @@ class SlowManager:
             clock,
             new_id,
             self.consensus.members,
-            lambda: self.consensus.leadership.leader_addr,
+            lambda: self.consensus.leadership,
             lambda: self._loop.wake(),
             lambda: asyncio.sleep(0),  # messages wait in the same queue as this program's tasks
         )
@@ -134,6 +134,7 @@ class LargeCluster:
         self._databases = {node_id: MemoryDatabase() for node_id in self.node_ids}
         self._agents: list[asyncio.Task[None]] = []
         self.leader = ""
+        self._term = 0
         self._replicas = 0
         self._clock = LoopClock(loop)
 
@@ -151,8 +152,9 @@ class LargeCluster:
     def elect(self, leader: str) -> None:
         """Let the manager at this address lead. An empty address ends the present leader's term."""
         self.leader = leader
+        self._term += 1
         for addr, manager in self.managers.items():
-            manager.follow(Leadership(term=1, leader_id=leader, leader_addr=leader, is_leader=addr == leader))
+            manager.follow(Leadership(self._term, leader_id=leader, leader_addr=leader, is_leader=addr == leader))
 
     async def create_service(self, name: str, replicas: int) -> None:
         spec = ServiceSpec(name, task=TaskSpec(container=ContainerSpec(image="fake")), replicas=replicas)

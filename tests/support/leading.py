@@ -81,7 +81,7 @@ class Leader(OneManager):
             clock,
             new_id,
             lambda: tuple(self.members),
-            lambda: self.consensus.leadership.leader_addr,
+            lambda: self.consensus.leadership,
             self._suspects,
             catch_up_with_grpc,
         )

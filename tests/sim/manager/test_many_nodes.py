@@ -13,10 +13,13 @@ from collections.abc import Iterator
 import pytest
 import structlog
 
+from core.clock import SECOND
 from core.model import Node, NodeState, Task
+from manager.dispatcher.liveness import reconnection_spread
 from manager.store import Commit, EventKind
 from tests.support.large_cluster import ADDRESSES, Costs, LargeCluster
 from tests.support.programs import ProgramLoop
+from worker.standby import CHECK_SPREADS
 
 NODES = int(os.environ.get("SIM_NODES", "500"))
 SLOW = Costs(connection=2 / NODES, registration=8 / NODES, message=0.4 / NODES, entry=0.008, byte=8e-7)
@@ -68,9 +71,16 @@ async def lose_leader_and_all_daemons() -> None:
     cluster.elect(ADDRESSES[1])
     await settle(cluster, disturbances)
 
+    await asyncio.sleep(CHECK_SPREADS * reconnection_spread(NODES) / SECOND + 10)  # all standby sessions are opened
+    index = cluster.store.index
+    cluster.managers[ADDRESSES[1]].program.compute(LIMIT)  # the leader hangs, and its connections stay open
+    cluster.elect(ADDRESSES[0])
+    await settle(cluster, disturbances)
+    assert cluster.store.index == index, "the nodes must stay ready"
+
     cluster.elect("")
     await cluster.stop_agents()
-    await asyncio.sleep(60)
+    await asyncio.sleep(LIMIT)
     cluster.elect(ADDRESSES[2])
     cluster.start_agents()
     await settle(cluster, disturbances)

@@ -144,7 +144,7 @@ async def test_AGT_06_restarted_agent_resumes_its_tasks_without_managers(cluster
     assert status.state == S.COMPLETE
 
 
-async def test_AGT_06_new_session_starts_with_a_report_of_all_statuses(cluster, start_agent):
+async def test_AGT_06_new_session_starts_with_a_report_of_the_statuses_that_the_leader_lacks(cluster, start_agent):
     start_agent()
     session = await open_session(cluster)
     session.complete(make_task("a"), make_task("b"))
@@ -154,6 +154,18 @@ async def test_AGT_06_new_session_starts_with_a_report_of_all_statuses(cluster, 
     session.complete(make_task("a"), make_task("b"))
     await session.until(lambda s: s.reports())
     assert {update.task_id for update in session.reports()[0].updates} == {"a", "b"}
+
+
+async def test_AGT_06_new_session_does_not_report_statuses_that_the_leader_has(cluster, start_agent):
+    start_agent()
+    first = await open_session(cluster)
+    first.complete(make_task("known"), make_task("unknown"))
+    await first.until(lambda s: state(s, "known") == state(s, "unknown") == S.RUNNING)
+    first.close()
+    second = await open_session(cluster)
+    second.complete(dataclasses.replace(make_task("known"), status=first.statuses()["known"]), make_task("unknown"))
+    await second.until(lambda s: s.reports())
+    assert second.statuses().keys() == {"unknown"}
 
 
 async def test_AGT_09_update_from_shutdown_back_to_running_is_not_stored(cluster, start_agent):

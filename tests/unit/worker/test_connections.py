@@ -3,25 +3,19 @@
 import asyncio
 import socket
 from contextlib import suppress
-from random import Random
 
 import grpc
 import pytest
 
-from core.clock import SECOND
 from core.errors import DeadlineExceeded, NotLeader, PermissionDenied, PyswarmError, Unavailable
 from identity.channels import CHANNEL_OPTIONS
-from proto import dispatcher_pb2 as pb
 from tests.support.ports import free_port
-from tests.support.waiting import eventually
-from worker import connections
 from worker.connections import Connections, session_timeouts
 from worker.link import Timeouts
 
 LOOP = asyncio.SelectorEventLoop
 TIMEOUTS = Timeouts(connection=5, ping=5, ping_answer=5)
 PATIENT = TIMEOUTS._replace(is_patient=True)
-READY = grpc.ChannelConnectivity.READY
 
 
 class Channels:
@@ -72,7 +66,7 @@ async def test_connection_is_used_again_only_in_large_clusters_and_unless_the_ma
     managers, timeouts, error, channels
 ):
     factory = Channels()
-    opened = Connections(factory, Random(1))
+    opened = Connections(factory)
     for _ in range(2):
         await hold_session(opened, managers[0], timeouts, error)
     assert len(factory.opened[managers[0]]) == channels
@@ -80,7 +74,7 @@ async def test_connection_is_used_again_only_in_large_clusters_and_unless_the_ma
 
 async def test_old_connection_is_not_used_with_a_new_certificate_or_other_time_outs(managers):
     factory = Channels()
-    opened = Connections(factory, Random(1))
+    opened = Connections(factory)
     await hold_session(opened, managers[0], PATIENT)
     opened.renew()
     await hold_session(opened, managers[0], PATIENT)
@@ -91,24 +85,9 @@ async def test_old_connection_is_not_used_with_a_new_certificate_or_other_time_o
     assert len(factory.opened[managers[0]]) == 4
 
 
-async def test_agent_of_a_large_cluster_is_connected_to_all_managers(managers):
-    factory = Channels()
-    opened = Connections(factory, Random(1), preparation_time=0.1)
-    info = pb.SessionInfo(managers=[pb.ManagerPeer(addr=addr) for addr in managers], reconnection_spread=1)
-    async with opened.connect(managers[0], PATIENT):
-        opened.follow(info)
-        running = asyncio.create_task(opened.run())
-        await eventually("the other manager is connected", lambda: factory.opened.get(managers[1]))
-        (spare,) = factory.opened[managers[1]]
-        await eventually("the connection is open", lambda: spare.get_state() is READY)
-    running.cancel()
-    await asyncio.wait([running])
-    assert len(factory.opened[managers[0]]) == 1
-
-
 async def test_busy_manager_of_a_large_cluster_gets_no_session_before_the_connection_is_open():
     factory = Channels()
-    opened = Connections(factory, Random(1))
+    opened = Connections(factory)
     with socket.create_server(("127.0.0.1", 0)) as busy:
         addr = f"127.0.0.1:{busy.getsockname()[1]}"
         for _ in range(2):
@@ -125,7 +104,7 @@ def test_time_outs_grow_with_the_cluster():
 
 async def test_certificate_that_changes_while_a_connection_is_opened_gets_another_connection():
     factory = Channels()
-    opened = Connections(factory, Random(1))
+    opened = Connections(factory)
     with socket.create_server(("127.0.0.1", 0)) as busy:
         addr = f"127.0.0.1:{busy.getsockname()[1]}"
         asyncio.get_running_loop().call_soon(opened.renew)
@@ -133,15 +112,12 @@ async def test_certificate_that_changes_while_a_connection_is_opened_gets_anothe
             assert len(factory.opened[addr]) == 2
 
 
-async def test_spare_connections_are_replaced_after_the_cluster_has_grown(managers, monkeypatch):
-    monkeypatch.setattr(connections, "PREPARATION_TIME", 0.05)
+async def test_spare_connections_are_closed_at_the_end(managers):
     factory = Channels()
-    opened = Connections(factory, Random(1), preparation_time=0)
-    peers = [pb.ManagerPeer(addr=managers[0])]
-    opened.follow(pb.SessionInfo(managers=peers, heartbeat_period=SECOND, reconnection_spread=2 * SECOND))
-    running = asyncio.create_task(opened.run())
-    await eventually("a spare connection is open", lambda: factory.opened.get(managers[0]))
-    opened.follow(pb.SessionInfo(managers=peers, heartbeat_period=2 * SECOND, reconnection_spread=4 * SECOND))
-    await eventually("the connection is replaced", lambda: len(factory.opened[managers[0]]) == 2)
-    running.cancel()
-    await asyncio.wait([running])
+    opened = Connections(factory)
+    await hold_session(opened, managers[0], PATIENT)
+    (spare,) = factory.opened[managers[0]]
+    assert spare.get_state() is grpc.ChannelConnectivity.READY
+    await opened.close()
+    with pytest.raises(grpc.aio.UsageError, match="closed"):
+        await spare.unary_unary("/test/Call")(b"")

@@ -88,7 +88,7 @@ class Host:
     def agent(self, *managers):
         agent = Agent(
             connect=Connections(
-                lambda addr, *, options=(): grpc.aio.insecure_channel(addr, [*CHANNEL_OPTIONS, *options]), Random(1)
+                lambda addr, *, options=(): grpc.aio.insecure_channel(addr, [*CHANNEL_OPTIONS, *options])
             ).connect,
             managers=managers,
             executor=FakeExecutor(),

@@ -3,14 +3,19 @@
 The ids in the test names refer to docs/swarm-behaviour.md.
 """
 
+import asyncio
+
 import pytest
 
-from core.clock import SECOND
+from core.clock import SECOND, ManualClock
 from manager.config import TIMING
 from manager.dispatcher.info import cluster_info
-from manager.dispatcher.liveness import Liveness, heartbeat_period, reconnection_spread
+from manager.dispatcher.liveness import Liveness, LivenessMonitor, heartbeat_period, reconnection_spread
 from manager.dispatcher.nodes import RegistrationLimit
+from manager.dispatcher.writes import WriteQueue
 from manager.store import Store
+from tests.support.one_manager import OneManager
+from tests.support.waiting import eventually
 
 T0 = 1_000 * SECOND
 
@@ -135,3 +140,20 @@ def test_DSP_02_fourth_registration_within_eight_seconds_is_refused() -> None:
     assert registrations.admit("n1", T0 + 9 * SECOND), "a failed registration must not count"
     registrations.forget("n1")
     assert registrations.admit("n1", T0 + 9 * SECOND)
+
+
+async def test_busy_manager_reads_waiting_heartbeats_before_it_marks_nodes_as_down() -> None:
+    clock, liveness, overdue = ManualClock(T0), Liveness(SECOND), []
+    liveness.heartbeat("alive", T0)
+    liveness.heartbeat("lost", T0)
+    clock.advance(3 * SECOND)
+
+    async def catch_up() -> None:
+        liveness.heartbeat("alive", clock.now())
+
+    monitor = LivenessMonitor(liveness, WriteQueue(OneManager(clock).replicator), clock, catch_up, overdue.append)
+    running = asyncio.create_task(monitor.run())
+    await eventually("a node is overdue", lambda: overdue)
+    running.cancel()
+    await asyncio.wait([running])
+    assert overdue == ["lost"]

@@ -55,7 +55,7 @@ async def real_agent(
 ) -> AsyncIterator[Agent]:
     credentials = leader.issuer.credentials(node_id, cluster_id=leader.cluster.id)
     agent = Agent(
-        connect=Connections(credentials.channel, Random(1)).connect,
+        connect=Connections(credentials.channel).connect,
         managers=[leader.addr],
         executor=executor,
         database=MemoryDatabase(),

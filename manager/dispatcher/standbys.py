@@ -1,0 +1,42 @@
+"""Standby sessions: registrations that a follower holds until it becomes the leader."""
+
+import asyncio
+from collections.abc import Collection
+from typing import Any
+
+from manager.dispatcher.session import WakeQueue
+
+
+class Standbys:
+    """Each node has at most one standby session on this manager."""
+
+    def __init__(self) -> None:
+        self._turns: dict[str, asyncio.Event] = {}
+        self._queue = WakeQueue()
+
+    async def wait(self, node_id: str, asked: "asyncio.Future[Any]") -> None:
+        """Wait for the node's turn after `release`. Before `release`, also return when `asked` is done, or when the
+        node opens another standby session."""
+        turn = asyncio.Event()
+
+        def answer(_: object) -> None:
+            if self._turns.get(node_id) is turn:
+                turn.set()
+
+        if node_id in self._turns:
+            self._turns[node_id].set()
+        self._turns[node_id] = turn
+        asked.add_done_callback(answer)
+        try:
+            await turn.wait()
+        finally:
+            asked.remove_done_callback(answer)
+            if self._turns.get(node_id) is turn:
+                del self._turns[node_id]
+
+    def release(self) -> Collection[str]:
+        """End all waits, a batch at a time. Return the ids of their nodes."""
+        turns, self._turns = self._turns, {}
+        for turn in turns.values():
+            self._queue.wake(turn)
+        return set(turns)

@@ -1,0 +1,148 @@
+"""The agent's standby sessions with simulated managers, in simulated time."""
+
+import asyncio
+
+import pytest
+
+from core.clock import SECOND
+from core.errors import NotLeader, Unavailable
+from core.model import TaskState
+from tests.support.tasks import make_task
+from worker.database import MemoryDatabase, SessionTimes
+from worker.standby import CHECK_SPREADS
+
+M1, M2, M3 = MANAGERS = ("m1:2377", "m2:2377", "m3:2377")
+SPREAD = 2
+CHECK = CHECK_SPREADS * SPREAD + 1
+"""Within this number of seconds, the agent checks its standby sessions."""
+
+
+def welcome(session, term, managers=MANAGERS, spread=SPREAD):
+    session.welcome(managers, spread * SECOND // 2 or SECOND, spread * SECOND, term)
+
+
+async def standby_at(cluster, addr):
+    session = await cluster.managers[addr].session()
+    assert session.received[0].register.standby
+    session.connect()
+    await asyncio.sleep(0.1)
+    return session
+
+
+@pytest.fixture
+async def sessions(cluster, start_agent):
+    """Return the agent, its session with the leader m1 of term 5, and its standby sessions with m2 and m3."""
+    database = MemoryDatabase()
+    database.put_session_times(SessionTimes(SPREAD / 2, SPREAD))
+    agent = start_agent(database=database)
+    first = await cluster.managers[M1].session()
+    welcome(first, term=5)
+    await asyncio.sleep(CHECK)
+    second, third = [await standby_at(cluster, addr) for addr in (M2, M3)]
+    return agent, first, second, third
+
+
+async def test_agent_of_a_small_cluster_has_no_standby_sessions(cluster, start_agent):
+    start_agent()
+    welcome(await cluster.managers[M1].session(), term=1, spread=0)
+    await asyncio.sleep(3600)
+    assert cluster.dialled == [M1]
+
+
+async def test_standby_sessions_send_no_heartbeats_and_are_opened_once(cluster, sessions):
+    _, _, second, third = sessions
+    await asyncio.sleep(3 * CHECK)
+    assert cluster.dialled == [M1, M2, M3]
+    assert len(second.received) == len(third.received) == 1
+
+
+async def test_new_leader_takes_over_while_the_old_one_is_silent(cluster, sessions):
+    agent, first, second, third = sessions
+    welcome(third, term=6)
+    third.complete(make_task())
+    await third.until(lambda session: any(s.state is TaskState.RUNNING for s in session.statuses().values()))
+    assert first.cancelled
+    assert not second.cancelled
+    assert agent.managers[0] == M3
+    assert cluster.dialled == [M1, M2, M3]
+    assert third.count("register") == 1
+    await standby_at(cluster, M1)
+
+
+async def test_new_leader_takes_over_while_the_agent_asks_another_manager(cluster, sessions):
+    agent, first, second, third = sessions
+    first.fail(Unavailable("the connection broke"))
+    await second.until(lambda session: session.count("heartbeat"))
+    welcome(third, term=6)
+    await asyncio.sleep(0.1)
+    assert second.cancelled
+    assert (agent.connected, agent.managers[0]) == (True, M3)
+
+
+@pytest.mark.parametrize("term", [0, 4, 5])
+async def test_answer_of_an_earlier_leader_is_ignored(sessions, executor, term):
+    _, first, second, _ = sessions
+    welcome(second, term)
+    second.complete(make_task())
+    await asyncio.sleep(1)
+    assert (first.cancelled, second.cancelled, executor.containers) == (False, True, {})
+
+
+async def test_only_the_newest_of_two_leaders_is_followed(sessions, executor):
+    agent, _, second, third = sessions
+    welcome(second, term=6)
+    welcome(third, term=7)
+    await asyncio.sleep(1)
+    assert (second.cancelled, third.cancelled, agent.managers[0]) == (True, False, M3)
+
+
+async def test_agent_without_a_session_asks_the_followers_on_its_standby_sessions(cluster, sessions):
+    agent, first, second, third = sessions
+    first.fail(Unavailable("the connection broke"))
+    await second.until(lambda session: session.count("heartbeat"))
+    second.fail(NotLeader(M3))
+    await third.until(lambda session: session.count("heartbeat"))
+    welcome(third, term=6)
+    await asyncio.sleep(0.1)
+    assert (agent.connected, agent.managers[0]) == (True, M3)
+    assert cluster.dialled == [M1, M2, M3]
+
+
+async def test_refused_standby_session_is_opened_again_at_the_next_check(cluster, sessions):
+    agent, _, second, _ = sessions
+    second.fail(NotLeader(M1))  # the answer of an older version
+    await asyncio.sleep(CHECK / 10)
+    await standby_at(cluster, M2)
+    assert agent.connected
+
+
+@pytest.mark.parametrize("change", ["reconnect", "trust_changed"])
+async def test_standby_sessions_end_when_the_registration_changes(sessions, change):
+    agent, _, second, third = sessions
+    getattr(agent, change)()
+    await asyncio.sleep(0.1)
+    assert second.cancelled
+    assert third.cancelled
+
+
+async def test_standby_session_with_a_former_manager_ends(sessions):
+    _, first, second, third = sessions
+    first.send(info={"managers": [{"addr": M1}, {"addr": M3}], "reconnection_spread": SPREAD * SECOND})
+    await asyncio.sleep(CHECK)
+    assert (second.cancelled, third.cancelled) == (True, False)
+
+
+async def test_standby_sessions_are_replaced_after_the_cluster_has_grown(cluster, sessions):
+    _, first, second, _ = sessions
+    managers = [{"addr": addr} for addr in MANAGERS]
+    first.send(info={"managers": managers, "heartbeat_period": 3 * SECOND, "reconnection_spread": 6 * SECOND})
+    await standby_at(cluster, M2)
+    assert second.cancelled
+    assert cluster.ping_times[-1] == 6
+
+
+async def test_leaving_node_ends_its_standby_sessions(sessions):
+    agent, _, second, third = sessions
+    await agent.leave()
+    assert second.cancelled
+    assert third.cancelled

@@ -1,0 +1,194 @@
+"""Standby sessions: in a large cluster, the agent also registers with the managers that do not lead.
+
+Such a manager answers when it becomes the leader. So the agent need not search for the new leader, and the new leader
+need not accept thousands of connections and check their certificates.
+"""
+
+import asyncio
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
+from random import Random
+from typing import Any
+
+import grpc
+
+from core.errors import PyswarmError
+from core.logs import logger
+from proto import dispatcher_pb2 as pb
+from worker.connections import OPENING_TIME, are_similar, session_timeouts
+from worker.database import SessionTimes
+from worker.link import Connect, Dispatcher, Timeouts
+
+CHECK_SPREADS = 50.0
+"""The longest time between two checks of the standby sessions, in multiples of `SessionTimes.reconnection_spread`. This
+is 0.1 s for each node of the cluster, because each new connection costs a manager a TLS handshake."""
+_TOLERANCE = 1.25
+"""Standby sessions whose time-outs differ by more than this factor are replaced, because the cluster has grown."""
+
+log = logger("worker.session")
+
+
+class Standbys:
+    """Keeps a standby session with each manager but the leader.
+
+    `registration` returns the node's present registration. `on_leader` gets the address of a manager that has become
+    the leader and has accepted the node. The agent must then call `connect` with this address.
+    """
+
+    def __init__(
+        self,
+        connect: Connect,
+        registration: Callable[[], pb.Register],
+        on_leader: Callable[[str], None],
+        rng: Random,
+        check_spreads: float = CHECK_SPREADS,
+    ) -> None:
+        self.term = 0
+        """The Raft term of the newest leader that has accepted this node."""
+        self._connect = connect
+        self._registration = registration
+        self._on_leader = on_leader
+        self._rng = rng
+        self._check_spreads = check_spreads
+        self._managers: tuple[str, ...] = ()
+        self._times = SessionTimes(0, 0)
+        self._is_large = asyncio.Event()
+        self._used = ""
+        """The address of the last call of `connect`."""
+        self._standbys: dict[str, _Standby] = {}
+
+    def follow(self, managers: Iterable[str], times: SessionTimes) -> None:
+        """Set the addresses of all managers, and the times that the leader has sent."""
+        self._managers = tuple(managers) if times.reconnection_spread else ()
+        self._times = times
+        if times.reconnection_spread:
+            self._is_large.set()
+        else:
+            self._is_large.clear()
+            self.close()
+
+    def close(self) -> None:
+        """End all standby sessions. Call this when the node's certificate or registration has changed."""
+        for addr in list(self._standbys):
+            self._close(addr)
+
+    async def run(self) -> None:
+        """Open missing standby sessions, and replace outdated ones, until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            while True:
+                await self._is_large.wait()
+                longest = self._check_spreads * self._times.reconnection_spread
+                await asyncio.sleep(self._rng.uniform(longest / 3, longest))
+                timeouts = session_timeouts(OPENING_TIME, *self._times)
+                for addr, standby in list(self._standbys.items()):
+                    if addr not in self._managers or not are_similar(standby.timeouts, timeouts, _TOLERANCE):
+                        self._close(addr)
+                for addr in self._managers:
+                    if addr != self._used and addr not in self._standbys:
+                        standby = self._standbys[addr] = _Standby(timeouts)
+                        standby.holder = group.create_task(self._hold(addr, standby))
+
+    @asynccontextmanager
+    async def connect(self, addr: str, timeouts: Timeouts) -> AsyncIterator[Dispatcher]:
+        """Implement `worker.link.Connect`. If the manager has a standby session, the new session continues it."""
+        self._used = addr
+        for other, standby in list(self._standbys.items()):
+            # An answer that is not used now would be outdated later.
+            if not standby.is_open if other == addr else standby.is_answered:
+                self._close(other)
+        if addr not in self._standbys:
+            async with self._connect(addr, timeouts) as dispatcher:
+                yield dispatcher
+            return
+        standby = self._standbys.pop(addr)
+        try:
+            yield standby
+        finally:
+            standby.cancel()
+            await asyncio.wait([standby.holder])
+
+    def _close(self, addr: str) -> None:
+        self._standbys.pop(addr).holder.cancel()
+
+    async def _hold(self, addr: str, standby: "_Standby") -> None:
+        """Hold the connection until the standby session is refused, or the session that continues it has ended."""
+        try:
+            async with self._connect(addr, standby.timeouts) as dispatcher, standby.opened(dispatcher):
+                term = await standby.register(self._registration())
+                if self._standbys.get(addr) is standby:
+                    if term <= self.term:  # a refusal, or a leader that has been replaced already
+                        del self._standbys[addr]
+                        return
+                    self.term = term
+                    self._on_leader(addr)
+                await standby.ended.wait()
+        except (PyswarmError, grpc.aio.AioRpcError, asyncio.InvalidStateError) as error:
+            log.debug("no standby session", addr=addr, reason=str(error))
+        except Exception:
+            log.exception("a standby session failed unexpectedly", addr=addr)
+        finally:
+            if self._standbys.get(addr) is standby:
+                del self._standbys[addr]
+
+
+class _Standby:
+    """One standby session. It implements `Dispatcher` and `Stream` for the session that continues it."""
+
+    holder: "asyncio.Task[None]"
+
+    def __init__(self, timeouts: Timeouts) -> None:
+        self.timeouts = timeouts
+        self.is_open = False
+        """Whether the registration is sent."""
+        self.ended = asyncio.Event()
+        self._answer: asyncio.Task[Any] | None = None
+        """Reads the manager's first message. None after `read` has returned this message."""
+
+    @property
+    def is_answered(self) -> bool:
+        return self._answer is not None and self._answer.done()
+
+    @asynccontextmanager
+    async def opened(self, dispatcher: Dispatcher) -> AsyncIterator[None]:
+        self._dispatcher = dispatcher
+        self._call = dispatcher.Session()
+        try:
+            yield
+        finally:
+            self.cancel()
+
+    async def register(self, registration: pb.Register) -> int:
+        """Wait until the manager leads, and return its term. Return 0 if the manager ends the stream."""
+        registration.standby = True
+        await self._call.write(pb.AgentMessage(register=registration))
+        self.is_open = True
+        answer = self._answer = asyncio.create_task(self._call.read())
+        await asyncio.wait([answer])
+        if answer.cancelled() or answer.exception() or not isinstance(answer.result(), pb.DispatcherMessage):
+            return 0
+        term: int = answer.result().welcome.term
+        return term
+
+    def Session(self) -> "_Standby":
+        return self
+
+    def PublishLogs(self, requests: AsyncIterable[pb.PublishLogsRequest]) -> Awaitable[pb.PublishLogsResponse]:
+        return self._dispatcher.PublishLogs(requests)
+
+    async def write(self, request: pb.AgentMessage) -> None:
+        """Send the message. In place of a second registration, send a heartbeat, which a follower must answer."""
+        if not request.HasField("register"):
+            await self._call.write(request)
+        elif not self.is_answered:
+            with suppress(asyncio.InvalidStateError):  # the stream has just ended; `read` raises the reason
+                await self._call.write(pb.AgentMessage(heartbeat=pb.Heartbeat()))
+
+    async def read(self) -> Any:
+        answer, self._answer = self._answer, None
+        return await (self._call.read() if answer is None else answer)
+
+    def cancel(self) -> bool:
+        self.ended.set()
+        if self._answer is not None:
+            self._answer.cancel()
+        return self._call.cancel()

@@ -126,7 +126,7 @@ def _codec(kind: Any, leave_out: str = "") -> tuple[_Encode, _Decode]:
     encoders: list[tuple[str, Any, _Encode | None]] = []
     decoders: dict[str, _Decode | None] = {}
     absent: dict[str, Any] = {}
-    """The values of absent fields, if they are not the dataclass's defaults."""
+    """The values of absent fields; only those that differ from the dataclass's defaults."""
     for field in dataclasses.fields(kind):
         if field.metadata.get("shared") or field.name == leave_out:
             continue

@@ -22,7 +22,7 @@ _MOST_BYTES = 4096
 
 
 class EventLoop(uvloop.Loop):
-    """Empties gRPC's socket in each iteration. If gRPC stops using such a socket, this class has no effect."""
+    """Empties gRPC's socket in each iteration. With a version of gRPC that has no such socket, this has no effect."""
 
     def add_reader(self, fd: Any, callback: Callable[..., Any], *args: Any) -> None:  # type: ignore[override]
         if isinstance(callback, partial) and getattr(callback.func, "__qualname__", "") == _GRPC_HANDLER:
@@ -45,7 +45,7 @@ async def catch_up_with_grpc() -> None:
 
 
 def _handle_grpc_events(signals: socket.socket, handle: Callable[[], None]) -> None:
-    """Read all bytes but one, which `handle` reads. `handle` then handles all queued events."""
+    """Read all bytes but the last. Then call gRPC's handler, which reads one byte and processes all queued events."""
     with suppress(BlockingIOError):  # the loop of another thread has read the bytes
         waiting = len(signals.recv(_MOST_BYTES, socket.MSG_PEEK))
         if waiting > 1:

@@ -114,8 +114,8 @@ class Register(_message.Message):
     accepts_following: _builtins.bool
     """the node handles `DispatcherMessage.following`"""
     standby: _builtins.bool
-    """A follower answers only when it becomes the leader, or when the agent sends another message. A leader refuses the
-    registration. Older managers ignore this field.
+    """A follower answers only when it becomes the leader, or when the agent sends another message. A manager that
+    leads already refuses the registration. Older managers ignore this field.
     """
     @_builtins.property
     def description(self) -> _model_pb2.NodeDescription: ...

@@ -28,7 +28,8 @@ _ANSWER_SPREADS = 3
 """In large clusters, managers may answer pings after this multiple of `SessionTimes.reconnection_spread`: 60 s in a
 cluster of 10,000 nodes. A new leader cannot answer earlier, and new connections would cost it even more time. The loss
 of a manager's host is noticed earlier, because its kernel does not acknowledge the ping."""
-_NEVER = 2**31 - 1
+_UNUSED_LIMIT = 1800
+"""Seconds after which gRPC closes a connection without a session."""
 
 
 def session_timeouts(connection: float, heartbeat_period: float, spread: float, patience: int = 1) -> Timeouts:
@@ -128,7 +129,8 @@ class _Connection:
             ("grpc.keepalive_permit_without_calls", int(timeouts.is_patient)),
             # These probes are pings too, and may take longer than the time-out on a slow network.
             ("grpc.http2.bdp_probe", 0),
-            ("grpc.client_idle_timeout_ms", _NEVER),
+            # Otherwise, a spare connection to a removed manager would be opened again and again.
+            ("grpc.client_idle_timeout_ms", 1000 * _UNUSED_LIMIT),
         )
         self._channel = channel(addr, options=options)
         self._log_channel: grpc.aio.Channel | None = None

@@ -12,7 +12,7 @@ from typing import Any
 
 import grpc
 
-from core.errors import PyswarmError
+from core.errors import PyswarmError, Unavailable
 from core.logs import logger
 from proto import dispatcher_pb2 as pb
 from worker.connections import OPENING_TIME, are_similar, session_timeouts
@@ -20,8 +20,8 @@ from worker.database import SessionTimes
 from worker.link import Connect, Dispatcher, Timeouts
 
 CHECK_SPREADS = 50.0
-"""The longest time between two checks of the standby sessions, in multiples of `SessionTimes.reconnection_spread`. This
-is 0.1 s for each node of the cluster, because each new connection costs a manager a TLS handshake."""
+"""The longest time between two checks of the standby sessions, in multiples of `SessionTimes.reconnection_spread`:
+100 s for 1,000 nodes. The time grows with the cluster, so that a manager gets about 15 new connections in a second."""
 _TOLERANCE = 1.25
 """Standby sessions whose time-outs differ by more than this factor are replaced, because the cluster has grown."""
 
@@ -44,7 +44,8 @@ class Standbys:
         check_spreads: float = CHECK_SPREADS,
     ) -> None:
         self.term = 0
-        """The Raft term of the newest leader that has accepted this node."""
+        """The Raft term of the newest leader that has accepted this node. 0 for an older version of pyswarm, which
+        would mistake a standby session for a normal one."""
         self._connect = connect
         self._registration = registration
         self._on_leader = on_leader
@@ -52,19 +53,20 @@ class Standbys:
         self._check_spreads = check_spreads
         self._managers: tuple[str, ...] = ()
         self._times = SessionTimes(0, 0)
-        self._is_large = asyncio.Event()
+        self._are_wanted = asyncio.Event()
         self._used = ""
         """The address of the last call of `connect`."""
         self._standbys: dict[str, _Standby] = {}
 
     def follow(self, managers: Iterable[str], times: SessionTimes) -> None:
         """Set the addresses of all managers, and the times that the leader has sent."""
-        self._managers = tuple(managers) if times.reconnection_spread else ()
+        are_wanted = times.reconnection_spread > 0 and self.term > 0
+        self._managers = tuple(managers) if are_wanted else ()
         self._times = times
-        if times.reconnection_spread:
-            self._is_large.set()
+        if are_wanted:
+            self._are_wanted.set()
         else:
-            self._is_large.clear()
+            self._are_wanted.clear()
             self.close()
 
     def close(self) -> None:
@@ -76,7 +78,7 @@ class Standbys:
         """Open missing standby sessions, and replace outdated ones, until cancelled."""
         async with asyncio.TaskGroup() as group:
             while True:
-                await self._is_large.wait()
+                await self._are_wanted.wait()
                 longest = self._check_spreads * self._times.reconnection_spread
                 await asyncio.sleep(self._rng.uniform(longest / 3, longest))
                 timeouts = session_timeouts(OPENING_TIME, *self._times)
@@ -93,14 +95,16 @@ class Standbys:
         """Implement `worker.link.Connect`. If the manager has a standby session, the new session continues it."""
         self._used = addr
         for other, standby in list(self._standbys.items()):
-            # An answer that is not used now would be outdated later.
-            if not standby.is_open if other == addr else standby.is_answered:
+            is_unusable = other == addr and not standby.is_open
+            becomes_outdated = other != addr and standby.is_answered
+            if is_unusable or becomes_outdated:
                 self._close(other)
         if addr not in self._standbys:
             async with self._connect(addr, timeouts) as dispatcher:
                 yield dispatcher
             return
         standby = self._standbys.pop(addr)
+        standby.least_term = self.term
         try:
             yield standby
         finally:
@@ -140,6 +144,8 @@ class _Standby:
         self.timeouts = timeouts
         self.is_open = False
         """Whether the registration is sent."""
+        self.least_term = 0
+        """A leader of an earlier term has been replaced, so its answer is refused."""
         self.ended = asyncio.Event()
         self._answer: asyncio.Task[Any] | None = None
         """Reads the manager's first message. None after `read` has returned this message."""
@@ -176,7 +182,7 @@ class _Standby:
         return self._dispatcher.PublishLogs(requests)
 
     async def write(self, request: pb.AgentMessage) -> None:
-        """Send the message. In place of a second registration, send a heartbeat, which a follower must answer."""
+        """Send the message. Replace a second registration with a heartbeat, which a follower answers with NotLeader."""
         if not request.HasField("register"):
             await self._call.write(request)
         elif not self.is_answered:
@@ -185,7 +191,12 @@ class _Standby:
 
     async def read(self) -> Any:
         answer, self._answer = self._answer, None
-        return await (self._call.read() if answer is None else answer)
+        if answer is None:
+            return await self._call.read()
+        first = await answer
+        if isinstance(first, pb.DispatcherMessage) and first.welcome.term < self.least_term:
+            raise Unavailable("this manager is no longer the leader")
+        return first
 
     def cancel(self) -> bool:
         self.ended.set()

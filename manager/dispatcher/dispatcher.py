@@ -98,18 +98,23 @@ class Dispatcher:
     async def stand_by(
         self, node_id: str, description: NodeDescription, addr: str, asked: "asyncio.Future[Any]"
     ) -> None:
-        """Wait until this manager leads and has time for the node's registration.
+        """Wait until this manager leads. A new leader ends these waits in small batches.
 
-        Raises NotLeader if `asked` is done before this manager leads. Raises Unavailable if this manager leads already,
-        or if the registration has become outdated.
+        `asked` is done when the agent sends another message, to ask for an answer now. A follower then raises
+        NotLeader. Raises Unavailable if this manager leads already, or if the registration has become outdated.
         """
         if self._term is not None:
             raise Unavailable("this manager is the leader: open a normal session")
-        await self._standbys.wait(node_id, asked)
-        if self._term is None:
-            raise self._not_leader()
-        if not is_registered(self._store.node(node_id), description, addr):
-            raise Unavailable(f"node {node_id} is down or has changed since its standby session began: register again")
+        try:
+            await self._standbys.wait(node_id, asked)
+            if self._term is None:
+                raise self._not_leader()
+            if not is_registered(self._store.node(node_id), description, addr):
+                raise Unavailable(f"node {node_id} is down or has changed since it registered: register again")
+        except BaseException:
+            if self._term is not None:
+                self._term.standby_ended(node_id)
+            raise
 
     async def register(
         self, identity: NodeIdentity, description: NodeDescription, addr: str

@@ -79,6 +79,7 @@ class LeaderTerm:
         self._certificates = NodeWriter(store, self._writes)
         self._port_errors = NodeWriter(store, self._writes)
         self._network_errors = NodeWriter(store, self._writes)
+        self._states = NodeWriter(store, self._writes)
         self._cluster = cluster_info(store, members(), timeout_factor)
         self.liveness = Liveness(self._cluster.heartbeat_period)
         self._registrations = RegistrationLimit()
@@ -93,7 +94,7 @@ class LeaderTerm:
         self._ended = False
 
     async def run(self, standbys: Collection[str]) -> None:
-        """`standbys` are the ids of the nodes whose standby sessions wait for their turn."""
+        """Serve until cancelled. `standbys` are the ids of the nodes that have standby sessions with this manager."""
         unwatch = self._store.watch(self._store_changed)
         try:
             async with asyncio.TaskGroup() as group:
@@ -154,6 +155,10 @@ class LeaderTerm:
             self.liveness.disconnected(session.node_id)
             self._on_suspicion()
             self._node_left(session.node_id)
+
+    def standby_ended(self, node_id: str) -> None:
+        """Record that the node's standby session has ended without a registration. The node gets no new tasks."""
+        self._states.update(node_id, partial(nodes.as_unknown, has_connected=self.liveness.has_connected))
 
     def receive(self, session: AgentSession, message: pb.AgentMessage) -> None:
         """Raises InvalidArgument and PermissionDenied."""

@@ -64,16 +64,19 @@ class Liveness:
         """The common deadline is at least this many ns after the newest connection."""
         self._few = 0
 
-    def expect(self, node_ids: Iterable[str], now: int) -> None:
+    def expect(self, node_ids: Iterable[str], now: int, has_standbys: bool = False) -> None:
         """Set a deadline for the nodes that have not connected to this new leader yet.
 
         In a large cluster, the deadline is late while many nodes are missing, because the managers or the network may
         be too busy. Each new connection can extend the deadline, because the other nodes may be waiting for their turn.
+
+        Nodes with standby sessions connect at once. If there are such nodes, the others still get the time to notice
+        that the old leader hangs.
         """
         self._expected = {node_id for node_id in node_ids if node_id not in self._deadlines}
         limit = MISSED * self.period + TAKEOVER_GRACE
         additional = len(self._expected) // _NODES_PER_STEP * TAKEOVER_GRACE_PER_STEP
-        self._earliest = now + limit
+        self._earliest = now + limit + (additional // 2 if has_standbys else 0)
         self._expected_until = now + limit + additional
         self._extension = min(limit, additional)
         self._few = len(self._expected) // _FEW_SHARE
@@ -109,6 +112,9 @@ class Liveness:
 
     def is_alive(self, node_id: str) -> bool:
         return node_id in self._deadlines or node_id in self._expected
+
+    def has_connected(self, node_id: str) -> bool:
+        return node_id in self._deadlines
 
     def is_suspect(self, node_id: str) -> bool:
         return node_id in self._suspects
@@ -167,8 +173,8 @@ class LivenessMonitor:
     async def expect(self, node_ids: Sequence[str], standbys: Collection[str]) -> None:
         """Mark the nodes as UNKNOWN until they connect to this new leader. `standbys` are connected already."""
         unknown = [node_id for node_id in node_ids if node_id not in standbys]
-        await self._set_states(unknown, NodeState.UNKNOWN, "a new leader waits for the node to connect")
-        self._liveness.expect(node_ids, self._clock.now())
+        await self._set_states(unknown, NodeState.UNKNOWN, nodes.NOT_CONNECTED)
+        self._liveness.expect(node_ids, self._clock.now(), bool(standbys))
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as writing:
@@ -192,7 +198,7 @@ class LivenessMonitor:
         yield
         late = int((time() - begin) * SECOND) - expected
         if late > self._liveness.period // 2:
-            log.warning("this manager did not run for a while: extending heartbeat deadlines", seconds=late / SECOND)
+            log.warning("this manager was busy or suspended: extending heartbeat deadlines", seconds=late / SECOND)
             self._liveness.extend_deadlines(late)
 
     def _find(self, now: int) -> list[str]:

@@ -23,6 +23,7 @@ MAX_TEXT = 300
 """The maximum length of an error message from a node, in characters."""
 MAX_PORT_ERRORS = 200
 MAX_NETWORK_ERRORS = 100
+NOT_CONNECTED = "a new leader waits for the node to connect"
 _HOST_NAME = re.compile(
     r"(?=.{1,253}$)[0-9A-Za-z]([0-9A-Za-z-]*[0-9A-Za-z])?(\.[0-9A-Za-z]([0-9A-Za-z-]*[0-9A-Za-z])?)*"
 )
@@ -67,6 +68,13 @@ def is_registered(node: Node | None, description: NodeDescription, addr: str) ->
     if node is None or node.status.state is NodeState.DOWN:
         return False
     return (node.description, node.status.addr) == (description, addr)
+
+
+def as_unknown(node: Node, has_connected: Callable[[str], bool]) -> Node:
+    """Return the node in the state UNKNOWN if it is ready, but has not connected to this leader."""
+    if node.status.state is not NodeState.READY or has_connected(node.id):
+        return node
+    return replace(node, status=NodeStatus(NodeState.UNKNOWN, NOT_CONNECTED, node.status.addr))
 
 
 def with_certificate(node: Node, issuer: str, trust_root: str) -> Node:

@@ -48,8 +48,10 @@ class DispatcherServicer(dispatcher_pb2_grpc.DispatcherServicer):
         session.accepts_streams = first.accepts_streams
         session.accepts_following = first.accepts_following
         session.ports.accepts_changes = first.accepts_ingress_changes
-        reader = asyncio.create_task(_read(term, session, second or anext(requests, None), requests))
-        del first, second, description  # free their memory, because a session can last for months
+        # A second message that has arrived already only asked for an answer.
+        reading = anext(requests, None) if second is None or second.done() else second
+        reader = asyncio.create_task(_read(term, session, reading, requests))
+        del first, second, reading, description  # free their memory, because a session can last for months
         self._logs.node_came(session)
         try:
             async for message in session.messages(term):
@@ -95,7 +97,7 @@ async def _read(
     reading: Awaitable[pb.AgentMessage | None],
     requests: AsyncIterator[pb.AgentMessage],
 ) -> None:
-    """Handle the result of `reading`, and then all further `requests`."""
+    """Handle the agent's messages. `reading` waits for the next message of `requests`."""
     try:
         while (request := await reading) is not None:
             for message in separated(request):

@@ -15,8 +15,10 @@ class Standbys:
         self._queue = WakeQueue()
 
     async def wait(self, node_id: str, asked: "asyncio.Future[Any]") -> None:
-        """Wait for the node's turn after `release`. Before `release`, also return when `asked` is done, or when the
-        node opens another standby session."""
+        """Wait until `release` ends this wait.
+
+        Before `release` is called, the wait also ends when `asked` is done or the node opens another standby session.
+        """
         turn = asyncio.Event()
 
         def answer(_: object) -> None:

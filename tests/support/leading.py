@@ -223,10 +223,18 @@ async def leading(
     clock: Clock | None = None,
     prepare: Callable[[Leader], Any] | None = None,
     timeouts: Timeouts | None = None,
+    peer: Leader | None = None,
 ) -> AsyncIterator[Leader]:
-    """Run the leader of a cluster with the nodes n1 and n2. `prepare` may write to the store before the start."""
+    """Run the leader of a cluster with the nodes n1 and n2. `prepare` may write to the store before the start.
+
+    With `peer`, the cluster has the same id and root certificate as the peer's cluster.
+    """
     leader = Leader(clock or SteadyClock(), timeouts)
-    await leader.create_cluster()
+    if peer is None:
+        await leader.create_cluster()
+    else:
+        leader.issuer = peer.issuer
+        await leader.change(lambda tx: tx.create(peer.cluster))
     for node_id in ("n1", "n2"):
         await leader.add_node(node_id)
     if prepare is not None:

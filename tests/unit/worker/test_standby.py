@@ -7,6 +7,7 @@ import pytest
 from core.clock import SECOND
 from core.errors import NotLeader, Unavailable
 from core.model import TaskState
+from tests.support.dispatcher import FakeManager
 from tests.support.tasks import make_task
 from worker.database import MemoryDatabase, SessionTimes
 from worker.standby import CHECK_SPREADS
@@ -146,3 +147,23 @@ async def test_leaving_node_ends_its_standby_sessions(sessions):
     await agent.leave()
     assert second.cancelled
     assert third.cancelled
+
+
+async def test_agent_has_no_standby_sessions_while_an_older_version_leads(cluster, sessions):
+    _, first, second, third = sessions
+    first.fail(NotLeader("m4:2377"))
+    cluster.managers["m4:2377"] = FakeManager()
+    welcome(await cluster.managers["m4:2377"].session(), term=0)
+    await asyncio.sleep(2 * CHECK)
+    assert (second.cancelled, third.cancelled) == (True, True)
+    assert cluster.dialled == [M1, M2, M3, "m4:2377"]
+
+
+async def test_answer_of_an_earlier_leader_is_refused_even_if_the_agent_has_asked(sessions, executor):
+    agent, first, second, _ = sessions
+    first.fail(Unavailable("the connection broke"))
+    await second.until(lambda session: session.count("heartbeat"))
+    welcome(second, term=4)
+    second.complete(make_task())
+    await asyncio.sleep(0.1)
+    assert (agent.connected, second.cancelled, executor.containers) == (False, True, {})

@@ -16,6 +16,7 @@ from manager.dispatcher.writes import WriteQueue
 from manager.store import Store
 from tests.support.one_manager import OneManager
 from tests.support.waiting import eventually
+from worker.connections import session_timeouts
 
 T0 = 1_000 * SECOND
 
@@ -105,6 +106,18 @@ def test_new_leader_of_a_large_cluster_waits_longer_if_many_nodes_are_missing() 
         liveness.registering(node_id, T0 + 20 * SECOND, spread=0)
     assert liveness.take_overdue(T0 + 47 * SECOND - 1) == []
     assert set(liveness.take_overdue(T0 + 47 * SECOND)) == set(nodes[1_799:])
+
+
+def test_nodes_without_standby_sessions_get_the_time_to_leave_a_hanging_leader() -> None:
+    period, spread = heartbeat_period(SECOND, 1_000), reconnection_spread(1_000)
+    timeouts = session_timeouts(0, period / SECOND, spread / SECOND)
+    liveness = Liveness(period)
+    nodes = [f"n{number}" for number in range(1_000)]
+    liveness.expect(nodes, T0, has_standbys=True)
+    for node_id in nodes[1:]:
+        liveness.registering(node_id, T0, spread)
+    assert liveness.take_overdue(T0 + int((timeouts.ping + timeouts.ping_answer) * SECOND) + spread) == []
+    assert liveness.take_overdue(T0 + 14 * SECOND) == ["n0"]
 
 
 def test_disconnected_node_is_suspect_until_it_reconnects_or_is_forgotten() -> None:

@@ -25,10 +25,11 @@ from core.model import (
     Task,
     TaskState,
 )
-from manager.dispatcher import acks
+from manager.dispatcher import acks, info
 from manager.dispatcher.ingress_state import IngressTable
 from tests.support.leading import WEB, Leader, leading, make_service, make_task
 from tests.support.waiting import eventually
+from worker import agent as agent_module
 from worker.agent import Agent
 from worker.connections import Connections
 from worker.database import MemoryDatabase
@@ -62,8 +63,9 @@ async def real_agent(
         published_ports=NoPublishedPorts(),
         clock=SteadyClock(),
         rng=Random(1),
-        on_info=lambda info: None,
+        on_info=lambda _: None,
         networks=networks,
+        standby_spreads=1,
     )
     running = asyncio.create_task(agent.run())
     try:
@@ -148,6 +150,25 @@ async def test_LOG_01_tail_returns_the_last_lines_of_a_task() -> None:
         ]
         lines = [line async for line in leader.logs.logs(["web"], [], LogOptions(tail=1500))]
         assert [int(line.data) for line in lines] == list(range(500, 2000))
+
+
+async def test_agent_follows_a_new_leader_although_the_old_one_keeps_its_session(monkeypatch) -> None:
+    monkeypatch.setattr(info, "reconnection_spread", lambda nodes: SECOND // 10)
+    monkeypatch.setattr(agent_module, "_RENEWAL_TIME", 0)
+    executor = FakeExecutor("vm1")
+    async with leading() as old, leading(peer=old) as new:
+        await new.resign()
+        old.members += new.members
+        async with real_agent(old, "n1", executor) as agent:
+            await eventually("the agent has a standby session", lambda: new.dispatcher._standbys._turns)
+            node = old.node("n1")
+            new.apply(lambda tx: tx.update(replace(node, meta=tx.node("n1").meta)))
+            new.consensus.leadership = replace(new.consensus.leadership, is_leader=True)
+            new.begin()
+            await new.put(make_service(), make_task("a", "n1"))
+            await eventually("task a runs", lambda: state(new, "a") is TaskState.RUNNING)
+            assert agent.managers[0] == new.addr
+            await eventually("the old session has ended", lambda: not old.dispatcher.sessions)
 
 
 def _backends(leader: Leader) -> list[str]:

@@ -94,10 +94,12 @@ async def test_follower_names_the_leader_when_the_agent_asks():
 async def test_outdated_registration_is_refused(change):
     async with following() as manager, standby(manager) as agent:
         manager.apply(change)
-        before = manager.store.node("n1")
         elect(manager)
         assert "register again" in (await agent.end()).message
-        assert manager.store.node("n1") == before
+        await eventually(
+            "no node is ready", lambda: all(node.status.state is not NodeState.READY for node in manager.store.nodes())
+        )
+        assert not manager.dispatcher.sessions
 
 
 async def test_second_standby_session_of_a_node_replaces_the_first():

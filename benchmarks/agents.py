@@ -48,7 +48,12 @@ class Authority:
 
 
 def run_fleet(
-    authority: Authority, node_ids: Sequence[str], nodes: int, standby_spreads: float, manager: str, prepared: Barrier
+    authority: Authority,
+    node_ids: Sequence[str],
+    nodes: int,
+    standby_spreads: float,
+    managers: Sequence[str],
+    prepared: Barrier,
 ) -> None:
     """Create the agents' certificates, wait at `prepared`, and run the agents over gRPC until the process is killed."""
     configure(level="error")
@@ -59,17 +64,19 @@ def run_fleet(
     prepared.wait()
     with suppress(KeyboardInterrupt):
         os.nice(10)  # the managers get CPU time first, because real agents run on other machines
-        run_on_event_loop(_run_connected(held, manager, nodes, standby_spreads))
+        run_on_event_loop(_run_connected(held, managers, nodes, standby_spreads))
 
 
-async def _run_connected(held: Mapping[str, Credentials], manager: str, nodes: int, standby_spreads: float) -> None:
+async def _run_connected(
+    held: Mapping[str, Credentials], managers: Sequence[str], nodes: int, standby_spreads: float
+) -> None:
     links = {node_id: Connections(credentials.channel).connect for node_id, credentials in held.items()}
-    await run_agents(links, manager, nodes, standby_spreads)
+    await run_agents(links, managers, nodes, standby_spreads)
 
 
 async def run_agents(
     links: Mapping[str, Connect],
-    manager: str,
+    managers: Sequence[str],
     nodes: int,
     standby_spreads: float = CHECK_SPREADS,
 ) -> None:
@@ -82,15 +89,17 @@ async def run_agents(
     times = SessionTimes(period / SECOND, spread / SECOND)
     async with asyncio.TaskGroup() as group:
         for node_id, connect in links.items():
-            group.create_task(_agent(node_id, connect, manager, times, standby_spreads).run())
+            group.create_task(_agent(node_id, connect, managers, times, standby_spreads).run())
 
 
-def _agent(node_id: str, connect: Connect, manager: str, times: SessionTimes, standby_spreads: float) -> Agent:
+def _agent(
+    node_id: str, connect: Connect, managers: Sequence[str], times: SessionTimes, standby_spreads: float
+) -> Agent:
     database = MemoryDatabase()
     database.put_session_times(times)
     return Agent(
         connect=connect,
-        managers=[manager],
+        managers=managers,
         executor=FakeExecutor(hostname=node_id),
         database=database,
         published_ports=NoPublishedPorts(),

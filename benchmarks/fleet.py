@@ -118,7 +118,7 @@ async def leader(agents: int, spec: ClusterSpec | None = None) -> AsyncIterator[
         await manager.start(Founding(cluster, own), ())
         try:
             node_ids = [new_id() for _ in range(agents)]
-            await _add_nodes(manager, node_ids)
+            await add_nodes(manager, [Node(id=node_id) for node_id in node_ids])
             yield manager, authority, node_ids
         finally:
             await manager.stop()
@@ -126,12 +126,16 @@ async def leader(agents: int, spec: ClusterSpec | None = None) -> AsyncIterator[
 
 @asynccontextmanager
 async def agents_in_processes(
-    authority: Authority, node_ids: Sequence[str], processes: int, standby_spreads: float = CHECK_SPREADS
+    authority: Authority,
+    node_ids: Sequence[str],
+    processes: int,
+    standby_spreads: float = CHECK_SPREADS,
+    managers: Sequence[str] = (f"127.0.0.1:{PORT}",),
 ) -> AsyncIterator[Fleet]:
     """Start the agents in other processes, after all of them have their certificates."""
     spawn = multiprocessing.get_context("spawn")
     prepared = spawn.Barrier(processes + 1)
-    common = (len(node_ids), standby_spreads, f"127.0.0.1:{PORT}", prepared)
+    common = (len(node_ids), standby_spreads, managers, prepared)
     shares = [(authority, node_ids[number::processes], *common) for number in range(processes)]
     children = [spawn.Process(target=run_fleet, args=share, daemon=True) for share in shares]
     try:
@@ -150,7 +154,7 @@ async def agents_in_loop(manager: Manager, authority: Authority, node_ids: Seque
     """Connect the agents to the manager without a network."""
     servicer = DispatcherServicer(manager._dispatcher, manager._logs)
     links = {node_id: connect_directly(servicer, authority.credentials(node_id)) for node_id in node_ids}
-    running = asyncio.create_task(run_agents(links, "here", len(links)))
+    running = asyncio.create_task(run_agents(links, ["here"], len(links)))
     try:
         yield []
     finally:
@@ -158,10 +162,10 @@ async def agents_in_loop(manager: Manager, authority: Authority, node_ids: Seque
         await asyncio.wait([running])
 
 
-async def _add_nodes(manager: Manager, node_ids: Sequence[str]) -> None:
-    for begin in range(0, len(node_ids), _BATCH):
-        batch = node_ids[begin : begin + _BATCH]
-        await manager._replicator.update(lambda tx, batch=batch: [tx.create(Node(id=node_id)) for node_id in batch])
+async def add_nodes(manager: Manager, nodes: Sequence[Node]) -> None:
+    for begin in range(0, len(nodes), _BATCH):
+        batch = nodes[begin : begin + _BATCH]
+        await manager._replicator.update(lambda tx, batch=batch: [tx.create(node) for node in batch])
 
 
 async def wait_until(manager: Manager, condition: Callable[[], bool]) -> None:

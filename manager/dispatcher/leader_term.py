@@ -42,6 +42,10 @@ from raft import Member
 
 _ROLE_LIMIT = 5.0
 """Seconds within which a demoted node must reconnect with its new certificate."""
+_HOLD_SPREADS = 10
+"""A new leader holds back assignments for at most this multiple of the result of `reconnection_spread`."""
+_HOLD_CHECK = 0.2
+"""Seconds."""
 
 log = logger("manager.dispatcher")
 
@@ -91,6 +95,8 @@ class LeaderTerm:
         """Delays the stop of tasks until no node sends new connections to their published ports."""
         self.networks = NetworkSync(store, clock, call_later, sessions, self._touch_task)
         self._monitor = LivenessMonitor(self.liveness, self._writes, clock, catch_up, self._heartbeats_missed)
+        self._held: set[str] | None = None
+        """The nodes whose assignments wait until the other nodes have connected; None if assignments do not wait."""
         self._ended = False
 
     async def run(self, standbys: Collection[str]) -> None:
@@ -179,6 +185,9 @@ class LeaderTerm:
                 raise InvalidArgument("this session is already registered: open a new session")
 
     def next_assignments(self, session: AgentSession) -> list[pb.Assignments]:
+        if self._held is not None and any(self._store.tasks_of_node(session.node_id)):
+            self._held.add(session.node_id)
+            return []
         return session.assignments.next(self._store, self._is_released, self.networks.is_connected)
 
     def next_ports(self, session: AgentSession) -> pb.DispatcherMessage | None:
@@ -224,6 +233,23 @@ class LeaderTerm:
         self._drain.begin(self._ingress.version, stopping, alive)
         self.networks.adopt(alive)
         await self._monitor.expect(alive, standbys)
+        if self._cluster.reconnection_spread and not standbys:
+            await self._hold_assignments()
+
+    async def _hold_assignments(self) -> None:
+        """Send no assignments while many nodes connect, as after a power cut.
+
+        Nodes report their lost tasks after their first assignments. The replacement of these tasks would delay the
+        other registrations.
+        """
+        held: set[str] = set()
+        self._held = held
+        end = self._clock.now() + _HOLD_SPREADS * self._cluster.reconnection_spread
+        while (now := self._clock.now()) < end and (not held or self.liveness.are_many_connecting(now)):  # noqa: ASYNC110
+            await asyncio.sleep(_HOLD_CHECK)
+        self._held = None
+        for node_id in held & self._sessions.keys():
+            self._sessions[node_id].send_assignments()
 
     def _heartbeats_missed(self, node_id: str) -> None:
         self._close(node_id, Unavailable("the node's heartbeats did not arrive in time"))

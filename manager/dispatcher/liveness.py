@@ -63,6 +63,8 @@ class Liveness:
         self._extension = 0
         """The common deadline is at least this many ns after the newest connection."""
         self._few = 0
+        self._connected_at = 0
+        """When the last expected node has connected (ns)."""
 
     def expect(self, node_ids: Iterable[str], now: int, has_standbys: bool = False) -> None:
         """Set a deadline for the nodes that have not connected to this new leader yet.
@@ -113,6 +115,10 @@ class Liveness:
     def is_alive(self, node_id: str) -> bool:
         return node_id in self._deadlines or node_id in self._expected
 
+    def are_many_connecting(self, now: int) -> bool:
+        """Return whether many nodes have not connected to this new leader yet, and one has connected recently."""
+        return len(self._expected) > self._few and now - self._connected_at < self.period
+
     def has_connected(self, node_id: str) -> bool:
         return node_id in self._deadlines
 
@@ -144,6 +150,7 @@ class Liveness:
     def _connected(self, node_id: str, now: int) -> None:
         if node_id in self._expected:
             self._expected.discard(node_id)
+            self._connected_at = now
             earliest = self._earliest if len(self._expected) <= self._few else self._expected_until
             self._expected_until = max(earliest, now + self._extension)
 

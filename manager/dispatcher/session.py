@@ -168,6 +168,10 @@ class AgentSession:
     def touch(self, task_id: str) -> None:
         """Check the task's assignment again, and send what has changed."""
         self.assignments.touch(task_id)
+        self.send_assignments()
+
+    def send_assignments(self) -> None:
+        """Send what has changed in the node's tasks."""
         self._assignments_due = True
         self._wake()
 

@@ -179,6 +179,10 @@ class LargeCluster:
             agent.cancel()
         await asyncio.wait(self._agents)
 
+    def remove_containers(self) -> None:
+        for executor in self._executors.values():
+            executor.containers.clear()
+
     def _agent(self, node_id: str) -> Agent:
         @asynccontextmanager
         async def connect(addr: str, timeouts: Timeouts) -> AsyncIterator[_Link]:

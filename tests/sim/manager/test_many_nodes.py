@@ -9,12 +9,13 @@ import asyncio
 import logging
 import os
 from collections.abc import Iterator
+from dataclasses import astuple
 
 import pytest
 import structlog
 
 from core.clock import SECOND
-from core.model import Node, NodeState, Task
+from core.model import Node, NodeState, Task, TaskState
 from manager.dispatcher.liveness import reconnection_spread
 from manager.store import Commit, EventKind
 from tests.support.large_cluster import ADDRESSES, Costs, LargeCluster
@@ -92,6 +93,34 @@ async def lose_leader_and_all_daemons() -> None:
     await cluster.stop_agents()
 
 
+async def lose_all_containers() -> int:
+    """Simulate a power cut, and wait until all tasks run again. Return the number of sessions at the first failure."""
+    cluster = LargeCluster(NODES, Costs(*(cost / 2 for cost in astuple(SLOW))))
+    await cluster.found()
+    cluster.elect(ADDRESSES[0])
+    cluster.start_agents()
+    await settle(cluster, Disturbances(cluster))
+    await cluster.create_service("first", NODES)
+    await settle(cluster, Disturbances(cluster))
+    cluster.elect("")
+    await cluster.stop_agents()
+    cluster.remove_containers()
+    cluster.elect(ADDRESSES[1])
+    cluster.start_agents()
+    sessions_at_failures = []
+
+    def observe(commit: Commit) -> None:
+        tasks = [event.object for event in commit.events if isinstance(event.object, Task)]
+        if any(task.status.state is TaskState.FAILED for task in tasks):
+            sessions_at_failures.append(len(cluster.managers[ADDRESSES[1]].dispatcher.sessions))
+
+    cluster.store.watch(observe)
+    await asyncio.sleep(60)
+    assert cluster.is_complete()
+    await cluster.stop_agents()
+    return sessions_at_failures[0]
+
+
 @pytest.fixture
 def no_logs() -> Iterator[None]:
     """Drop log messages, which would need much of the test's CPU time."""
@@ -106,3 +135,10 @@ def no_logs() -> Iterator[None]:
 def test_no_node_is_down_and_no_task_moves_when_the_leader_changes_and_when_all_daemons_restart() -> None:
     with asyncio.Runner(loop_factory=ProgramLoop) as runner:
         runner.run(lose_leader_and_all_daemons())
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.usefixtures("no_logs")
+def test_nodes_connect_before_lost_tasks_are_replaced_after_a_power_cut() -> None:
+    with asyncio.Runner(loop_factory=ProgramLoop) as runner:
+        assert runner.run(lose_all_containers()) > 0.8 * NODES

@@ -1,6 +1,7 @@
 """The configuration of a manager."""
 
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 
 from core.clock import MILLISECOND, SECOND
@@ -16,6 +17,23 @@ TIMING = Timing(
 """The Raft timing. The time-outs are longer than the defaults, because a manager shares its machine with Docker. While
 many containers start, a process can wait half a second for the processor or the disk. This must not cause an
 election."""
+_TASKS_PER_FACTOR = 25_000
+_TASKS_PER_NODE = 10
+_LARGEST_FACTOR = 8
+
+
+@cache
+def _timing(timeout_factor: int, size_factor: int) -> Timing:
+    return TIMING.with_longer_timeouts(timeout_factor).for_long_pauses(size_factor)
+
+
+def timing_for(timeout_factor: int, nodes: int, tasks: int) -> Timing:
+    """Return the Raft timing for a cluster of this size.
+
+    A new leader reads all nodes and tasks, and sends no heartbeats meanwhile. In a large cluster, this takes seconds.
+    With the normal time-outs, each new leader would be replaced before it is ready.
+    """
+    return _timing(timeout_factor, min(_LARGEST_FACTOR, 1 + (tasks + _TASKS_PER_NODE * nodes) // _TASKS_PER_FACTOR))
 
 
 @dataclass(frozen=True)

@@ -21,7 +21,7 @@ from identity.model import NodeIdentity
 from manager.attachments import AttachmentsServicer
 from manager.backup import write_copy
 from manager.ca import Authority, NodeCAService, authorize, bootstrap_server, only_root
-from manager.config import TIMING, Founding, ManagerConfig
+from manager.config import Founding, ManagerConfig, timing_for
 from manager.control import Control, RoutedControl, add_control_to_server
 from manager.controllers import new_controllers
 from manager.dispatcher import Dispatcher, DispatcherServicer
@@ -66,7 +66,7 @@ class Manager:
                 credentials,
                 self.store,
                 bootstrap=founding,
-                timing=TIMING.with_longer_timeouts(credentials.timeout_factor),
+                timing=timing_for(credentials.timeout_factor, *self.store.size()),
                 unlock_key=key,
             ),
         )
@@ -107,6 +107,7 @@ class Manager:
         self._announcing: asyncio.Task[None] | None = None
         self._led = asyncio.Event()
         self._watch_cluster(self._follow_settings)
+        self.store.watch(self._follow_size)
         self._unwatch = self._raft.watch_leadership(self._follow)
 
     @property
@@ -234,6 +235,9 @@ class Manager:
             spec = self.store.cluster.spec
             self._raft.set_snapshots(spec.snapshot_interval, spec.keep_old_snapshots)
             self._raft.levels.required = level_of(self.store)
+
+    def _follow_size(self, commit: Commit) -> None:
+        self._raft.set_timing(timing_for(self._credentials.timeout_factor, *self.store.size()))
 
     # -- leadership
 

@@ -103,6 +103,11 @@ class Timing:
             hand_over=factor * self.hand_over,
         )
 
+    def for_long_pauses(self, factor: int) -> "Timing":
+        """Return the timing for members whose event loops pause for a long time. A crashed leader is replaced as soon
+        as before, because its connections break."""
+        return replace(self.with_longer_timeouts(factor), answer=self.answer, request=factor * self.request)
+
     @property
     def lease(self) -> int:
         """A follower grants no votes for this time after a message from the leader."""

@@ -210,6 +210,13 @@ class RaftNode:
         """
         self._algorithm.post(ev.SnapshotSettings(every, older))
 
+    def set_timing(self, timing: Timing) -> None:
+        """Replace the time-outs. `timing` must have the same heartbeat."""
+        if timing != self._timing:
+            self._timing = self._proposals.timing = timing
+            self._mailbox.stuck_after = timing.silence
+            self._algorithm.post(ev.NewTiming(timing))
+
     async def _hand_over(self) -> None:
         own_term = self._standing.status.term
         self._algorithm.post(ev.HandOver())

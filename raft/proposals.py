@@ -82,7 +82,7 @@ class Proposals:
         self._standing = standing
         self._applier = applier
         self._algorithm = algorithm
-        self._timing = timing
+        self.timing = timing
         self._waiters = Waiters()
         self._reads: dict[int, asyncio.Future[None]] = {}
         """The futures of the waiting read barriers, by ticket (a random number)."""
@@ -95,7 +95,7 @@ class Proposals:
         future, new = self._waiters.add(event.request_id)
         if new:
             self._algorithm.post(event)
-        done, _ = await asyncio.wait((future,), timeout=self._timing.request / SECOND)
+        done, _ = await asyncio.wait((future,), timeout=self.timing.request / SECOND)
         if not done:
             situation = self._standing.describe()
             raise UnknownOutcome(f"the change was not confirmed in time ({situation}). {_MAY_BE_MADE_LATER}")
@@ -104,7 +104,7 @@ class Proposals:
     async def change(self, change: Change) -> None:
         """Change the members. Retries while another change is pending."""
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + self._timing.request / SECOND
+        deadline = loop.time() + self.timing.request / SECOND
         while True:
             try:
                 await self.propose(ev.ProposeChange(secrets.token_bytes(16), change))
@@ -127,7 +127,7 @@ class Proposals:
         readable = self._reads[ticket] = asyncio.get_running_loop().create_future()
         self._algorithm.post(ev.Confirm(ticket))
         try:
-            async with asyncio.timeout(self._timing.silence / SECOND):
+            async with asyncio.timeout(self.timing.silence / SECOND):
                 await readable
         except TimeoutError:
             raise self._standing.no_answer() from None

@@ -36,7 +36,7 @@ def cluster_info(view: View, members: Iterable[Member], timeout_factor: int) -> 
     cluster = view.cluster
     spec = cluster.spec if cluster is not None else ClusterSpec()
     root = signing(cluster.root_ca) if cluster is not None else None
-    nodes = sum(1 for _ in view.nodes())
+    nodes, _ = view.size()
     return ClusterInfo(
         managers=tuple((member.node_id, member.addr) for member in members),
         root_ca=root.trusted if root is not None else b"",

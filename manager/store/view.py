@@ -49,6 +49,10 @@ class View:
     def nodes(self) -> Iterable[Node]:
         return self._tables.nodes.values()
 
+    def size(self) -> tuple[int, int]:
+        """Return the numbers of nodes and tasks."""
+        return len(self._tables.nodes), len(self._tables.tasks)
+
     def services(self) -> Iterable[Service]:
         return self._tables.services.values()
 

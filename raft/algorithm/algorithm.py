@@ -329,6 +329,9 @@ class Algorithm:
                 self._snapshot_sent(event)
             case ev.RotateKey():
                 self._rotation.begin(event.unlock_key, event.done)
+            case ev.NewTiming():
+                self._elections.set_timing(event.timing)
+                self._silent_followers.limit = event.timing.silence
             case ev.SnapshotSettings():
                 self._core.snapshot_every(event.entries)
                 self._snapshots.keep_older(event.older)

@@ -219,6 +219,11 @@ class Core(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
 
     # -- called by Algorithm
 
+    def set_timeouts(self, timing: Timing) -> None:
+        self._settings.raftMinTimeout = timing.election_min / SECOND
+        self._settings.raftMaxTimeout = timing.election_max / SECOND
+        self._settings.leaderFallbackTimeout = timing.check_quorum / SECOND
+
     def snapshot_every(self, entries: int) -> None:
         self._settings.logCompactionMinEntries = entries + self._keep_entries
 

@@ -47,6 +47,12 @@ class Elections:
         timeout = self._rng.uniform(self._timing.election_min, self._timing.election_max)
         self._core.election_deadline = now + timeout / SECOND
 
+    def set_timing(self, timing: Timing) -> None:
+        """Replace the time-outs for elections and for CheckQuorum."""
+        self._timing = timing
+        self._core.set_timeouts(timing)
+        self._guard.timeout = timing.election_min
+
     def granted(self, now: float) -> None:
         """Delay this member's own election after it granted a pre-vote."""
         self._core.election_deadline = max(self._core.election_deadline, now + self._delay())

@@ -7,6 +7,7 @@ from typing import Protocol
 
 from core.errors import PyswarmError
 from core.records import dataclass
+from raft.api import Timing
 from raft.membership import Change, Configuration
 from raft.messages import Entry, Message
 from raft.storage.snapshot import Snapshot
@@ -99,6 +100,11 @@ class RotateKey:
 
 
 @dataclass(frozen=True, slots=True)
+class NewTiming:
+    timing: Timing
+
+
+@dataclass(frozen=True, slots=True)
 class SnapshotSettings:
     """Take a snapshot after `entries` entries, and keep `older` earlier snapshots."""
 
@@ -123,6 +129,7 @@ Event = (
     | SnapshotArrived
     | SnapshotSent
     | RotateKey
+    | NewTiming
     | SnapshotSettings
     | Quit
 )

@@ -13,7 +13,7 @@ class SilentFollowers:
     """
 
     def __init__(self, limit: int, heartbeat: int) -> None:
-        self._limit = limit
+        self.limit = limit
         self._interval = heartbeat // 2
         self._clock = AwakeClock(2 * heartbeat)
         self._checked = 0
@@ -40,7 +40,7 @@ class SilentFollowers:
             if member in last and last[member][0] == known[0]:
                 last[member] = known
         self._last = last
-        self._silent = frozenset(member for member, (_, since) in last.items() if ran - since >= self._limit)
+        self._silent = frozenset(member for member, (_, since) in last.items() if ran - since >= self.limit)
         return self._silent
 
 

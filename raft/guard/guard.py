@@ -42,7 +42,7 @@ class Guard:
         self._own_id = own_id
         self._view = view
         self._lease = lease
-        self._timeout = timeout
+        self.timeout = timeout
         # This member may have extended a leader's lease shortly before it restarted, so it must not vote yet.
         self._leader_seen_at = now if len(view.voters) > 1 else _LONG_AGO
         self._resumed_at = _LONG_AGO
@@ -266,8 +266,8 @@ class Guard:
 
     def _refuses_pre_votes(self, now: int) -> bool:
         if self._view.is_leader:
-            return not self.handing_over and now - self.confirmed() < self._timeout
-        return now - self._leader_seen_at < (self._lease if self._leader_lost() else self._timeout)
+            return not self.handing_over and now - self.confirmed() < self.timeout
+        return now - self._leader_seen_at < (self._lease if self._leader_lost() else self.timeout)
 
     def _leader_lost(self) -> bool:
         """Return whether the leader is unknown or disconnected. Usually, its process has then ended."""
@@ -279,7 +279,7 @@ class Guard:
         Return None if the leader is not lost, or if this time was at least `timeout` ago.
         """
         since = self._leader_seen_at + self._lease
-        return since if self._leader_lost() and now < since + self._timeout else None
+        return since if self._leader_lost() and now < since + self.timeout else None
 
     def resume(self, now: int) -> bool:
         """Return whether to restart this member's time-outs after its process was suspended.

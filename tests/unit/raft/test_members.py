@@ -9,13 +9,14 @@ from pathlib import Path
 
 import pytest
 
+from core.clock import SECOND
 from core.errors import (
     FailedPrecondition,
     NotLeader,
     PermissionDenied,
     UnknownOutcome,
 )
-from raft import wipe
+from raft import Timing, wipe
 from raft.membership import Change, ChangePending
 from tests.support.managers import STEADY, Manager, cluster, commit, until, wait_until_applied
 from tests.support.waiting import PATIENCE
@@ -207,3 +208,21 @@ async def test_RFT_07_leader_with_a_blocked_event_loop_hands_over(tmp_path: Path
         assert stuck is not None
         stuck()
         await lone.propose(b"still leading")
+
+
+async def test_longer_timeouts_keep_a_pausing_leader_but_not_a_crashed_one(tmp_path: Path) -> None:
+    short = Timing()
+    async with cluster(tmp_path, 3, replace(short, check_quorum=3 * SECOND)) as group:
+        for manager in group.managers:
+            manager.raft.set_timing(short.for_long_pauses(1_000))
+        await commit(group, b"before")
+        await wait_until_applied(group.managers, b"before")
+        first = await group.leader()
+        leadership, mailbox = first.leadership, first.raft._mailbox
+        send, mailbox._send = mailbox._send, lambda *message: None
+        await asyncio.sleep(4)
+        mailbox._send = send
+        assert first.leadership == leadership
+        assert {manager.leadership.term for manager in group.managers} == {leadership.term}
+        await first.kill()
+        await commit(group, b"after", first)

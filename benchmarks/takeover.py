@@ -42,6 +42,19 @@ class Stopwatch:
         return round(time.monotonic() - self._begin, 2)
 
 
+async def _until_ready(managers: Managers, agents: int, first: int = 0) -> None:
+    """Wait until all agents have answered the leader. Raises RuntimeError if many are marked as down meanwhile."""
+
+    def has_failed(state: State) -> bool:
+        return state.downs > agents // 10
+
+    state = await managers.until(
+        lambda state: state.leads and (has_failed(state) or min(state.sessions, state.ready) >= agents), first
+    )
+    if has_failed(state):
+        raise RuntimeError(f"{state.downs} nodes were marked as down: check whether the agents get enough CPU time")
+
+
 async def start(managers: Managers, fleet: Fleet, setup: Setup) -> dict[str, Any]:
     """Measure the seconds until all agents are ready, and until all tasks run. Then measure the idle leader."""
     term, agents = managers.states[0].term, len(setup.agents)
@@ -69,7 +82,7 @@ async def lose_leader(managers: Managers, fleet: Fleet, agents: int, freezes: bo
     watch = Stopwatch()
     await managers.until(lambda state: state.leads, first=1)
     result: dict[str, Any] = {"elected_s": watch.read()}
-    await managers.until(lambda state: state.leads and min(state.sessions, state.ready) >= agents, first=1)
+    await _until_ready(managers, agents, first=1)
     result |= {
         "all_sessions_s": watch.read(),
         "managers_cpu_s": round(cpu_seconds(others) - managers_cpu, 2),
@@ -90,7 +103,7 @@ async def return_of_power(managers: Managers, setup: Setup) -> dict[str, Any]:
     """Measure the seconds until all agents are ready, and until new tasks have replaced all lost ones."""
     agents = len(setup.agents)
     watch, before = Stopwatch(), await managers.until(lambda state: state.leads)
-    await managers.until(lambda state: state.leads and min(state.sessions, state.ready) >= agents)
+    await _until_ready(managers, agents)
     ready = watch.read()
     report_progress(f"ready after the power cut: {ready} s")
     after = await managers.until(lambda state: state.leads and min(state.failed, state.running) >= setup.replicas)

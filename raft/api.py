@@ -106,7 +106,8 @@ class Timing:
     def for_long_pauses(self, factor: int) -> "Timing":
         """Return the timing for members whose event loops pause for a long time. A crashed leader is replaced as soon
         as before, because its connections break."""
-        return replace(self.with_longer_timeouts(factor), answer=self.answer, request=factor * self.request)
+        longer = self.with_longer_timeouts(factor)
+        return replace(longer, answer=self.answer, hand_over=self.hand_over, request=factor * self.request)
 
     @property
     def lease(self) -> int:

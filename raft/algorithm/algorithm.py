@@ -332,6 +332,7 @@ class Algorithm:
             case ev.NewTiming():
                 self._elections.set_timing(event.timing)
                 self._silent_followers.limit = event.timing.silence
+                self._reads.forget = event.timing.check_quorum
             case ev.SnapshotSettings():
                 self._core.snapshot_every(event.entries)
                 self._snapshots.keep_older(event.older)

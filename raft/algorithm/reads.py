@@ -38,7 +38,7 @@ class Reads:
 
     def __init__(self, retry: int, forget: int) -> None:
         self._retry = retry
-        self._forget = forget
+        self.forget = forget
         self._readers: list[_Reader] = []
         self._asked: list[_Asked] = []
         self._round = 0
@@ -58,7 +58,7 @@ class Reads:
     def request(self, term: int, leader: str, now: int) -> ReadRequest | None:
         if not self._readers:
             return None
-        self._readers = [reader for reader in self._readers if now - reader.since < self._forget]
+        self._readers = [reader for reader in self._readers if now - reader.since < self.forget]
         unknown = [reader for reader in self._readers if reader.index is None]
         late = self._requested_of != (term, leader) or now - self._requested_at >= self._retry
         if not leader or not unknown or not (late or any(reader.round == 0 for reader in unknown)):

@@ -117,7 +117,7 @@ class Watch:
 
 
 class Setup(NamedTuple):
-    """What the process of each manager needs."""
+    """The settings for the managers' processes."""
 
     authority: Authority
     cluster: bytes

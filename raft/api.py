@@ -104,8 +104,10 @@ class Timing:
         )
 
     def for_long_pauses(self, factor: int) -> "Timing":
-        """Return the timing for members whose event loops pause for a long time. A crashed leader is replaced as soon
-        as before, because its connections break."""
+        """Return the timing for members whose event loops pause for a long time.
+
+        The replacement of a crashed leader takes no longer, because its connections break.
+        """
         longer = self.with_longer_timeouts(factor)
         return replace(longer, answer=self.answer, hand_over=self.hand_over, request=factor * self.request)
 

@@ -129,7 +129,7 @@ class _Connection:
             ("grpc.keepalive_permit_without_calls", int(timeouts.is_patient)),
             # These probes are pings too, and may take longer than the time-out on a slow network.
             ("grpc.http2.bdp_probe", 0),
-            # Otherwise, a spare connection to a removed manager would be opened again and again.
+            # Without this limit, gRPC would try forever to open a spare connection to a removed manager.
             ("grpc.client_idle_timeout_ms", 1000 * _UNUSED_LIMIT),
         )
         self._channel = channel(addr, options=options)

@@ -45,7 +45,7 @@ _ROLE_LIMIT = 5.0
 _HOLD_SPREADS = 10
 """A new leader holds back assignments for at most this multiple of the result of `reconnection_spread`."""
 _HOLD_CHECK = 0.2
-"""Seconds."""
+"""Seconds between two checks whether the held assignments can be sent."""
 
 log = logger("manager.dispatcher")
 

@@ -25,6 +25,7 @@ from core.model import (
 from identity.model import NodeIdentity
 from manager.dispatcher import nodes
 from manager.dispatcher.acks import GRACE, AckTimer
+from manager.dispatcher.hold import AssignmentHold
 from manager.dispatcher.info import cluster_info, session_info
 from manager.dispatcher.ingress_broadcast import IngressBroadcast
 from manager.dispatcher.ingress_state import IngressTable
@@ -42,10 +43,6 @@ from raft import Member
 
 _ROLE_LIMIT = 5.0
 """Seconds within which a demoted node must reconnect with its new certificate."""
-_HOLD_SPREADS = 10
-"""A new leader holds back assignments for at most this multiple of the result of `reconnection_spread`."""
-_HOLD_CHECK = 0.2
-"""Seconds between two checks whether the held assignments can be sent."""
 
 log = logger("manager.dispatcher")
 
@@ -95,8 +92,7 @@ class LeaderTerm:
         """Delays the stop of tasks until no node sends new connections to their published ports."""
         self.networks = NetworkSync(store, clock, call_later, sessions, self._touch_task)
         self._monitor = LivenessMonitor(self.liveness, self._writes, clock, catch_up, self._heartbeats_missed)
-        self._held: set[str] | None = None
-        """The nodes whose assignments wait until the other nodes have connected; None if assignments do not wait."""
+        self._hold = AssignmentHold(self.liveness, clock, sessions)
         self._ended = False
 
     async def run(self, standbys: Collection[str]) -> None:
@@ -129,15 +125,15 @@ class LeaderTerm:
             raise Unavailable(f"node {node_id} opens too many sessions: try again in a few seconds")
         self.liveness.registering(node_id, now, self._cluster.reconnection_spread)
         size = OBJECT_SIZE + encode(description).ByteSize()
+        decide = partial(nodes.register, node_id=node_id, description=description, addr=addr)
         try:
-            await self._writes.submit(
-                partial(nodes.register, node_id=node_id, description=description, addr=addr), size
-            )
-        except PyswarmError:
-            self._registrations.undo_last(node_id)
+            await self._writes.submit(decide, size, urgent=True)
+        except BaseException as error:
+            if isinstance(error, PyswarmError):
+                self._registrations.undo_last(node_id)
+            self.liveness.not_registered(node_id, self._clock.now(), self._cluster.reconnection_spread)
             raise
-        finally:
-            self.liveness.registered(node_id, self._clock.now(), self._cluster.reconnection_spread)
+        self.liveness.registered(node_id, self._clock.now(), self._cluster.reconnection_spread)
         if self._ended:
             raise Unavailable("this manager is no longer the leader")
         node = self._store.node(node_id)
@@ -158,7 +154,7 @@ class LeaderTerm:
         session.close()
         if self._sessions.get(session.node_id) is session:
             del self._sessions[session.node_id]
-            self.liveness.disconnected(session.node_id)
+            self.liveness.disconnected(session.node_id, self._cluster.reconnection_spread)
             self._on_suspicion()
             self._node_left(session.node_id)
 
@@ -185,8 +181,8 @@ class LeaderTerm:
                 raise InvalidArgument("this session is already registered: open a new session")
 
     def next_assignments(self, session: AgentSession) -> list[pb.Assignments]:
-        if self._held is not None and any(self._store.tasks_of_node(session.node_id)):
-            self._held.add(session.node_id)
+        if self._hold.is_active and any(self._store.tasks_of_node(session.node_id)):
+            self._hold.add(session.node_id)
             return []
         return session.assignments.next(self._store, self._is_released, self.networks.is_connected)
 
@@ -232,24 +228,10 @@ class LeaderTerm:
         stopping = [task.id for task in self._store.tasks() if _is_stopping(task)]
         self._drain.begin(self._ingress.version, stopping, alive)
         self.networks.adopt(alive)
+        spread = self._cluster.reconnection_spread
+        self._hold.is_active = spread > 0 and 2 * len(standbys) < len(alive)
         await self._monitor.expect(alive, standbys)
-        if self._cluster.reconnection_spread and not standbys:
-            await self._hold_assignments()
-
-    async def _hold_assignments(self) -> None:
-        """Send no assignments while many nodes connect, as after a power cut.
-
-        Nodes report their lost tasks after their first assignments. The replacement of these tasks would delay the
-        other registrations.
-        """
-        held: set[str] = set()
-        self._held = held
-        end = self._clock.now() + _HOLD_SPREADS * self._cluster.reconnection_spread
-        while (now := self._clock.now()) < end and (not held or self.liveness.are_many_connecting(now)):  # noqa: ASYNC110
-            await asyncio.sleep(_HOLD_CHECK)
-        self._held = None
-        for node_id in held & self._sessions.keys():
-            self._sessions[node_id].send_assignments()
+        await self._hold.release_later(spread)
 
     def _heartbeats_missed(self, node_id: str) -> None:
         self._close(node_id, Unavailable("the node's heartbeats did not arrive in time"))

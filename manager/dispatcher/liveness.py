@@ -63,8 +63,6 @@ class Liveness:
         self._extension = 0
         """The common deadline is at least this many ns after the newest connection."""
         self._few = 0
-        self._connected_at = 0
-        """When the last expected node has connected (ns)."""
 
     def expect(self, node_ids: Iterable[str], now: int, has_standbys: bool = False) -> None:
         """Set a deadline for the nodes that have not connected to this new leader yet.
@@ -88,7 +86,7 @@ class Liveness:
         self._deadlines[node_id] = now + MISSED * self.period
 
     def registering(self, node_id: str, now: int, spread: int) -> None:
-        """Count the node as alive while its registration is stored. When this has ended, call `registered`.
+        """Count the node as alive while its registration is stored. Then call `registered` or `not_registered`.
 
         `spread` is the result of `reconnection_spread`.
         """
@@ -99,11 +97,21 @@ class Liveness:
         """Set the deadline of the first heartbeat, which may come late if many nodes register together."""
         self._deadlines[node_id] = now + spread + MISSED * self.period
 
+    def not_registered(self, node_id: str, now: int, spread: int) -> None:
+        """Set the deadline of the node's next attempt.
+
+        In a large cluster, the node has as much time as for a registration. It first tries the other managers, and
+        overload is the likely reason of the failure.
+        """
+        (self.registering if spread else self.registered)(node_id, now, spread)
+
     def reconnected(self, node_id: str) -> None:
         self._suspects.discard(node_id)
 
-    def disconnected(self, node_id: str) -> None:
+    def disconnected(self, node_id: str, spread: int) -> None:
+        """Make the node suspect. Extend its deadline by `spread`, the longest pause before the node connects again."""
         if node_id in self._deadlines:
+            self._deadlines[node_id] += spread
             self._suspects.add(node_id)
 
     def forget(self, node_id: str) -> None:
@@ -115,9 +123,10 @@ class Liveness:
     def is_alive(self, node_id: str) -> bool:
         return node_id in self._deadlines or node_id in self._expected
 
-    def are_many_connecting(self, now: int) -> bool:
-        """Return whether many nodes have not connected to this new leader yet, and one has connected recently."""
-        return len(self._expected) > self._few and now - self._connected_at < self.period
+    @property
+    def missing(self) -> int:
+        """The number of nodes that have not connected to this new leader yet."""
+        return len(self._expected)
 
     def has_connected(self, node_id: str) -> bool:
         return node_id in self._deadlines
@@ -150,7 +159,6 @@ class Liveness:
     def _connected(self, node_id: str, now: int) -> None:
         if node_id in self._expected:
             self._expected.discard(node_id)
-            self._connected_at = now
             earliest = self._earliest if len(self._expected) <= self._few else self._expected_until
             self._expected_until = max(earliest, now + self._extension)
 

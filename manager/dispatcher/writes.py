@@ -1,6 +1,7 @@
 """Writes the dispatcher's changes to the store. Several changes share one entry of the Raft log."""
 
 import asyncio
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
@@ -31,21 +32,26 @@ class _Write:
 
 
 class WriteQueue:
-    """Writes changes to the store in the order of their submission."""
+    """Writes changes to the store in the order of their submission. Urgent changes come before the others.
+
+    After a power cut, status reports can wait for minutes. A registration must not wait behind them, because the node
+    would be marked as down.
+    """
 
     def __init__(self, replicator: Replicator) -> None:
         self._replicator = replicator
-        self._waiting: list[_Write] = []
+        self._urgent: deque[_Write] = deque()
+        self._others: deque[_Write] = deque()
         self._wake = asyncio.Event()
 
-    def submit(self, decide: Decide, size: int = OBJECT_SIZE) -> "asyncio.Future[None]":
-        """Call `decide` on the newest state, after all earlier submissions. `size` is the estimated size in bytes.
+    def submit(self, decide: Decide, size: int = OBJECT_SIZE, *, urgent: bool = False) -> "asyncio.Future[None]":
+        """Call `decide` on the newest state when its turn comes. `size` is the estimated size in bytes.
 
         The future is done when the change is committed. It fails with the error of `decide` or of the Raft log, or with
         Unavailable if this manager is no longer the leader.
         """
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting.append(_Write(decide, size, done))
+        (self._urgent if urgent else self._others).append(_Write(decide, size, done))
         self._wake.set()
         return done
 
@@ -59,16 +65,16 @@ class WriteQueue:
                 while batch := self._next_batch():
                     await self._write(batch)
         finally:
-            _finish([*batch, *self._waiting], Unavailable("this manager is no longer the leader"))
-            self._waiting.clear()
+            _finish([*batch, *self._urgent, *self._others], Unavailable("this manager is no longer the leader"))
+            self._urgent.clear()
+            self._others.clear()
 
     def _next_batch(self) -> list[_Write]:
-        size, count = 0, 0
-        for write in self._waiting:
-            if count and size + write.size > MAX_SIZE:
-                break
-            size, count = size + write.size, count + 1
-        batch, self._waiting = self._waiting[:count], self._waiting[count:]
+        batch: list[_Write] = []
+        size = 0
+        while (waiting := self._urgent or self._others) and not (batch and size + waiting[0].size > MAX_SIZE):
+            size += waiting[0].size
+            batch.append(waiting.popleft())
         return batch
 
     async def _write(self, batch: Sequence[_Write]) -> None:
@@ -116,7 +122,8 @@ log = logger("manager.dispatcher")
 class NodeWriter:
     """Writes the changes that agents report about their own nodes.
 
-    For each node, only the newest of the waiting changes is written.
+    For each node, only the newest of the waiting changes is written. The writes are urgent, so that a change from an
+    earlier session cannot overwrite a newer registration.
     """
 
     def __init__(self, store: Store, writes: WriteQueue) -> None:
@@ -137,7 +144,8 @@ class NodeWriter:
         if change is None or node is None or (changed := change(node)) == node:
             return
         self._writing.add(node_id)
-        write = self._writes.submit(partial(nodes.update, node_id=node_id, change=change), encode(changed).ByteSize())
+        decide = partial(nodes.update, node_id=node_id, change=change)
+        write = self._writes.submit(decide, encode(changed).ByteSize(), urgent=True)
         write.add_done_callback(partial(self._written, node_id))
 
     def _written(self, node_id: str, write: "asyncio.Future[None]") -> None:

@@ -171,8 +171,14 @@ class LargeCluster:
             and sum(task.status.state is TaskState.RUNNING for task in self.store.tasks()) == self._replicas
         )
 
-    def start_agents(self) -> None:
-        self._agents = [asyncio.create_task(self._agent(node_id).run()) for node_id in self.node_ids]
+    def start_agents(self, interval: float = 0.0) -> None:
+        """Start the agents one after the other. `interval` is in seconds."""
+
+        async def run(number: int, node_id: str) -> None:
+            await asyncio.sleep(number * interval)
+            await self._agent(node_id).run()
+
+        self._agents = [asyncio.create_task(run(*numbered)) for numbered in enumerate(self.node_ids)]
 
     async def stop_agents(self) -> None:
         for agent in self._agents:

@@ -15,6 +15,7 @@ import pytest
 import structlog
 
 from core.clock import SECOND
+from core.errors import Unavailable
 from core.model import Node, NodeState, Task, TaskState
 from manager.dispatcher.liveness import reconnection_spread
 from manager.store import Commit, EventKind
@@ -106,7 +107,7 @@ async def lose_all_containers() -> int:
     await cluster.stop_agents()
     cluster.remove_containers()
     cluster.elect(ADDRESSES[1])
-    cluster.start_agents()
+    cluster.start_agents(interval=6 / NODES)
     sessions_at_failures = []
 
     def observe(commit: Commit) -> None:
@@ -119,6 +120,21 @@ async def lose_all_containers() -> int:
     assert cluster.is_complete()
     await cluster.stop_agents()
     return sessions_at_failures[0]
+
+
+async def break_connections() -> None:
+    """Break every fifth session. From 1,000 nodes on, the pause before a new session can last two heartbeat periods."""
+    cluster = LargeCluster(max(NODES, 1_000), Costs(*(cost / 8 for cost in astuple(SLOW))))
+    await cluster.found()
+    disturbances = Disturbances(cluster)
+    cluster.elect(ADDRESSES[0])
+    cluster.start_agents()
+    await settle(cluster, disturbances)
+    for session in list(cluster.managers[ADDRESSES[0]].dispatcher.sessions.values())[::5]:
+        session.close(Unavailable("the connection was reset"))
+        await asyncio.sleep(0.02)
+    await settle(cluster, disturbances)
+    await cluster.stop_agents()
 
 
 @pytest.fixture
@@ -141,4 +157,11 @@ def test_no_node_is_down_and_no_task_moves_when_the_leader_changes_and_when_all_
 @pytest.mark.usefixtures("no_logs")
 def test_nodes_connect_before_lost_tasks_are_replaced_after_a_power_cut() -> None:
     with asyncio.Runner(loop_factory=ProgramLoop) as runner:
-        assert runner.run(lose_all_containers()) > 0.8 * NODES
+        assert runner.run(lose_all_containers()) == NODES
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.usefixtures("no_logs")
+def test_node_whose_connection_breaks_returns_before_it_is_marked_as_down() -> None:
+    with asyncio.Runner(loop_factory=ProgramLoop) as runner:
+        runner.run(break_connections())

@@ -77,6 +77,14 @@ def test_first_heartbeat_may_come_later_in_a_large_cluster() -> None:
     assert liveness.next_deadline() == T0 + 4 * SECOND
 
 
+@pytest.mark.parametrize(("spread", "seconds"), [(0, 3), (2, 40)])
+def test_node_of_a_large_cluster_has_more_time_after_a_failed_registration(spread: int, seconds: int) -> None:
+    liveness = Liveness(SECOND)
+    liveness.registering("n1", T0, spread * SECOND)
+    liveness.not_registered("n1", T0, spread * SECOND)
+    assert liveness.next_deadline() == T0 + seconds * SECOND
+
+
 def test_DSP_04_new_leader_gives_unconnected_nodes_one_more_second() -> None:
     liveness = Liveness(SECOND)
     liveness.heartbeat("n1", T0)
@@ -123,8 +131,8 @@ def test_nodes_without_standby_sessions_get_the_time_to_leave_a_hanging_leader()
 def test_disconnected_node_is_suspect_until_it_reconnects_or_is_forgotten() -> None:
     liveness = Liveness(SECOND)
     liveness.heartbeat("n1", T0)
-    liveness.disconnected("n1")
-    liveness.disconnected("unknown")
+    liveness.disconnected("n1", spread=0)
+    liveness.disconnected("unknown", spread=0)
     assert liveness.is_suspect("n1")
     assert not liveness.is_suspect("unknown")
     liveness.reconnected("n1")

@@ -21,6 +21,10 @@ class Reporter:
         """For each task: the last reported status, and the number of the first report that contained it."""
         self._sequence = 0
 
+    @property
+    def awaits_ack(self) -> bool:
+        return bool(self._sent)
+
     def report(self, task_id: str, status: TaskStatus) -> None:
         self._pending[task_id] = status
         self.on_pending()

@@ -38,6 +38,9 @@ _REPORT_PERIODS = 3
 _LONGEST_REPORT_TIMEOUT = 30.0
 """With a long heartbeat period, a report is sent again after _REPORT_PERIODS periods, but at most after this number of
 seconds. Managers of large clusters set long periods, and may need longer to store a report."""
+_MOST_REPORT_PATIENCE = 16
+"""The time-out doubles after each repetition, up to this factor. Otherwise, repeated reports would take the time that
+a busy manager needs to store the first ones."""
 DEFAULT_HEARTBEAT = 1.0
 """Seconds between two heartbeats, unless the manager sends another period."""
 REGISTRATION_TIMEOUT = 30.0
@@ -98,6 +101,7 @@ class Session:
         self._network_ack: NetworkAck | None = None
         self._certificate: pb.HeldCertificate | None = None
         self._report_age = 0.0
+        self._report_patience = 1
         self._parts: list[pb.Assignments] = []
         self._network_parts: list[NetworkUpdate] = []
         self._applied: int | None = None
@@ -190,6 +194,7 @@ class Session:
             case "assignments":
                 self._assign(message.assignments)
             case "status_ack":
+                self._report_patience = 1
                 self._reporter.acked(message.status_ack.sequence)
             case "ingress":
                 self._handler.on_ingress(codec.decode(IngressState, message.ingress))
@@ -280,8 +285,9 @@ class Session:
     def _tick(self) -> None:
         self._heartbeat_due = True
         self._report_age += self._period
-        if self._report_age >= max(REPORT_TIMEOUT, min(_REPORT_PERIODS * self._period, _LONGEST_REPORT_TIMEOUT)):
-            self._report_age = 0.0
+        timeout = max(REPORT_TIMEOUT, min(_REPORT_PERIODS * self._period, _LONGEST_REPORT_TIMEOUT))
+        if self._reporter.awaits_ack and self._report_age >= timeout * self._report_patience:
+            self._report_patience = min(2 * self._report_patience, _MOST_REPORT_PATIENCE)
             self._reporter.retry()
         self._wake.set()
 

@@ -156,6 +156,21 @@ async def test_AGT_06_new_session_starts_with_a_report_of_the_statuses_that_the_
     assert {update.task_id for update in session.reports()[0].updates} == {"a", "b"}
 
 
+async def test_unacknowledged_report_is_repeated_at_growing_intervals(cluster, start_agent):
+    start_agent()
+    session = await open_session(cluster)
+    session.complete(make_task("a"))
+    await asyncio.sleep(5 + 10 + 20 + 0.5)
+    assert len(session.reports()) == 4
+    await asyncio.sleep(39)
+    assert len(session.reports()) == 4
+    session.ack_all()
+    await asyncio.sleep(600)
+    session.incremental(make_task("b"))
+    await asyncio.sleep(5.5)
+    assert len(session.reports()) == 6
+
+
 async def test_AGT_06_new_session_does_not_report_statuses_that_the_leader_has(cluster, start_agent):
     start_agent()
     first = await open_session(cluster)

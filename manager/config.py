@@ -18,7 +18,7 @@ TIMING = Timing(
 many containers start, a process can wait half a second for the processor or the disk. This must not cause an
 election."""
 _TASKS_PER_FACTOR = 25_000
-_TASKS_PER_NODE = 10
+_TASKS_PER_NODE = 50
 _LARGEST_FACTOR = 8
 
 
@@ -31,7 +31,8 @@ def timing_for(timeout_factor: int, nodes: int, tasks: int) -> Timing:
     """Return the Raft timing for a cluster of this size.
 
     A new leader reads all nodes and tasks, and sends no heartbeats meanwhile. In a large cluster, this takes seconds.
-    With the normal time-outs, each new leader would be replaced before it is ready.
+    With the normal time-outs, each new leader would be replaced before it is ready. And while many nodes connect,
+    Raft's messages wait behind their TLS handshakes.
     """
     return _timing(timeout_factor, min(_LARGEST_FACTOR, 1 + (tasks + _TASKS_PER_NODE * nodes) // _TASKS_PER_FACTOR))
 

@@ -7,7 +7,7 @@ from manager.config import TIMING, timing_for
 
 @pytest.mark.parametrize(
     ("timeout_factor", "nodes", "tasks", "factor"),
-    [(1, 1_000, 10_000, 1), (1, 2_500, 0, 2), (1, 5_000, 50_000, 5), (1, 10_000, 500_000, 8), (3, 2_500, 0, 6)],
+    [(1, 200, 10_000, 1), (1, 1_000, 0, 3), (1, 1_000, 50_000, 5), (1, 10_000, 500_000, 8), (3, 500, 0, 6)],
 )
 def test_election_timeout_grows_with_nodes_and_tasks(timeout_factor, nodes, tasks, factor):
     timing = timing_for(timeout_factor, nodes, tasks)

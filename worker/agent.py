@@ -53,7 +53,7 @@ class Agent:
     """`addr` is the node's address. If it is empty, managers use the source address of the node's connection.
 
     `data_path_addr` is the node's address for VXLAN packets, or empty if there is no separate address.
-    `on_info` is called on the event loop. `standby_spreads` sets how soon standby sessions are opened (see
+    `on_info` is called on the event loop. `standby_spreads` sets how soon the first standby sessions are opened (see
     `worker.standby.CHECK_SPREADS`).
     """
 

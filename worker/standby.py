@@ -41,7 +41,7 @@ class Standbys:
         registration: Callable[[], pb.Register],
         on_leader: Callable[[str], None],
         rng: Random,
-        check_spreads: float = CHECK_SPREADS,
+        first_check_spreads: float = CHECK_SPREADS,
     ) -> None:
         self.term = 0
         """The Raft term of the newest leader that has accepted this node. 0 for an older version of pyswarm, which
@@ -50,7 +50,7 @@ class Standbys:
         self._registration = registration
         self._on_leader = on_leader
         self._rng = rng
-        self._check_spreads = check_spreads
+        self._first_check_spreads = first_check_spreads
         self._managers: tuple[str, ...] = ()
         self._times = SessionTimes(0, 0)
         self._are_wanted = asyncio.Event()
@@ -76,10 +76,11 @@ class Standbys:
 
     async def run(self) -> None:
         """Open missing standby sessions, and replace outdated ones, until cancelled."""
+        spreads = self._first_check_spreads
         async with asyncio.TaskGroup() as group:
             while True:
                 await self._are_wanted.wait()
-                longest = self._check_spreads * self._times.reconnection_spread
+                longest, spreads = spreads * self._times.reconnection_spread, CHECK_SPREADS
                 await asyncio.sleep(self._rng.uniform(longest / 3, longest))
                 timeouts = session_timeouts(OPENING_TIME, *self._times)
                 for addr, standby in list(self._standbys.items()):

@@ -57,6 +57,18 @@ async def test_standby_sessions_send_no_heartbeats_and_are_opened_once(cluster, 
     assert len(second.received) == len(third.received) == 1
 
 
+async def test_only_the_first_check_can_be_made_earlier(cluster, start_agent):
+    database = MemoryDatabase()
+    database.put_session_times(SessionTimes(SPREAD / 2, SPREAD))
+    start_agent(database=database, standby_spreads=1)
+    welcome(await cluster.managers[M1].session(), term=5)
+    await asyncio.sleep(SPREAD)
+    assert cluster.dialled == [M1, M2, M3]
+    (await standby_at(cluster, M2)).fail(NotLeader(M1))
+    await asyncio.sleep(CHECK / 4)
+    assert cluster.dialled == [M1, M2, M3]
+
+
 async def test_new_leader_takes_over_while_the_old_one_is_silent(cluster, sessions):
     agent, first, second, third = sessions
     welcome(third, term=6)

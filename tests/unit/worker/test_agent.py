@@ -357,7 +357,7 @@ async def test_restarted_agent_of_a_large_cluster_begins_with_few_pings(cluster,
     await start_agent.stop(agent)
     start_agent(database=database)
     await open_session(cluster)
-    assert cluster.ping_times == [2, 20]
+    assert cluster.ping_times == [2, 40]
 
 
 @pytest.mark.parametrize(("spread", "ping_times"), [(0, [2, 2, 2, 2, 2]), (1, [2, 8, 16, 4, 8])])

@@ -116,16 +116,17 @@ def test_new_leader_of_a_large_cluster_waits_longer_if_many_nodes_are_missing() 
     assert set(liveness.take_overdue(T0 + 47 * SECOND)) == set(nodes[1_799:])
 
 
-def test_nodes_without_standby_sessions_get_the_time_to_leave_a_hanging_leader() -> None:
-    period, spread = heartbeat_period(SECOND, 1_000), reconnection_spread(1_000)
+@pytest.mark.parametrize(("count", "seconds"), [(1_000, 14), (10_000, 131)])
+def test_nodes_without_standby_sessions_get_the_time_to_leave_a_hanging_leader(count: int, seconds: int) -> None:
+    period, spread = heartbeat_period(SECOND, count), reconnection_spread(count)
     timeouts = session_timeouts(0, period / SECOND, spread / SECOND)
     liveness = Liveness(period)
-    nodes = [f"n{number}" for number in range(1_000)]
+    nodes = [f"n{number}" for number in range(count)]
     liveness.expect(nodes, T0, has_standbys=True)
     for node_id in nodes[1:]:
-        liveness.registering(node_id, T0, spread)
+        liveness.registering(node_id, T0 + 2 * SECOND, spread)
     assert liveness.take_overdue(T0 + int((timeouts.ping + timeouts.ping_answer) * SECOND) + spread) == []
-    assert liveness.take_overdue(T0 + 14 * SECOND) == ["n0"]
+    assert liveness.take_overdue(T0 + seconds * SECOND) == ["n0"]
 
 
 def test_disconnected_node_is_suspect_until_it_reconnects_or_is_forgotten() -> None:

@@ -27,7 +27,7 @@ from proto import model_pb2 as proto_dot_model__pb2
 from proto import streams_pb2 as proto_dot_streams__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16proto/dispatcher.proto\x12\npyswarm.v1\x1a\x12proto/access.proto\x1a\x11proto/model.proto\x1a\x13proto/streams.proto\"\xd7\x02\n\x0c\x41gentMessage\x12(\n\x08register\x18\x01 \x01(\x0b\x32\x14.pyswarm.v1.RegisterH\x00\x12*\n\theartbeat\x18\x02 \x01(\x0b\x32\x15.pyswarm.v1.HeartbeatH\x00\x12*\n\x06status\x18\x03 \x01(\x0b\x32\x18.pyswarm.v1.StatusReportH\x00\x12-\n\x0bingress_ack\x18\x04 \x01(\x0b\x32\x16.pyswarm.v1.IngressAckH\x00\x12\x32\n\x0b\x63\x65rtificate\x18\x05 \x01(\x0b\x32\x1b.pyswarm.v1.HeldCertificateH\x00\x12-\n\x0bnetwork_ack\x18\x06 \x01(\x0b\x32\x16.pyswarm.v1.NetworkAckH\x00\x12+\n\tfollowing\x18\x07 \x03(\x0b\x32\x18.pyswarm.v1.AgentMessageB\x06\n\x04\x62ody\"5\n\x0fHeldCertificate\x12\x0e\n\x06issuer\x18\x01 \x01(\t\x12\x12\n\ntrust_root\x18\x02 \x01(\t\"\xb0\x01\n\x08Register\x12\x30\n\x0b\x64\x65scription\x18\x01 \x01(\x0b\x32\x1b.pyswarm.v1.NodeDescription\x12\x0c\n\x04\x61\x64\x64r\x18\x02 \x01(\t\x12\x17\n\x0f\x61\x63\x63\x65pts_streams\x18\x03 \x01(\x08\x12\x1f\n\x17\x61\x63\x63\x65pts_ingress_changes\x18\x04 \x01(\x08\x12\x19\n\x11\x61\x63\x63\x65pts_following\x18\x05 \x01(\x08\x12\x0f\n\x07standby\x18\x06 \x01(\x08\"\x0b\n\tHeartbeat\"O\n\x0cStatusReport\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12-\n\x07updates\x18\x02 \x03(\x0b\x32\x1c.pyswarm.v1.TaskStatusUpdate\"K\n\x10TaskStatusUpdate\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12&\n\x06status\x18\x02 \x01(\x0b\x32\x16.pyswarm.v1.TaskStatus\"\xd2\x03\n\x11\x44ispatcherMessage\x12&\n\x07welcome\x18\x01 \x01(\x0b\x32\x13.pyswarm.v1.WelcomeH\x00\x12\'\n\x04info\x18\x02 \x01(\x0b\x32\x17.pyswarm.v1.SessionInfoH\x00\x12.\n\x0b\x61ssignments\x18\x03 \x01(\x0b\x32\x17.pyswarm.v1.AssignmentsH\x00\x12+\n\nstatus_ack\x18\x04 \x01(\x0b\x32\x15.pyswarm.v1.StatusAckH\x00\x12+\n\x07ingress\x18\x05 \x01(\x0b\x32\x18.pyswarm.v1.IngressStateH\x00\x12+\n\x04logs\x18\x06 \x01(\x0b\x32\x1b.pyswarm.v1.LogSubscriptionH\x00\x12\x12\n\x08networks\x18\x07 \x01(\x0cH\x00\x12\x32\n\ninvitation\x18\x08 \x01(\x0b\x32\x1c.pyswarm.v1.StreamInvitationH\x00\x12\x33\n\x0eingress_change\x18\t \x01(\x0b\x32\x19.pyswarm.v1.IngressChangeH\x00\x12\x30\n\tfollowing\x18\n \x03(\x0b\x32\x1d.pyswarm.v1.DispatcherMessageB\x06\n\x04\x62ody\",\n\x0bManagerPeer\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04\x61\x64\x64r\x18\x02 \x01(\t\"m\n\x07Welcome\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12%\n\x04info\x18\x02 \x01(\x0b\x32\x17.pyswarm.v1.SessionInfo\x12\x19\n\x11\x61\x63\x63\x65pts_following\x18\x03 \x01(\x08\x12\x0c\n\x04term\x18\x04 \x01(\x04\"\xd6\x01\n\x0bSessionInfo\x12\x1e\n\x04node\x18\x01 \x01(\x0b\x32\x10.pyswarm.v1.Node\x12)\n\x08managers\x18\x02 \x03(\x0b\x32\x17.pyswarm.v1.ManagerPeer\x12\x0f\n\x07root_ca\x18\x03 \x01(\x0c\x12\x18\n\x10heartbeat_period\x18\x04 \x01(\x03\x12\x18\n\x10node_cert_expiry\x18\x05 \x01(\x03\x12\x1a\n\x12\x63\x65rtificate_issuer\x18\x06 \x01(\t\x12\x1b\n\x13reconnection_spread\x18\x07 \x01(\x03\"\xec\x02\n\x0b\x41ssignments\x12*\n\x04kind\x18\x01 \x01(\x0e\x32\x1c.pyswarm.v1.Assignments.Kind\x12\x12\n\napplies_to\x18\x02 \x01(\x04\x12\x12\n\nresults_in\x18\x03 \x01(\x04\x12\"\n\x05tasks\x18\x04 \x01(\x0b\x32\x13.pyswarm.v1.TaskSet\x12\x0f\n\x07removed\x18\x05 \x03(\t\x12\x10\n\x08released\x18\x06 \x03(\t\x12#\n\x07secrets\x18\x07 \x03(\x0b\x32\x12.pyswarm.v1.Secret\x12#\n\x07\x63onfigs\x18\x08 \x03(\x0b\x32\x12.pyswarm.v1.Config\x12\x17\n\x0fremoved_secrets\x18\t \x03(\t\x12\x17\n\x0fremoved_configs\x18\n \x03(\t\x12\x11\n\tconnected\x18\x0c \x03(\t\x12\x0c\n\x04more\x18\x0b \x01(\x08\"%\n\x04Kind\x12\x0c\n\x08\x43OMPLETE\x10\x00\x12\x0f\n\x0bINCREMENTAL\x10\x01\"\x1d\n\tStatusAck\x12\x10\n\x08sequence\x18\x01 \x01(\x04\"j\n\nLogOptions\x12\x0e\n\x06stdout\x18\x01 \x01(\x08\x12\x0e\n\x06stderr\x18\x02 \x01(\x08\x12\x0e\n\x06\x66ollow\x18\x03 \x01(\x08\x12\r\n\x05since\x18\x04 \x01(\x03\x12\x0c\n\x04tail\x18\x05 \x01(\x03\x12\x0f\n\x07\x64\x65tails\x18\x06 \x01(\x08\"g\n\x0fLogSubscription\x12\n\n\x02id\x18\x01 \x01(\t\x12\x10\n\x08task_ids\x18\x02 \x03(\t\x12\'\n\x07options\x18\x03 \x01(\x0b\x32\x16.pyswarm.v1.LogOptions\x12\r\n\x05\x63lose\x18\x04 \x01(\x08\"\x81\x01\n\x07LogLine\x12\x12\n\nservice_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x11\n\ttimestamp\x18\x04 \x01(\x03\x12\x0e\n\x06stderr\x18\x05 \x01(\x08\x12\x0c\n\x04\x64\x61ta\x18\x06 \x01(\x0c\x12\x0f\n\x07\x64\x65tails\x18\x07 \x01(\t\"\x82\x01\n\x12PublishLogsRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12\x17\n\x0fsubscription_id\x18\x02 \x01(\t\x12\"\n\x05lines\x18\x03 \x03(\x0b\x32\x13.pyswarm.v1.LogLine\x12\x0c\n\x04\x64one\x18\x04 \x01(\x08\x12\r\n\x05\x65rror\x18\x05 \x01(\t\"\x15\n\x13PublishLogsResponse2\xb2\x01\n\nDispatcher\x12L\n\x07Session\x12\x18.pyswarm.v1.AgentMessage\x1a\x1d.pyswarm.v1.DispatcherMessage\"\x04\xc8\xf3\x18\x02(\x01\x30\x01\x12V\n\x0bPublishLogs\x12\x1e.pyswarm.v1.PublishLogsRequest\x1a\x1f.pyswarm.v1.PublishLogsResponse\"\x04\xc8\xf3\x18\x02(\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16proto/dispatcher.proto\x12\npyswarm.v1\x1a\x12proto/access.proto\x1a\x11proto/model.proto\x1a\x13proto/streams.proto\"\xd7\x02\n\x0c\x41gentMessage\x12(\n\x08register\x18\x01 \x01(\x0b\x32\x14.pyswarm.v1.RegisterH\x00\x12*\n\theartbeat\x18\x02 \x01(\x0b\x32\x15.pyswarm.v1.HeartbeatH\x00\x12*\n\x06status\x18\x03 \x01(\x0b\x32\x18.pyswarm.v1.StatusReportH\x00\x12-\n\x0bingress_ack\x18\x04 \x01(\x0b\x32\x16.pyswarm.v1.IngressAckH\x00\x12\x32\n\x0b\x63\x65rtificate\x18\x05 \x01(\x0b\x32\x1b.pyswarm.v1.HeldCertificateH\x00\x12-\n\x0bnetwork_ack\x18\x06 \x01(\x0b\x32\x16.pyswarm.v1.NetworkAckH\x00\x12+\n\tfollowing\x18\x07 \x03(\x0b\x32\x18.pyswarm.v1.AgentMessageB\x06\n\x04\x62ody\"5\n\x0fHeldCertificate\x12\x0e\n\x06issuer\x18\x01 \x01(\t\x12\x12\n\ntrust_root\x18\x02 \x01(\t\"\xc3\x01\n\x08Register\x12\x30\n\x0b\x64\x65scription\x18\x01 \x01(\x0b\x32\x1b.pyswarm.v1.NodeDescription\x12\x0c\n\x04\x61\x64\x64r\x18\x02 \x01(\t\x12\x17\n\x0f\x61\x63\x63\x65pts_streams\x18\x03 \x01(\x08\x12\x1f\n\x17\x61\x63\x63\x65pts_ingress_changes\x18\x04 \x01(\x08\x12\x19\n\x11\x61\x63\x63\x65pts_following\x18\x05 \x01(\x08\x12\x0f\n\x07standby\x18\x06 \x01(\x08\x12\x11\n\thas_tasks\x18\x07 \x01(\x08\"\x0b\n\tHeartbeat\"O\n\x0cStatusReport\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12-\n\x07updates\x18\x02 \x03(\x0b\x32\x1c.pyswarm.v1.TaskStatusUpdate\"K\n\x10TaskStatusUpdate\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12&\n\x06status\x18\x02 \x01(\x0b\x32\x16.pyswarm.v1.TaskStatus\"\xd2\x03\n\x11\x44ispatcherMessage\x12&\n\x07welcome\x18\x01 \x01(\x0b\x32\x13.pyswarm.v1.WelcomeH\x00\x12\'\n\x04info\x18\x02 \x01(\x0b\x32\x17.pyswarm.v1.SessionInfoH\x00\x12.\n\x0b\x61ssignments\x18\x03 \x01(\x0b\x32\x17.pyswarm.v1.AssignmentsH\x00\x12+\n\nstatus_ack\x18\x04 \x01(\x0b\x32\x15.pyswarm.v1.StatusAckH\x00\x12+\n\x07ingress\x18\x05 \x01(\x0b\x32\x18.pyswarm.v1.IngressStateH\x00\x12+\n\x04logs\x18\x06 \x01(\x0b\x32\x1b.pyswarm.v1.LogSubscriptionH\x00\x12\x12\n\x08networks\x18\x07 \x01(\x0cH\x00\x12\x32\n\ninvitation\x18\x08 \x01(\x0b\x32\x1c.pyswarm.v1.StreamInvitationH\x00\x12\x33\n\x0eingress_change\x18\t \x01(\x0b\x32\x19.pyswarm.v1.IngressChangeH\x00\x12\x30\n\tfollowing\x18\n \x03(\x0b\x32\x1d.pyswarm.v1.DispatcherMessageB\x06\n\x04\x62ody\",\n\x0bManagerPeer\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04\x61\x64\x64r\x18\x02 \x01(\t\"m\n\x07Welcome\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12%\n\x04info\x18\x02 \x01(\x0b\x32\x17.pyswarm.v1.SessionInfo\x12\x19\n\x11\x61\x63\x63\x65pts_following\x18\x03 \x01(\x08\x12\x0c\n\x04term\x18\x04 \x01(\x04\"\xd6\x01\n\x0bSessionInfo\x12\x1e\n\x04node\x18\x01 \x01(\x0b\x32\x10.pyswarm.v1.Node\x12)\n\x08managers\x18\x02 \x03(\x0b\x32\x17.pyswarm.v1.ManagerPeer\x12\x0f\n\x07root_ca\x18\x03 \x01(\x0c\x12\x18\n\x10heartbeat_period\x18\x04 \x01(\x03\x12\x18\n\x10node_cert_expiry\x18\x05 \x01(\x03\x12\x1a\n\x12\x63\x65rtificate_issuer\x18\x06 \x01(\t\x12\x1b\n\x13reconnection_spread\x18\x07 \x01(\x03\"\x96\x03\n\x0b\x41ssignments\x12*\n\x04kind\x18\x01 \x01(\x0e\x32\x1c.pyswarm.v1.Assignments.Kind\x12\x12\n\napplies_to\x18\x02 \x01(\x04\x12\x12\n\nresults_in\x18\x03 \x01(\x04\x12\"\n\x05tasks\x18\x04 \x01(\x0b\x32\x13.pyswarm.v1.TaskSet\x12\x0f\n\x07removed\x18\x05 \x03(\t\x12\x10\n\x08released\x18\x06 \x03(\t\x12#\n\x07secrets\x18\x07 \x03(\x0b\x32\x12.pyswarm.v1.Secret\x12#\n\x07\x63onfigs\x18\x08 \x03(\x0b\x32\x12.pyswarm.v1.Config\x12\x17\n\x0fremoved_secrets\x18\t \x03(\t\x12\x17\n\x0fremoved_configs\x18\n \x03(\t\x12\x11\n\tconnected\x18\x0c \x03(\t\x12\x0c\n\x04more\x18\x0b \x01(\x08\x12(\n\x07running\x18\r \x03(\x0b\x32\x17.pyswarm.v1.RunningTask\"%\n\x04Kind\x12\x0c\n\x08\x43OMPLETE\x10\x00\x12\x0f\n\x0bINCREMENTAL\x10\x01\"I\n\x0bRunningTask\x12\n\n\x02id\x18\x01 \x01(\t\x12\x14\n\x0cspec_version\x18\x02 \x01(\x04\x12\x18\n\x10status_timestamp\x18\x03 \x01(\x03\"\x1d\n\tStatusAck\x12\x10\n\x08sequence\x18\x01 \x01(\x04\"j\n\nLogOptions\x12\x0e\n\x06stdout\x18\x01 \x01(\x08\x12\x0e\n\x06stderr\x18\x02 \x01(\x08\x12\x0e\n\x06\x66ollow\x18\x03 \x01(\x08\x12\r\n\x05since\x18\x04 \x01(\x03\x12\x0c\n\x04tail\x18\x05 \x01(\x03\x12\x0f\n\x07\x64\x65tails\x18\x06 \x01(\x08\"g\n\x0fLogSubscription\x12\n\n\x02id\x18\x01 \x01(\t\x12\x10\n\x08task_ids\x18\x02 \x03(\t\x12\'\n\x07options\x18\x03 \x01(\x0b\x32\x16.pyswarm.v1.LogOptions\x12\r\n\x05\x63lose\x18\x04 \x01(\x08\"\x81\x01\n\x07LogLine\x12\x12\n\nservice_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x11\n\ttimestamp\x18\x04 \x01(\x03\x12\x0e\n\x06stderr\x18\x05 \x01(\x08\x12\x0c\n\x04\x64\x61ta\x18\x06 \x01(\x0c\x12\x0f\n\x07\x64\x65tails\x18\x07 \x01(\t\"\x82\x01\n\x12PublishLogsRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12\x17\n\x0fsubscription_id\x18\x02 \x01(\t\x12\"\n\x05lines\x18\x03 \x03(\x0b\x32\x13.pyswarm.v1.LogLine\x12\x0c\n\x04\x64one\x18\x04 \x01(\x08\x12\r\n\x05\x65rror\x18\x05 \x01(\t\"\x15\n\x13PublishLogsResponse2\xb2\x01\n\nDispatcher\x12L\n\x07Session\x12\x18.pyswarm.v1.AgentMessage\x1a\x1d.pyswarm.v1.DispatcherMessage\"\x04\xc8\xf3\x18\x02(\x01\x30\x01\x12V\n\x0bPublishLogs\x12\x1e.pyswarm.v1.PublishLogsRequest\x1a\x1f.pyswarm.v1.PublishLogsResponse\"\x04\xc8\xf3\x18\x02(\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -43,37 +43,39 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_HELDCERTIFICATE']._serialized_start=444
   _globals['_HELDCERTIFICATE']._serialized_end=497
   _globals['_REGISTER']._serialized_start=500
-  _globals['_REGISTER']._serialized_end=676
-  _globals['_HEARTBEAT']._serialized_start=678
-  _globals['_HEARTBEAT']._serialized_end=689
-  _globals['_STATUSREPORT']._serialized_start=691
-  _globals['_STATUSREPORT']._serialized_end=770
-  _globals['_TASKSTATUSUPDATE']._serialized_start=772
-  _globals['_TASKSTATUSUPDATE']._serialized_end=847
-  _globals['_DISPATCHERMESSAGE']._serialized_start=850
-  _globals['_DISPATCHERMESSAGE']._serialized_end=1316
-  _globals['_MANAGERPEER']._serialized_start=1318
-  _globals['_MANAGERPEER']._serialized_end=1362
-  _globals['_WELCOME']._serialized_start=1364
-  _globals['_WELCOME']._serialized_end=1473
-  _globals['_SESSIONINFO']._serialized_start=1476
-  _globals['_SESSIONINFO']._serialized_end=1690
-  _globals['_ASSIGNMENTS']._serialized_start=1693
-  _globals['_ASSIGNMENTS']._serialized_end=2057
-  _globals['_ASSIGNMENTS_KIND']._serialized_start=2020
-  _globals['_ASSIGNMENTS_KIND']._serialized_end=2057
-  _globals['_STATUSACK']._serialized_start=2059
-  _globals['_STATUSACK']._serialized_end=2088
-  _globals['_LOGOPTIONS']._serialized_start=2090
-  _globals['_LOGOPTIONS']._serialized_end=2196
-  _globals['_LOGSUBSCRIPTION']._serialized_start=2198
-  _globals['_LOGSUBSCRIPTION']._serialized_end=2301
-  _globals['_LOGLINE']._serialized_start=2304
-  _globals['_LOGLINE']._serialized_end=2433
-  _globals['_PUBLISHLOGSREQUEST']._serialized_start=2436
-  _globals['_PUBLISHLOGSREQUEST']._serialized_end=2566
-  _globals['_PUBLISHLOGSRESPONSE']._serialized_start=2568
-  _globals['_PUBLISHLOGSRESPONSE']._serialized_end=2589
-  _globals['_DISPATCHER']._serialized_start=2592
-  _globals['_DISPATCHER']._serialized_end=2770
+  _globals['_REGISTER']._serialized_end=695
+  _globals['_HEARTBEAT']._serialized_start=697
+  _globals['_HEARTBEAT']._serialized_end=708
+  _globals['_STATUSREPORT']._serialized_start=710
+  _globals['_STATUSREPORT']._serialized_end=789
+  _globals['_TASKSTATUSUPDATE']._serialized_start=791
+  _globals['_TASKSTATUSUPDATE']._serialized_end=866
+  _globals['_DISPATCHERMESSAGE']._serialized_start=869
+  _globals['_DISPATCHERMESSAGE']._serialized_end=1335
+  _globals['_MANAGERPEER']._serialized_start=1337
+  _globals['_MANAGERPEER']._serialized_end=1381
+  _globals['_WELCOME']._serialized_start=1383
+  _globals['_WELCOME']._serialized_end=1492
+  _globals['_SESSIONINFO']._serialized_start=1495
+  _globals['_SESSIONINFO']._serialized_end=1709
+  _globals['_ASSIGNMENTS']._serialized_start=1712
+  _globals['_ASSIGNMENTS']._serialized_end=2118
+  _globals['_ASSIGNMENTS_KIND']._serialized_start=2081
+  _globals['_ASSIGNMENTS_KIND']._serialized_end=2118
+  _globals['_RUNNINGTASK']._serialized_start=2120
+  _globals['_RUNNINGTASK']._serialized_end=2193
+  _globals['_STATUSACK']._serialized_start=2195
+  _globals['_STATUSACK']._serialized_end=2224
+  _globals['_LOGOPTIONS']._serialized_start=2226
+  _globals['_LOGOPTIONS']._serialized_end=2332
+  _globals['_LOGSUBSCRIPTION']._serialized_start=2334
+  _globals['_LOGSUBSCRIPTION']._serialized_end=2437
+  _globals['_LOGLINE']._serialized_start=2440
+  _globals['_LOGLINE']._serialized_end=2569
+  _globals['_PUBLISHLOGSREQUEST']._serialized_start=2572
+  _globals['_PUBLISHLOGSREQUEST']._serialized_end=2702
+  _globals['_PUBLISHLOGSRESPONSE']._serialized_start=2704
+  _globals['_PUBLISHLOGSRESPONSE']._serialized_end=2725
+  _globals['_DISPATCHER']._serialized_start=2728
+  _globals['_DISPATCHER']._serialized_end=2906
 # @@protoc_insertion_point(module_scope)

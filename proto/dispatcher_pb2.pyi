@@ -105,6 +105,7 @@ class Register(_message.Message):
     ACCEPTS_INGRESS_CHANGES_FIELD_NUMBER: _builtins.int
     ACCEPTS_FOLLOWING_FIELD_NUMBER: _builtins.int
     STANDBY_FIELD_NUMBER: _builtins.int
+    HAS_TASKS_FIELD_NUMBER: _builtins.int
     addr: _builtins.str
     """the node's advertised address; empty: the source address of the connection"""
     accepts_streams: _builtins.bool
@@ -117,6 +118,8 @@ class Register(_message.Message):
     """A follower answers only when it becomes the leader, or when the agent sends another message. A manager that
     leads already refuses the registration. Older managers ignore this field.
     """
+    has_tasks: _builtins.bool
+    """the node has received its tasks in an earlier session, and handles `Assignments.running`"""
     @_builtins.property
     def description(self) -> _model_pb2.NodeDescription: ...
     def __init__(
@@ -128,10 +131,11 @@ class Register(_message.Message):
         accepts_ingress_changes: _builtins.bool = ...,
         accepts_following: _builtins.bool = ...,
         standby: _builtins.bool = ...,
+        has_tasks: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_following", b"accepts_following", "accepts_ingress_changes", b"accepts_ingress_changes", "accepts_streams", b"accepts_streams", "addr", b"addr", "description", b"description", "standby", b"standby"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_following", b"accepts_following", "accepts_ingress_changes", b"accepts_ingress_changes", "accepts_streams", b"accepts_streams", "addr", b"addr", "description", b"description", "has_tasks", b"has_tasks", "standby", b"standby"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -388,6 +392,7 @@ class Assignments(_message.Message):
     REMOVED_CONFIGS_FIELD_NUMBER: _builtins.int
     CONNECTED_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
+    RUNNING_FIELD_NUMBER: _builtins.int
     kind: Global___Assignments.Kind.ValueType
     applies_to: _builtins.int
     """the sequence number of the previous message; after a gap the agent opens a new session"""
@@ -422,6 +427,12 @@ class Assignments(_message.Message):
     def connected(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Ids of tasks that can be started, because all nodes of their networks have received the tasks' addresses."""
 
+    @_builtins.property
+    def running(self) -> _containers.RepeatedCompositeFieldContainer[Global___RunningTask]:
+        """Only for COMPLETE after `Register.has_tasks`: tasks that run and must keep running. They are not in `tasks`. An
+        agent that lacks one of them opens a new session without `has_tasks`.
+        """
+
     def __init__(
         self,
         *,
@@ -437,14 +448,41 @@ class Assignments(_message.Message):
         removed_configs: _abc.Iterable[_builtins.str] | None = ...,
         connected: _abc.Iterable[_builtins.str] | None = ...,
         more: _builtins.bool = ...,
+        running: _abc.Iterable[Global___RunningTask] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["tasks", b"tasks"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applies_to", b"applies_to", "configs", b"configs", "connected", b"connected", "kind", b"kind", "more", b"more", "released", b"released", "removed", b"removed", "removed_configs", b"removed_configs", "removed_secrets", b"removed_secrets", "results_in", b"results_in", "secrets", b"secrets", "tasks", b"tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applies_to", b"applies_to", "configs", b"configs", "connected", b"connected", "kind", b"kind", "more", b"more", "released", b"released", "removed", b"removed", "removed_configs", b"removed_configs", "removed_secrets", b"removed_secrets", "results_in", b"results_in", "running", b"running", "secrets", b"secrets", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Assignments: _TypeAlias = Assignments  # noqa: Y015
+
+@_typing.final
+class RunningTask(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    SPEC_VERSION_FIELD_NUMBER: _builtins.int
+    STATUS_TIMESTAMP_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    spec_version: _builtins.int
+    status_timestamp: _builtins.int
+    """identifies the status that the leader has stored"""
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        spec_version: _builtins.int = ...,
+        status_timestamp: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "spec_version", b"spec_version", "status_timestamp", b"status_timestamp"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RunningTask: _TypeAlias = RunningTask  # noqa: Y015
 
 @_typing.final
 class StatusAck(_message.Message):

@@ -10,6 +10,7 @@ from random import Random
 
 from core import codec
 from core.clock import SECOND, Clock
+from core.errors import FailedPrecondition
 from core.model import (
     Dependency,
     DependencyKey,
@@ -20,6 +21,8 @@ from core.model import (
     NetworkUpdate,
     PublishedPorts,
     Task,
+    TaskState,
+    TaskStatus,
 )
 from core.port_table import PortTable
 from proto import dispatcher_pb2 as pb
@@ -246,10 +249,18 @@ class Agent:
         else:
             self._dependencies.update(items, removed)
 
-    def on_complete(self, tasks: list[Task]) -> None:
-        self._worker.assign(tasks)
+    def on_complete(self, tasks: list[Task], running: Sequence[pb.RunningTask]) -> None:
+        timestamps = {}
+        for item in running:
+            known = self._worker.tasks.get(item.id)
+            if known is None or known.task.spec_version != item.spec_version:
+                raise FailedPrecondition(f"this node lacks the current version of task {item.id}")
+            timestamps[item.id] = item.status_timestamp
+        self._worker.assign(tasks, kept=timestamps)
         statuses = self._worker.statuses()
-        self._reporter.restart({task.id: statuses[task.id] for task in tasks if statuses[task.id] != task.status})
+        newer = [task.id for task in tasks if statuses[task.id] != task.status]
+        newer += [key for key, timestamp in timestamps.items() if not _runs_since(statuses[key], timestamp)]
+        self._reporter.restart({key: statuses[key] for key in newer})
 
     def on_incremental(self, tasks: list[Task], removed: list[str]) -> None:
         self._worker.update(tasks, removed)
@@ -288,3 +299,7 @@ class Agent:
 
     async def controller(self, task_id: str) -> Controller | None:
         return await self._worker.controller(task_id)
+
+
+def _runs_since(status: TaskStatus, timestamp: int) -> bool:
+    return status.state is TaskState.RUNNING and status.timestamp == timestamp

@@ -1,7 +1,7 @@
 """The agent's session with the leader: a gRPC stream, which ends at its first error."""
 
 import asyncio
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
 
 import grpc
@@ -64,7 +64,10 @@ class Handler(Protocol):
         """
         ...
 
-    def on_complete(self, tasks: list[Task]) -> None: ...
+    def on_complete(self, tasks: list[Task], running: Sequence[pb.RunningTask]) -> None:
+        """Both arguments together are all tasks of the node. Raises FailedPrecondition if it lacks a running task."""
+        ...
+
     def on_incremental(self, tasks: list[Task], removed: list[str]) -> None: ...
     def on_connected(self, task_ids: list[str]) -> None:
         """These tasks may start now, because the other nodes have received the tasks' addresses."""
@@ -229,7 +232,7 @@ class Session:
         self._handler.on_dependencies(complete, _dependencies(parts), _removed_dependencies(assignments))
         tasks = codec.unpack_tasks(assignments.tasks)
         if complete:
-            self._handler.on_complete(tasks)
+            self._handler.on_complete(tasks, assignments.running)
         else:
             self._handler.on_incremental(tasks, list(assignments.removed))
         self._applied = assignments.results_in

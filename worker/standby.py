@@ -166,7 +166,7 @@ class _Standby:
 
     async def register(self, registration: pb.Register) -> int:
         """Wait until the manager leads, and return its term. Return 0 if the manager ends the stream."""
-        registration.standby = True
+        registration.standby = registration.has_tasks = True
         await self._call.write(pb.AgentMessage(register=registration))
         self.is_open = True
         answer = self._answer = asyncio.create_task(self._call.read())

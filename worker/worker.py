@@ -61,9 +61,9 @@ class Worker:
         for task, status in stored:
             self._add(task, status)
 
-    def assign(self, tasks: Collection[Task]) -> None:
-        """Add or change `tasks`, and remove all other tasks."""
-        assigned = {task.id for task in tasks}
+    def assign(self, tasks: Collection[Task], kept: Iterable[str] = ()) -> None:
+        """Add or change `tasks`, keep the tasks with the ids `kept`, and remove all other tasks."""
+        assigned = {*kept, *(task.id for task in tasks)}
         self.update(tasks, [key for key in self._managers if key not in assigned])
         if self._sweeper is None:
             self._sweeper = self._spawn(self._sweep())

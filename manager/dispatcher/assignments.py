@@ -91,6 +91,8 @@ class NodeAssignments:
 
     def __init__(self, node_id: str) -> None:
         self._node_id = node_id
+        self.has_tasks = False
+        """Whether the agent has its tasks from an earlier session. If so, running tasks are only listed."""
         self._sent: dict[str, _Sent] = {}
         self._touched: set[str] = set()
         self._dependencies = NodeDependencies()
@@ -112,7 +114,7 @@ class NodeAssignments:
         candidates: Iterable[str] = self._touched
         if first:
             candidates = [task.id for task in view.tasks_of_node(self._node_id)]
-        changed, removed, released, connected = [], [], [], []
+        changed, removed, released, connected, running = [], [], [], [], []
         for task_id in candidates:
             task = view.task(task_id)
             if task is None or task.node_id != self._node_id:
@@ -126,7 +128,9 @@ class NodeAssignments:
             now = (task.desired_state, task.spec_version, is_released(task), is_connected(task))
             self._sent[task_id] = _shared(now)
             self._dependencies.note(task)
-            if before is None or before[:2] != now[:2]:
+            if first and self.has_tasks and task.status.state is task.desired_state is TaskState.RUNNING:
+                running.append(pb.RunningTask(id=task_id, spec_version=now[1], status_timestamp=task.status.timestamp))
+            elif before is None or before[:2] != now[:2]:
                 changed.append(task)
             if now[2] and (before is None or not before[2]):
                 released.append(task_id)
@@ -145,5 +149,6 @@ class NodeAssignments:
             removed=removed,
             released=released,
             connected=connected,
+            running=running,
         )
         return list(with_dependencies(message, needed, not_needed))

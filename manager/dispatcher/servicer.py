@@ -47,6 +47,7 @@ class DispatcherServicer(dispatcher_pb2_grpc.DispatcherServicer):
             raise
         session.accepts_streams = first.accepts_streams
         session.accepts_following = first.accepts_following
+        session.assignments.has_tasks = first.has_tasks
         session.ports.accepts_changes = first.accepts_ingress_changes
         # A second message that has arrived already only asked for an answer.
         reading = anext(requests, None) if second is None or second.done() else second

@@ -53,9 +53,9 @@ class FakeSession:
         info = pb.SessionInfo(managers=peers, heartbeat_period=heartbeat_period, reconnection_spread=spread)
         self.send(welcome=pb.Welcome(session_id="session", info=info, term=term))
 
-    def complete(self, *tasks: Task) -> None:
+    def complete(self, *tasks: Task, running: Collection[pb.RunningTask] = ()) -> None:
         """Send all tasks of the node."""
-        self._assign(pb.Assignments.COMPLETE, tasks, ())
+        self._assign(pb.Assignments.COMPLETE, tasks, (), running=running)
 
     def incremental(self, *tasks: Task, removed: Collection[str] = (), **allowed: Collection[str]) -> None:
         """Send only the changes of the node's tasks.
@@ -118,6 +118,7 @@ class FakeSession:
         removed: Collection[str],
         released: Collection[str] = (),
         connected: Collection[str] = (),
+        running: Collection[pb.RunningTask] = (),
     ) -> None:
         before, self._sequence = self._sequence, self._sequence + 1
         assignments = pb.Assignments(
@@ -128,6 +129,7 @@ class FakeSession:
             removed=removed,
             released=released,
             connected=connected,
+            running=running,
         )
         self.send(assignments=assignments)
 

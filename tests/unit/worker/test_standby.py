@@ -7,6 +7,7 @@ import pytest
 from core.clock import SECOND
 from core.errors import NotLeader, Unavailable
 from core.model import TaskState
+from proto import dispatcher_pb2 as pb
 from tests.support.dispatcher import FakeManager
 from tests.support.tasks import make_task
 from worker.database import MemoryDatabase, SessionTimes
@@ -82,6 +83,47 @@ async def test_new_leader_takes_over_while_the_old_one_is_silent(cluster, sessio
     await standby_at(cluster, M1)
 
 
+async def run_tasks(session, *names):
+    """Assign the tasks, and return them as a new leader lists them."""
+    session.complete(*map(make_task, names))
+    await session.until(lambda _: [s.state for s in session.statuses().values()] == [TaskState.RUNNING] * len(names))
+    version = make_task().spec_version
+    return [
+        pb.RunningTask(id=name, spec_version=version, status_timestamp=session.statuses()[name].timestamp)
+        for name in names
+    ]
+
+
+async def test_listed_tasks_keep_running_and_only_changed_ones_are_reported(sessions, executor):
+    _, first, _, third = sessions
+    same, ended, older, _ = await run_tasks(first, "same", "ended", "older", "removed")
+    executor.containers["ended"].ended.set_result(1)
+    older.status_timestamp -= 1
+    await asyncio.sleep(1)
+    assert third.received[0].register.has_tasks
+    welcome(third, term=6)
+    third.complete(running=[same, ended, older])
+    await asyncio.sleep(1)
+    states = {name: status.state for name, status in third.statuses().items()}
+    assert states == {"ended": TaskState.FAILED, "older": TaskState.RUNNING}
+    assert executor.containers.keys() == {"same", "ended", "older"}
+    assert not executor.containers["same"].ended.done()
+
+
+@pytest.mark.parametrize("change", [{"id": "unknown"}, {"spec_version": 99}])
+async def test_agent_requests_whole_tasks_if_it_lacks_a_listed_one(cluster, sessions, executor, change):
+    _, first, _, third = sessions
+    (listed,) = await run_tasks(first, "a")
+    listed.MergeFrom(pb.RunningTask(**change))
+    cluster.managers[M1].refusal = cluster.managers[M2].refusal = NotLeader(M3)
+    welcome(third, term=6)
+    third.complete(running=[listed])
+    sessions[2].fail(NotLeader(M3))
+    again = await cluster.managers[M3].session()
+    assert not again.received[0].register.has_tasks
+    assert not executor.containers["a"].ended.done()
+
+
 async def test_new_leader_takes_over_while_the_agent_asks_another_manager(cluster, sessions):
     agent, first, second, third = sessions
     first.fail(Unavailable("the connection broke"))
@@ -151,7 +193,7 @@ async def test_standby_sessions_are_replaced_after_the_cluster_has_grown(cluster
     first.send(info={"managers": managers, "heartbeat_period": 3 * SECOND, "reconnection_spread": 6 * SECOND})
     await standby_at(cluster, M2)
     assert second.cancelled
-    assert cluster.ping_times[-1] == 6
+    assert cluster.ping_times[-1] == 12
 
 
 async def test_leaving_node_ends_its_standby_sessions(sessions):

@@ -55,6 +55,21 @@ def test_DSP_05_first_message_is_complete_even_without_tasks() -> None:
     assert node.look() is None
 
 
+def test_running_tasks_are_only_listed_for_a_node_that_has_them() -> None:
+    node = Node()
+    node.assignments.has_tasks = True
+    runs = replace(make_task("runs", "n1"), spec_version=3, status=TaskStatus(7, TaskState.RUNNING))
+    for task in (runs, replace(runs, id="stops", desired_state=TaskState.SHUTDOWN), make_task("new", "n1")):
+        node.put(task)
+    first = node.look()
+    assert ids(first) == ["new", "stops"]
+    assert list(first.running) == [pb.RunningTask(id="runs", spec_version=3, status_timestamp=7)]
+    node.put(replace(runs, spec_version=4))
+    assert ids(node.look()) == ["runs"]
+    node.remove("runs")
+    assert node.look().removed == ["runs"]
+
+
 def test_DSP_05_node_receives_only_tasks_that_are_assigned_to_it() -> None:
     node = Node()
     for task in (

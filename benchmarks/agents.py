@@ -1,7 +1,6 @@
 """Runs many real agents with simulated containers."""
 
 import asyncio
-import gc
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -58,7 +57,6 @@ def run_fleet(
     """Create the agents' certificates, wait at `prepared`, and run the agents over gRPC until the process is killed."""
     configure(level="error")
     tune_interpreter()
-    gc.disable()  # a real agent has too few objects for long collections
     # Decode a network update only once if many agents receive it, because real agents run on other machines.
     codec.load = lru_cache(maxsize=1000)(codec.load)  # type: ignore[assignment]
     held = {node_id: authority.credentials(node_id) for node_id in node_ids}

@@ -82,14 +82,7 @@ class Standbys:
                 await self._are_wanted.wait()
                 longest, spreads = spreads * self._times.reconnection_spread, CHECK_SPREADS
                 await asyncio.sleep(self._rng.uniform(longest / 3, longest))
-                timeouts = session_timeouts(OPENING_TIME, *self._times)
-                for addr, standby in list(self._standbys.items()):
-                    if addr not in self._managers or not are_similar(standby.timeouts, timeouts, _TOLERANCE):
-                        self._close(addr)
-                for addr in self._managers:
-                    if addr != self._used and addr not in self._standbys:
-                        standby = self._standbys[addr] = _Standby(timeouts)
-                        standby.holder = group.create_task(self._hold(addr, standby))
+                self._check(group)
 
     @asynccontextmanager
     async def connect(self, addr: str, timeouts: Timeouts) -> AsyncIterator[Dispatcher]:
@@ -111,6 +104,21 @@ class Standbys:
         finally:
             standby.cancel()
             await asyncio.wait([standby.holder])
+
+    def _check(self, group: asyncio.TaskGroup) -> None:
+        """Replace outdated sessions, and open missing ones.
+
+        No variable may keep a failed session. While its call exists, gRPC connects again every two seconds, even after
+        the channel was closed.
+        """
+        timeouts = session_timeouts(OPENING_TIME, *self._times)
+        for addr, standby in list(self._standbys.items()):
+            if addr not in self._managers or not are_similar(standby.timeouts, timeouts, _TOLERANCE):
+                self._close(addr)
+        for addr in self._managers:
+            if addr != self._used and addr not in self._standbys:
+                standby = self._standbys[addr] = _Standby(timeouts)
+                standby.holder = group.create_task(self._hold(addr, standby))
 
     def _close(self, addr: str) -> None:
         self._standbys.pop(addr).holder.cancel()

@@ -1,6 +1,8 @@
 """The agent's standby sessions with simulated managers, in simulated time."""
 
 import asyncio
+import gc
+import weakref
 
 import pytest
 
@@ -169,6 +171,16 @@ async def test_refused_standby_session_is_opened_again_at_the_next_check(cluster
     await asyncio.sleep(CHECK / 10)
     await standby_at(cluster, M2)
     assert agent.connected
+
+
+async def test_failed_standby_session_is_freed(cluster, sessions):
+    """While the call exists, gRPC would try to connect every two seconds."""
+    agent, _, _, third = sessions
+    standby = weakref.ref(agent._standbys._standbys[M3])
+    third.fail(Unavailable("connection refused"))
+    await asyncio.sleep(0.1)
+    gc.collect()
+    assert standby() is None
 
 
 @pytest.mark.parametrize("change", ["reconnect", "trust_changed"])

@@ -206,10 +206,10 @@ class Scheduler:
             if can_take(info):
                 yield info
 
-    def _faulty(self, group: Group, now: int) -> Collection[NodeInfo]:
+    def _faulty(self, group: Group, now: int) -> set[NodeInfo]:
         """Return the nodes on which many of the group's tasks have failed recently."""
         found = self._failures.faulty_nodes(group.service_id, group.spec_version, now)
-        return [info for node_id in found if (info := self._nodes.get(node_id)) is not None]
+        return {info for node_id in found if (info := self._nodes.get(node_id)) is not None}
 
     def _refresh(self, info: NodeInfo, tx: Transaction) -> None:
         """Update the node in the index.

@@ -41,14 +41,15 @@ def _level_by_level(pool: Pool, copies: Copies, skip: Collection[NodeInfo], want
     """Yield nodes. A node with fewer tasks of the service comes first.
 
     The pool sorts nodes only by load. So first search the nodes without a task of the service, then the nodes with one
-    such task, and so on.
+    such task, and so on. Each search can visit all nodes, so levels with only skipped nodes are left out.
     """
     level: int | None = 0
     while level is not None:
         batch = pool.lightest(wanted, copies(), level, skip)
         yield from batch
         if len(batch) < wanted:
-            level = min((count for count in copies().values() if count > level), default=None)
+            higher = (count for node, count in copies().items() if count > level and node not in skip)
+            level = min(higher, default=None)
 
 
 _Entry = tuple[bool, int, int, int, NodeInfo]

@@ -119,7 +119,7 @@ class Register(_message.Message):
     leads already refuses the registration. Older managers ignore this field.
     """
     has_tasks: _builtins.bool
-    """the node has received its tasks in an earlier session, and handles `Assignments.running`"""
+    """the node probably has its tasks already, and handles `Assignments.running`"""
     @_builtins.property
     def description(self) -> _model_pb2.NodeDescription: ...
     def __init__(

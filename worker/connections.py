@@ -21,9 +21,9 @@ _TOLERANCE = 3
 _SHORTEST_PING_TIME = 2.0
 """In seconds. A new leader marks a node as down after three heartbeat periods and 1 s. Until then, the node must notice
 that the old leader does not answer, and connect to the new one."""
-_LARGE_CLUSTER_PING_PERIODS = 4
-"""The ping time in large clusters, in heartbeat periods. There, a new leader waits longer for its nodes, so fewer pings
-are enough. A ping costs a manager almost as much CPU time as a heartbeat."""
+_LARGE_CLUSTER_PINGS = 2
+"""In large clusters, the ping time is this multiple of the usual time, or of `SessionTimes.reconnection_spread` if that
+is longer. There, a new leader waits longer for its nodes, and a ping costs it almost as much as a heartbeat."""
 _ANSWER_SPREADS = 3
 """In large clusters, managers may answer pings after this multiple of `SessionTimes.reconnection_spread`: 60 s in a
 cluster of 10,000 nodes. A new leader cannot answer earlier, and new connections would cost it even more time. The loss
@@ -37,11 +37,10 @@ def session_timeouts(connection: float, heartbeat_period: float, spread: float, 
 
     `spread` is `SessionTimes.reconnection_spread`, which is 0 in small clusters. `patience` multiplies the ping time.
     """
-    ping = max(_SHORTEST_PING_TIME, heartbeat_period) * patience
-    answer = max(ping, _ANSWER_SPREADS * spread)
-    if spread:
-        ping = _LARGE_CLUSTER_PING_PERIODS * max(1.0, heartbeat_period) * patience
-    return Timeouts(connection, ping, answer, is_patient=spread > 0)
+    usual = max(_SHORTEST_PING_TIME, heartbeat_period)
+    ping = _LARGE_CLUSTER_PINGS * max(usual, spread) if spread else usual
+    answer = max(usual * patience, _ANSWER_SPREADS * spread)
+    return Timeouts(connection, ping * patience, answer, is_patient=spread > 0)
 
 
 def are_similar(timeouts: Timeouts, wanted: Timeouts, tolerance: float) -> bool:

@@ -38,9 +38,9 @@ _REPORT_PERIODS = 3
 _LONGEST_REPORT_TIMEOUT = 30.0
 """With a long heartbeat period, a report is sent again after _REPORT_PERIODS periods, but at most after this number of
 seconds. Managers of large clusters set long periods, and may need longer to store a report."""
-_MOST_REPORT_PATIENCE = 16
-"""The time-out doubles after each repetition, up to this factor. Otherwise, repeated reports would take the time that
-a busy manager needs to store the first ones."""
+_MOST_REPORT_PATIENCE = 4
+"""In large clusters, the time-out doubles after each repetition, up to this factor. Otherwise, repeated reports would
+take the time that a busy manager needs to store the first ones."""
 DEFAULT_HEARTBEAT = 1.0
 """Seconds between two heartbeats, unless the manager sends another period."""
 REGISTRATION_TIMEOUT = 30.0
@@ -105,6 +105,7 @@ class Session:
         self._certificate: pb.HeldCertificate | None = None
         self._report_age = 0.0
         self._report_patience = 1
+        self._most_report_patience = 1
         self._parts: list[pb.Assignments] = []
         self._network_parts: list[NetworkUpdate] = []
         self._applied: int | None = None
@@ -216,6 +217,7 @@ class Session:
     def _handle_info(self, info: pb.SessionInfo) -> None:
         if info.heartbeat_period > 0:
             self._period = info.heartbeat_period / SECOND
+        self._most_report_patience = _MOST_REPORT_PATIENCE if info.reconnection_spread else 1
         self._handler.on_info(info)
 
     def _assign(self, assignments: pb.Assignments) -> None:
@@ -290,7 +292,7 @@ class Session:
         self._report_age += self._period
         timeout = max(REPORT_TIMEOUT, min(_REPORT_PERIODS * self._period, _LONGEST_REPORT_TIMEOUT))
         if self._reporter.awaits_ack and self._report_age >= timeout * self._report_patience:
-            self._report_patience = min(2 * self._report_patience, _MOST_REPORT_PATIENCE)
+            self._report_patience = min(2 * self._report_patience, self._most_report_patience)
             self._reporter.retry()
         self._wake.set()
 

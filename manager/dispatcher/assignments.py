@@ -92,7 +92,7 @@ class NodeAssignments:
     def __init__(self, node_id: str) -> None:
         self._node_id = node_id
         self.has_tasks = False
-        """Whether the agent has its tasks from an earlier session. If so, running tasks are only listed."""
+        """Whether the agent probably has its tasks already. If so, running tasks are only listed."""
         self._sent: dict[str, _Sent] = {}
         self._touched: set[str] = set()
         self._dependencies = NodeDependencies()

@@ -132,6 +132,9 @@ class LeaderTerm:
             if isinstance(error, PyswarmError):
                 self._registrations.undo_last(node_id)
             self.liveness.not_registered(node_id, self._clock.now(), self._cluster.reconnection_spread)
+            if node_id not in self._sessions:  # the node may still be stored as ready, but must get no tasks
+                self.liveness.disconnected(node_id, spread=0)
+                self._on_suspicion()
             raise
         self.liveness.registered(node_id, self._clock.now(), self._cluster.reconnection_spread)
         if self._ended:

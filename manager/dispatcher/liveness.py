@@ -225,7 +225,10 @@ class LivenessMonitor:
         return overdue
 
     async def _set_states(self, node_ids: Sequence[str], state: NodeState, message: str) -> None:
-        """Set the state of those given nodes that still send no heartbeats. Retry failed writes."""
+        """Set the state of those given nodes that still send no heartbeats. Retry failed writes.
+
+        DOWN is not urgent, so that a node's last status reports are stored before its tasks are replaced.
+        """
 
         def is_overdue(node_id: str) -> bool:
             return not self._liveness.is_alive(node_id)
@@ -233,7 +236,8 @@ class LivenessMonitor:
         while True:
             writes = [
                 self._writes.submit(
-                    partial(nodes.set_state, node_id=node_id, state=state, message=message, holds=is_overdue)
+                    partial(nodes.set_state, node_id=node_id, state=state, message=message, holds=is_overdue),
+                    urgent=state is not NodeState.DOWN,
                 )
                 for node_id in node_ids
             ]

@@ -122,8 +122,8 @@ log = logger("manager.dispatcher")
 class NodeWriter:
     """Writes the changes that agents report about their own nodes.
 
-    For each node, only the newest of the waiting changes is written. The writes are urgent, so that a change from an
-    earlier session cannot overwrite a newer registration.
+    For each node, only the newest of the waiting changes is written. The writes are urgent like registrations, so that
+    both keep their order.
     """
 
     def __init__(self, store: Store, writes: WriteQueue) -> None:

@@ -15,7 +15,7 @@ from core.model import TaskState
 from proto import dispatcher_pb2 as pb
 from proto import model_pb2
 from tests.support.tasks import make_task
-from worker.database import MemoryDatabase
+from worker.database import MemoryDatabase, SessionTimes
 from worker.executor.fake import FakeExecutor, Script
 from worker.keeper import CONNECT_TIMEOUT, LONGEST_PAUSE
 from worker.node_watch import ENGINE_GRACE, PERIOD
@@ -156,19 +156,23 @@ async def test_AGT_06_new_session_starts_with_a_report_of_the_statuses_that_the_
     assert {update.task_id for update in session.reports()[0].updates} == {"a", "b"}
 
 
-async def test_unacknowledged_report_is_repeated_at_growing_intervals(cluster, start_agent):
-    start_agent()
-    session = await open_session(cluster)
+@pytest.mark.parametrize(("spread", "intervals"), [(0, [5] * 11), (2, [5, 10, 20, 20])])
+async def test_only_agents_of_large_clusters_repeat_reports_at_growing_intervals(
+    cluster, start_agent, spread, intervals
+):
+    database = MemoryDatabase()
+    database.put_session_times(SessionTimes(1, spread))
+    start_agent(database=database)
+    session = await cluster.managers["m1:2377"].session()
+    session.welcome(spread=spread * 10**9)
     session.complete(make_task("a"))
-    await asyncio.sleep(5 + 10 + 20 + 0.5)
-    assert len(session.reports()) == 4
-    await asyncio.sleep(39)
-    assert len(session.reports()) == 4
+    await asyncio.sleep(sum(intervals) + 0.5)
+    assert len(session.reports()) == 1 + len(intervals)
     session.ack_all()
     await asyncio.sleep(600)
     session.incremental(make_task("b"))
     await asyncio.sleep(5.5)
-    assert len(session.reports()) == 6
+    assert len(session.reports()) == 3 + len(intervals)
 
 
 async def test_AGT_06_new_session_does_not_report_statuses_that_the_leader_has(cluster, start_agent):
@@ -357,7 +361,7 @@ async def test_restarted_agent_of_a_large_cluster_begins_with_few_pings(cluster,
     await start_agent.stop(agent)
     start_agent(database=database)
     await open_session(cluster)
-    assert cluster.ping_times == [2, 40]
+    assert cluster.ping_times == [2, 20]
 
 
 @pytest.mark.parametrize(("spread", "ping_times"), [(0, [2, 2, 2, 2, 2]), (1, [2, 8, 16, 4, 8])])

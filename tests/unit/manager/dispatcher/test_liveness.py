@@ -116,9 +116,9 @@ def test_new_leader_of_a_large_cluster_waits_longer_if_many_nodes_are_missing() 
     assert set(liveness.take_overdue(T0 + 47 * SECOND)) == set(nodes[1_799:])
 
 
-@pytest.mark.parametrize(("count", "seconds"), [(1_000, 14), (10_000, 131)])
-def test_nodes_without_standby_sessions_get_the_time_to_leave_a_hanging_leader(count: int, seconds: int) -> None:
-    period, spread = heartbeat_period(SECOND, count), reconnection_spread(count)
+@pytest.mark.parametrize(("count", "configured", "seconds"), [(1_000, 1, 14), (10_000, 1, 131), (300, 5, 19)])
+def test_nodes_without_standby_sessions_get_the_time_to_leave_a_hanging_leader(count, configured, seconds) -> None:
+    period, spread = heartbeat_period(configured * SECOND, count), reconnection_spread(count)
     timeouts = session_timeouts(0, period / SECOND, spread / SECOND)
     liveness = Liveness(period)
     nodes = [f"n{number}" for number in range(count)]

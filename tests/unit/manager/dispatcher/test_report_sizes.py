@@ -1,4 +1,4 @@
-"""Reports that are too large or too many for one log entry."""
+"""Reports that are too large for one log entry."""
 
 import asyncio
 from collections.abc import Callable
@@ -8,13 +8,11 @@ import pytest
 from core.clock import ManualClock
 from core.codec import encode
 from core.errors import ResourceExhausted
-from core.model import IngressAck, Node, NodeDescription, NodeSpec, PortError, Role, TaskState, TaskStatus
-from identity.model import NodeIdentity
+from core.model import IngressAck, Node, NodeSpec, PortError, TaskState, TaskStatus
 from manager.dispatcher.nodes import MAX_PORT_ERRORS, MAX_TEXT, with_port_errors
 from manager.dispatcher.session import MAX_STATUSES
 from manager.dispatcher.writes import WriteQueue
 from manager.store import Transaction
-from proto import dispatcher_pb2 as pb
 from raft import MAX_COMMAND
 from tests.support.leading import WEB, leading, make_service, make_task
 from tests.support.one_manager import OneManager
@@ -38,24 +36,6 @@ async def test_other_writes_succeed_if_one_is_too_large(place: int) -> None:
     assert isinstance(results.pop(place), ResourceExhausted)
     assert results == [None] * 6
     assert {node.id for node in manager.store.nodes()} == {f"n{number}" for number in range(6)}
-
-
-async def test_registration_is_stored_before_earlier_status_reports() -> None:
-    names = [f"task{number}" for number in range(MAX_STATUSES)]
-    async with leading() as leader:
-        await leader.put(*(make_task(name, "n2") for name in names))
-        order = []
-        leader.store.watch(lambda commit: order.extend(event.object.id for event in commit.events))
-        async with leader.agent("n2") as reporting:
-            await reporting.welcomed()
-            status = TaskStatus(state=TaskState.FAILED, err="x" * 1_000)
-            updates = [pb.TaskStatusUpdate(task_id=name, status=encode(status)) for name in names]
-            term, session = leader.dispatcher._term, leader.dispatcher.sessions["n2"]
-            order.clear()
-            term.receive(session, pb.AgentMessage(status=pb.StatusReport(sequence=1, updates=updates)))
-            await term.register(NodeIdentity("n1", Role.WORKER, "c"), NodeDescription(hostname="late"), "192.0.2.1")
-            await reporting.next("status_ack")
-    assert order == ["n1", *names]
 
 
 async def test_report_with_many_long_errors_is_written_completely() -> None:

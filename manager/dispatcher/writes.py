@@ -43,6 +43,7 @@ class WriteQueue:
         self._urgent: deque[_Write] = deque()
         self._others: deque[_Write] = deque()
         self._wake = asyncio.Event()
+        self._has_ended = False
 
     def submit(self, decide: Decide, size: int = OBJECT_SIZE, *, urgent: bool = False) -> "asyncio.Future[None]":
         """Call `decide` on the newest state when its turn comes. `size` is the estimated size in bytes.
@@ -53,10 +54,12 @@ class WriteQueue:
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         (self._urgent if urgent else self._others).append(_Write(decide, size, done))
         self._wake.set()
+        if self._has_ended:
+            self._fail_waiting()
         return done
 
     async def run(self) -> None:
-        """Write until cancelled. Then, all waiting writes fail."""
+        """Write until cancelled. Then, all waiting and later writes fail."""
         batch: list[_Write] = []
         try:
             while True:
@@ -65,9 +68,13 @@ class WriteQueue:
                 while batch := self._next_batch():
                     await self._write(batch)
         finally:
-            _finish([*batch, *self._urgent, *self._others], Unavailable("this manager is no longer the leader"))
-            self._urgent.clear()
-            self._others.clear()
+            self._has_ended = True
+            self._fail_waiting(batch)
+
+    def _fail_waiting(self, batch: Sequence[_Write] = ()) -> None:
+        _finish([*batch, *self._urgent, *self._others], Unavailable("this manager is no longer the leader"))
+        self._urgent.clear()
+        self._others.clear()
 
     def _next_batch(self) -> list[_Write]:
         batch: list[_Write] = []

@@ -63,8 +63,8 @@ SERVER_OPTIONS: tuple[Option, ...] = (
     ("grpc.max_send_message_length", MAX_RESPONSE_SIZE),
 )
 LARGE_CLUSTER_OPTIONS: tuple[Option, ...] = (
-    # Even in a cluster of 10,000 nodes, each node sends a heartbeat or a ping within this time. So the managers send no
-    # pings, which would cost much CPU time.
+    # Even in a cluster of 10,000 nodes, a node normally sends a heartbeat or a ping within this time. So the managers
+    # rarely send pings, which would cost much CPU time.
     ("grpc.keepalive_time_ms", 60 * _MILLISECONDS),
     # Each connection has a buffer of this size, by default 16 KiB. The smaller buffer saves memory for thousands of
     # connections, but makes bulk data up to 20 % slower.

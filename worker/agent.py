@@ -259,7 +259,7 @@ class Agent:
         self._worker.assign(tasks, kept=timestamps)
         statuses = self._worker.statuses()
         newer = [task.id for task in tasks if statuses[task.id] != task.status]
-        newer += [key for key, timestamp in timestamps.items() if not _runs_since(statuses[key], timestamp)]
+        newer += [key for key, timestamp in timestamps.items() if not _matches_listed(statuses[key], timestamp)]
         self._reporter.restart({key: statuses[key] for key in newer})
 
     def on_incremental(self, tasks: list[Task], removed: list[str]) -> None:
@@ -301,5 +301,6 @@ class Agent:
         return await self._worker.controller(task_id)
 
 
-def _runs_since(status: TaskStatus, timestamp: int) -> bool:
+def _matches_listed(status: TaskStatus, timestamp: int) -> bool:
+    """Return whether the leader has stored `status` for a task that it has listed as running with this timestamp."""
     return status.state is TaskState.RUNNING and status.timestamp == timestamp

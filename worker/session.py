@@ -65,7 +65,10 @@ class Handler(Protocol):
         ...
 
     def on_complete(self, tasks: list[Task], running: Sequence[pb.RunningTask]) -> None:
-        """Both arguments together are all tasks of the node. Raises FailedPrecondition if it lacks a running task."""
+        """Replace the node's tasks with `tasks` and those listed in `running`.
+
+        Raises FailedPrecondition if the node lacks the current version of a listed task.
+        """
         ...
 
     def on_incremental(self, tasks: list[Task], removed: list[str]) -> None: ...

@@ -21,6 +21,8 @@ log = logger("manager.dispatcher")
 
 
 class AssignmentHold:
+    """Set `is_active` before the first session is opened. Call `release_later` after `Liveness.expect`."""
+
     def __init__(self, liveness: Liveness, clock: Clock, sessions: Mapping[str, AgentSession]) -> None:
         self.is_active = False
         self._liveness = liveness
@@ -51,5 +53,5 @@ class AssignmentHold:
         quiet = 0
         while (missing := self._liveness.missing) and quiet < self._liveness.period and self._clock.now() < end:
             await asyncio.sleep(_CHECK / SECOND)
-            # A longer sleep does not count more, because a blocked event loop accepts no nodes.
+            # Count checks instead of time: while the event loop is blocked, no node can connect.
             quiet = quiet + _CHECK if self._held and self._liveness.missing == missing else 0

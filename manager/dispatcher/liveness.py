@@ -101,7 +101,7 @@ class Liveness:
         """Set the deadline of the node's next attempt.
 
         In a large cluster, the node has as much time as for a registration. It first tries the other managers, and
-        overload is the likely reason of the failure.
+        overload is the likely reason for the failure.
         """
         (self.registering if spread else self.registered)(node_id, now, spread)
 

@@ -99,7 +99,7 @@ async def test_busy_manager_of_a_large_cluster_gets_no_session_before_the_connec
 
 def test_time_outs_grow_with_the_cluster():
     assert session_timeouts(2, heartbeat_period=1, spread=0) == Timeouts(2, ping=2, ping_answer=2)
-    assert session_timeouts(22, heartbeat_period=10, spread=20) == Timeouts(22, 20, 60, is_patient=True)
+    assert session_timeouts(22, heartbeat_period=10, spread=20) == Timeouts(22, 40, 60, is_patient=True)
 
 
 async def test_certificate_that_changes_while_a_connection_is_opened_gets_another_connection():

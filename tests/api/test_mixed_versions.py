@@ -110,6 +110,13 @@ def accepts(manager: Daemon, name: str, **container: Any) -> bool:
     return True
 
 
+def refusal_of(manager: Daemon, name: str) -> str:
+    """Return the error with which `manager` refuses to create a service. Fail the test if it creates the service."""
+    with pytest.raises(ApiError) as refusal:
+        create(manager, name)
+    return str(refusal.value)
+
+
 def test_manager_of_first_release_cannot_join_or_run_in_a_newer_cluster(tmp_path: Path, released: Path) -> None:
     with daemons(tmp_path, new1=PROJECT, new2=PROJECT, old=released) as (new1, new2, old):
         new1.init()
@@ -121,5 +128,5 @@ def test_manager_of_first_release_cannot_join_or_run_in_a_newer_cluster(tmp_path
         new2.start()
         wait_for("new1 leads", new1.leads)
         # The first release does not support networks. So it stops at the first log entry with a network.
-        with pytest.raises(ApiError, match="the manager on this node has stopped"):
-            create(new2, "web")
+        # It then restarts its manager, and a request during such a start fails with another message.
+        wait_for("new2 has stopped", lambda: "the manager on this node has stopped" in refusal_of(new2, "web"))

@@ -65,7 +65,7 @@ _CHANGES = (
         frozenset({"platforms"}),
     ),
 )
-_DOCKER_COMMAND = re.compile(r"Docker-Client/(\d{1,4})\.")
+DOCKER_COMMAND = re.compile(r"Docker-Client/(\d{1,4})\.")
 _ANONYMOUS_SINCE = 23
 """The first major version of the docker command whose prompt mentions only anonymous volumes."""
 _MOUNT_LIMITS = {
@@ -128,7 +128,7 @@ def _has_anonymous_only_prompt(place: str, user_agent: str) -> bool:
     `docker system prune --volumes` asks the user only about anonymous volumes. But in API versions before 1.42, the
     engine also removes named volumes.
     """
-    command = _DOCKER_COMMAND.match(user_agent)
+    command = DOCKER_COMMAND.match(user_agent)
     return place == "/volumes/prune" and command is not None and int(command[1]) >= _ANONYMOUS_SINCE
 
 

@@ -68,6 +68,8 @@ class MemoryCluster:
         self.store = Store()
         self.error: Exception | None = None
         """If set, all calls that read the cluster raise this error."""
+        self.read_barriers = 0
+        """The number of reads for which a follower would have asked the leader."""
         self.lines: list[LogLine] = []
         self.log_options: LogOptions | None = None
         self.unreachable: set[str] = set()
@@ -152,6 +154,7 @@ class MemoryCluster:
                 yield line
 
     async def _answer(self) -> None:
+        self.read_barriers += 1
         if self.error is not None:
             raise self.error
 

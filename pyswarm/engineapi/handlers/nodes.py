@@ -9,6 +9,7 @@ from core.model import Node
 from manager.control.cluster import read_cluster, without_keys
 from pyswarm.engineapi.answer import answer, answer_list, done
 from pyswarm.engineapi.errors import ask
+from pyswarm.engineapi.listed_nodes import take_node
 from pyswarm.engineapi.request import JSON_CACHE, NODE, control, filters, flag, read_body, version
 from pyswarm.engineapi.wire.node import read_node_spec, show_node
 from pyswarm.engineapi.wire.tls import Roots, roots_of
@@ -20,7 +21,8 @@ async def list_nodes(request: web.Request) -> web.StreamResponse:
 
 
 async def inspect(request: web.Request) -> web.Response:
-    node = await ask(control(request).get_node(request.match_info["ref"]))
+    ref = request.match_info["ref"]
+    node = take_node(request, ref) or await ask(control(request).get_node(ref))
     return answer(_shower(request)(node))
 
 

@@ -7,6 +7,7 @@ from aiohttp import web
 from core.model import Network, Task
 from pyswarm.engineapi.answer import answer, answer_list, as_json, merge
 from pyswarm.engineapi.errors import ask
+from pyswarm.engineapi.listed_nodes import remember_nodes
 from pyswarm.engineapi.request import JSON_CACHE, control, filters
 from pyswarm.engineapi.wire.explanation import show_explanation
 from pyswarm.engineapi.wire.task import show_spec, show_without_spec
@@ -14,6 +15,7 @@ from pyswarm.engineapi.wire.task import show_spec, show_without_spec
 
 async def list_tasks(request: web.Request) -> web.StreamResponse:
     tasks = await ask(control(request).list_tasks(filters(request)))
+    remember_nodes(request, tasks)
     return await answer_list(request, tasks, await _shower(request, tasks))
 
 

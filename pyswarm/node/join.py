@@ -8,8 +8,9 @@ import asyncio
 import hmac
 import socket
 import ssl
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import UTC, datetime
+from typing import TypeVar
 
 import grpc
 
@@ -21,6 +22,7 @@ from core.errors import (
     NotLeader,
     PermissionDenied,
     PyswarmError,
+    ResourceExhausted,
     Unavailable,
 )
 from core.late_imports import import_late
@@ -44,7 +46,18 @@ TIMEOUT = 20.0
 _RETRY = 0.5
 _MAX_ANSWER = 64 << 10
 
+T = TypeVar("T")
+
 log = logger("node")
+
+
+class _Busy(Unavailable):
+    """The manager has refused a request, because it limits the rate and the number of joins."""
+
+    def __init__(self, address: str) -> None:
+        super().__init__(
+            f"{_describe_address(address)} gets too many requests: try again, and join fewer nodes at the same time"
+        )
 
 
 async def join(
@@ -116,7 +129,7 @@ async def _join_at(
     timeout *= timeout_factor
     try:
         async with asyncio.timeout(timeout):
-            root = (await _get_root(address, clock, timeout_factor)).cert
+            root = (await _repeat(lambda: _get_root(address, clock, timeout_factor), _Busy, unavailable)).cert
             _check_root(address, root, parsed)
             await _check_certificate_chain(address, root)
             return await _request_certificate(address, root, token, availability, unavailable, timeout_factor)
@@ -127,6 +140,16 @@ async def _join_at(
             f"{_describe_address(address)} did not answer within {timeout:g} s: check the address, "
             "that the manager runs, and that no firewall drops TCP 2377 and 2378"
         ) from None
+
+
+async def _repeat(call: Callable[[], Awaitable[T]], kind: type[Unavailable], errors: list[Unavailable]) -> T:
+    """Return the result of `call`. Repeat the call after each error of `kind`, and append the error to `errors`."""
+    while True:
+        try:
+            return await call()
+        except kind as error:
+            errors.append(error)
+        await asyncio.sleep(_RETRY)
 
 
 async def clock_difference(manager: str, clock: Clock) -> int | None:
@@ -210,7 +233,10 @@ async def _fetch_root(address: str, certificate: bytes, timeout_factor: int) -> 
         try:
             return await BootstrapStub(channel).GetRootCA(pb.GetRootCARequest())
         except grpc.aio.AioRpcError as failure:
-            raise Unavailable(f"{address} is not a manager of a pyswarm cluster: {error_of(failure).message}") from None
+            error = error_of(failure)
+    if isinstance(error, ResourceExhausted):
+        raise _Busy(address)
+    raise Unavailable(f"{address} is not a manager of a pyswarm cluster: {error.message}")
 
 
 async def _read_certificate(address: str) -> bytes:
@@ -254,17 +280,16 @@ async def _request_certificate(
     """Request a certificate. Repeat the request after each Unavailable error, and append the error to `unavailable`."""
     key, csr = new_key_and_csr()
     request = pb.IssueCertificateRequest(token=token, csr=csr, availability=availability)
+
+    async def issue() -> pb.IssueCertificateResponse:
+        try:
+            return await BootstrapStub(channel).IssueCertificate(request)
+        except grpc.aio.AioRpcError as failure:
+            error = error_of(failure)
+            raise (_Busy(address) if isinstance(error, ResourceExhausted) else error) from None
+
     async with _channel(address, root, timeout_factor) as channel:
-        while True:
-            try:
-                answer = await BootstrapStub(channel).IssueCertificate(request)
-                break
-            except grpc.aio.AioRpcError as failure:
-                error = error_of(failure)
-                if not isinstance(error, Unavailable):
-                    raise error from None
-                unavailable.append(error)
-            await asyncio.sleep(_RETRY)
+        answer = await _repeat(issue, Unavailable, unavailable)
     if not answer.root.startswith(root):  # during a root rotation, the new root follows the old one
         raise PermissionDenied(f"{address} answered with a root certificate that does not match the token")
     return Credentials(key, bytes(answer.certificate), bytes(answer.root))

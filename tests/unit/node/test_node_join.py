@@ -21,6 +21,7 @@ from core.errors import (
     NotLeader,
     PermissionDenied,
     PyswarmError,
+    ResourceExhausted,
     Unavailable,
 )
 from core.model import Availability, Role
@@ -49,9 +50,12 @@ class FakeBootstrap(BootstrapServicer):
         self.now = 0
         self.answered_root = issuer.root
         self.failures: list[PyswarmError] = []
+        self.root_failures: list[PyswarmError] = []
         self.requests: list[pb.IssueCertificateRequest] = []
 
     async def GetRootCA(self, request: pb.GetRootCARequest, context: Context) -> pb.GetRootCAResponse:
+        if self.root_failures:
+            await abort(context, self.root_failures.pop(0))
         return pb.GetRootCAResponse(cert=self.root, now=self.now)
 
     async def IssueCertificate(
@@ -106,6 +110,25 @@ async def test_CA_01_node_joins_with_only_a_token() -> None:
     assert credentials.bundle.root == issuer.root
     (request,) = bootstrap.requests
     assert (request.token, request.availability) == (token, Availability.DRAIN)
+
+
+async def test_node_waits_while_the_manager_gets_too_many_requests() -> None:
+    issuer = Issuer()
+    bootstrap = FakeBootstrap(issuer)
+    bootstrap.root_failures, bootstrap.failures = [ResourceExhausted("limit")], [ResourceExhausted("limit")]
+    async with serving(bootstrap, issuer.credentials(role=Role.MANAGER)) as address:
+        credentials = await try_join(new_token(issuer.root), address)
+    assert credentials.identity.node_id == NODE
+    assert len(bootstrap.requests) == 2
+
+
+async def test_node_reports_a_manager_that_stays_too_busy() -> None:
+    issuer = Issuer()
+    bootstrap = FakeBootstrap(issuer)
+    bootstrap.root_failures = [ResourceExhausted("limit")] * 100
+    async with serving(bootstrap, issuer.credentials(role=Role.MANAGER)) as address:
+        with pytest.raises(Unavailable, match="gets too many requests: try again"):
+            await try_join(new_token(issuer.root), address, timeout=3)
 
 
 async def test_CA_01_token_is_not_sent_to_another_cluster() -> None:

@@ -21,7 +21,7 @@ log = logger("manager.dispatcher")
 
 
 class AssignmentHold:
-    """Set `is_active` before the first session is opened. Call `release_later` after `Liveness.expect`."""
+    """Call `begin` before the first session is opened. Call `release_later` after `Liveness.expect`."""
 
     def __init__(self, liveness: Liveness, clock: Clock, sessions: Mapping[str, AgentSession]) -> None:
         self.is_active = False
@@ -29,6 +29,10 @@ class AssignmentHold:
         self._clock = clock
         self._sessions = sessions
         self._held: set[str] = set()
+
+    def begin(self, spread: int, nodes: int, standbys: int) -> None:
+        """Hold back assignments in a large cluster if fewer than half of the nodes have standby sessions."""
+        self.is_active = spread > 0 and 2 * standbys < nodes
 
     def add(self, node_id: str) -> None:
         """Send the node's assignments when the hold ends."""

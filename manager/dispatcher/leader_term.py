@@ -131,10 +131,9 @@ class LeaderTerm:
         except BaseException as error:
             if isinstance(error, PyswarmError):
                 self._registrations.undo_last(node_id)
-            self.liveness.not_registered(node_id, self._clock.now(), self._cluster.reconnection_spread)
-            if node_id not in self._sessions:  # the node may still be stored as ready, but must get no tasks
-                self.liveness.disconnected(node_id, spread=0)
-                self._on_suspicion()
+            has_session = node_id in self._sessions
+            self.liveness.not_registered(node_id, self._clock.now(), self._cluster.reconnection_spread, has_session)
+            self._on_suspicion()
             raise
         self.liveness.registered(node_id, self._clock.now(), self._cluster.reconnection_spread)
         if self._ended:
@@ -232,7 +231,7 @@ class LeaderTerm:
         self._drain.begin(self._ingress.version, stopping, alive)
         self.networks.adopt(alive)
         spread = self._cluster.reconnection_spread
-        self._hold.is_active = spread > 0 and 2 * len(standbys) < len(alive)
+        self._hold.begin(spread, nodes=len(alive), standbys=len(standbys))
         await self._monitor.expect(alive, standbys)
         await self._hold.release_later(spread)
 

@@ -97,13 +97,15 @@ class Liveness:
         """Set the deadline of the first heartbeat, which may come late if many nodes register together."""
         self._deadlines[node_id] = now + spread + MISSED * self.period
 
-    def not_registered(self, node_id: str, now: int, spread: int) -> None:
-        """Set the deadline of the node's next attempt.
+    def not_registered(self, node_id: str, now: int, spread: int, has_session: bool) -> None:
+        """Set the deadline of the node's next attempt. A node without an earlier session becomes suspect.
 
         In a large cluster, the node has as much time as for a registration. It first tries the other managers, and
         overload is the likely reason for the failure.
         """
         (self.registering if spread else self.registered)(node_id, now, spread)
+        if not has_session:  # the node may still be stored as ready, but must get no tasks
+            self._suspects.add(node_id)
 
     def reconnected(self, node_id: str) -> None:
         self._suspects.discard(node_id)

@@ -81,8 +81,15 @@ def test_first_heartbeat_may_come_later_in_a_large_cluster() -> None:
 def test_node_of_a_large_cluster_has_more_time_after_a_failed_registration(spread: int, seconds: int) -> None:
     liveness = Liveness(SECOND)
     liveness.registering("n1", T0, spread * SECOND)
-    liveness.not_registered("n1", T0, spread * SECOND)
+    liveness.not_registered("n1", T0, spread * SECOND, has_session=False)
     assert liveness.next_deadline() == T0 + seconds * SECOND
+
+
+@pytest.mark.parametrize("has_session", [False, True])
+def test_failed_registration_makes_only_a_node_without_a_session_suspect(has_session: bool) -> None:
+    liveness = Liveness(SECOND)
+    liveness.not_registered("n1", T0, spread=0, has_session=has_session)
+    assert liveness.is_suspect("n1") is not has_session
 
 
 def test_DSP_04_new_leader_gives_unconnected_nodes_one_more_second() -> None:

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from core.clock import ManualClock
-from core.errors import NotLeader
+from core.errors import NotLeader, Unavailable
 from core.model import Node, NodeDescription
 from manager.dispatcher import nodes
 from manager.dispatcher.writes import OBJECT_SIZE, Decide, NodeWriter, WriteQueue
@@ -107,3 +107,9 @@ async def test_repeated_certificate_message_is_not_written(monkeypatch: pytest.M
             reported = NodeDescription(hostname="host", certificate_issuer="a" * 64, trust_root="c" * 64)
             await eventually("the new trust root is stored", lambda: leader.node("n1").description == reported)
             assert len(submitted) == 1
+
+
+async def test_write_after_the_end_of_the_term_fails_at_once() -> None:
+    async with world_with_node() as world:
+        await world.writes.submit(lambda tx: None)
+    assert isinstance(world.writes.submit(lambda tx: None).exception(), Unavailable)

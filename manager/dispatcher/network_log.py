@@ -7,13 +7,16 @@ node already has.
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from functools import lru_cache
 
-from core.codec import dump
+from core.codec import dump, encode
 from core.model import NetworkChange, NetworkPeer, NetworkService, NetworkSettings, NetworkUpdate
 from manager.dispatcher.change_log import Log
 
 MAX_ENTRIES = 5_000
 """The maximum number of peers or services in one NetworkChange."""
+_CACHED_PEERS = 20_000
+"""Each node receives all entrances with its first published task. The cache avoids encoding them for each node."""
 
 
 class NetworkLog:
@@ -122,4 +125,16 @@ class NetworkLog:
 
 
 def _encoded(changes: Iterable[NetworkChange]) -> list[bytes]:
-    return [dump(NetworkUpdate(changes=(change,))) for change in changes]
+    """Return a serialized NetworkUpdate for each change."""
+    found = []
+    for change in changes:
+        update = encode(NetworkUpdate(changes=(replace(change, peers=()),)))
+        update.changes[0].MergeFromString(b"".join(map(_encoded_peer, change.peers)))
+        found.append(update.SerializeToString(deterministic=True))
+    return found
+
+
+@lru_cache(maxsize=_CACHED_PEERS)
+def _encoded_peer(peer: NetworkPeer) -> bytes:
+    """Return a serialized NetworkChange that has only the peer."""
+    return dump(NetworkChange(peers=(peer,)))

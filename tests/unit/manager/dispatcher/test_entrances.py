@@ -17,6 +17,7 @@ from core.model import (
 )
 from manager.dispatcher import change_log
 from manager.dispatcher.network_state import Effect
+from tests.support.instructions import count_instructions
 from tests.support.network_world import INGRESS, OVERLAY, World, node, peer, task
 
 
@@ -85,3 +86,16 @@ def test_other_nodes_receive_their_own_entrance_and_those_of_nodes_with_publishe
     world.put(node("n1", replace(OVERLAY, data_path_addr="192.0.2.7")))
     world.check("n1")
     assert peer(world, "n1", "ing").node_addr == "192.0.2.7"
+
+
+@pytest.mark.usefixtures("large_cluster")
+def test_entrances_are_not_encoded_again_for_each_node_with_a_published_task() -> None:
+    def encoding_work(count: int) -> int:
+        world = World(INGRESS, *(node(f"of-{count}-{number}") for number in range(count)))
+        first, second = f"of-{count}-0", f"of-{count}-1"
+        world.put(task("a", first, networks=("ing",)))
+        world.updates(first)
+        world.put(task("b", second, networks=("ing",)))
+        return count_instructions(lambda: world.updates(second))["encode"]
+
+    assert 0 < encoding_work(20) == encoding_work(200)

@@ -3,8 +3,8 @@
 - tasks: connections from a task to a service on another node. They are compared with a VXLAN without pyswarm on the
   same hosts, and with the hosts' own network.
 - published: connections of an outside client to a published port, through a node without a task of the service. They
-  are compared with a container without pyswarm, to which the client's packets are routed directly, and with the hosts'
-  own network.
+  are compared with a container without pyswarm, to which the client's packets are routed directly, with the shortest
+  path through the same two nodes, and with the hosts' own network.
 - names: DNS queries of a container.
 - creation: time from the request until a task runs, with and without a network. It is compared with the time to
   start a container without pyswarm.
@@ -61,6 +61,37 @@ ip -n routed address add 10.78.0.2/24 dev eth0
 ip -n routed route add default via 10.78.0.1
 """
 """Connects the namespace `routed` to a bridge on its host, in the same way as Docker connects containers."""
+
+SHORTEST_PORT = 8081
+SHORTEST_TUNNEL = """
+ip link add short-vxlan type vxlan id 78 dstport 4791 local {own} remote {other} nolearning
+ip link set short-vxlan up
+nft add table ip shortest
+for hook in prerouting output; do
+    nft add chain ip shortest $hook "{{ type filter hook $hook priority -400; udp dport 4791 notrack; }}"
+done
+nft add table netdev shortest
+ingress() {{ nft add chain netdev shortest from_$1 "{{ type filter hook ingress device $1 priority 0; $2; }}"; }}
+"""
+"""Begins the scripts of the shortest path: a VXLAN between two hosts, without bridges, routing or connection tracking.
+This path serves only one client and one server. It shows the upper limit for published ports."""
+SHORTEST_ENTRY = """
+ingress eth0 "tcp dport {port} tcp dport set {target} ip daddr set 10.79.0.2 \
+    ether daddr set 02:00:00:00:00:02 fwd to short-vxlan"
+ingress short-vxlan "tcp sport {target} tcp sport set {port} ip saddr set {own} \
+    ether saddr set $(cat /sys/class/net/eth0/address) ether daddr set {client} fwd to eth0"
+"""
+SHORTEST_EXIT = """
+ip netns add shortest
+ip link add short-port type veth peer name eth0 netns shortest
+ip link set short-port up
+ip -n shortest link set eth0 address 02:00:00:00:00:02 mtu 1450 up
+ip -n shortest address add 10.79.0.2/24 dev eth0
+ip -n shortest route add default via 10.79.0.1
+ip -n shortest neigh add 10.79.0.1 lladdr 02:00:00:00:00:01 dev eth0
+ingress short-vxlan "fwd to short-port"
+ingress short-port "fwd to short-vxlan"
+"""
 
 
 class Side(NamedTuple):
@@ -168,6 +199,15 @@ def tasks(hosts: Hosts, rounds: int, seconds: int) -> dict[str, Any]:
     return compare(sides, rounds, seconds)
 
 
+def shortest_path(hosts: Hosts, client: Path) -> Side:
+    """Connect the network namespace `client` to a new server over the shortest path through both hosts."""
+    (link,) = json.loads(subprocess.check_output([*inside(client), "ip", "-json", "link", "show", "eth0"]))
+    values = {"port": SHORTEST_PORT, "target": PORT, "client": link["address"]}
+    for host, other, script in ((hosts.entry, hosts.exit, SHORTEST_ENTRY), (hosts.exit, hosts.entry, SHORTEST_EXIT)):
+        host.run("sh", "-ec", (SHORTEST_TUNNEL + script).format(own=host.address, other=other.address, **values))
+    return Side(client, Server(hosts.serve(namespace(hosts.exit, "shortest")), hosts.entry.address, SHORTEST_PORT))
+
+
 def published(hosts: Hosts, rounds: int, seconds: int) -> dict[str, Any]:
     hosts.exit.run("sh", "-ec", ROUTED)
     routed = hosts.serve(namespace(hosts.exit, "routed"))
@@ -177,6 +217,7 @@ def published(hosts: Hosts, rounds: int, seconds: int) -> dict[str, Any]:
     sides = {
         "pyswarm": Side(client, Server(hosts.server, hosts.entry.address, PUBLISHED)),
         "direct": Side(client, Server(routed, "10.78.0.2")),
+        "shortest": shortest_path(hosts, client),
         "host": Side(client, Server(hosts.plain_server, hosts.exit.address)),
     }
     result = compare(sides, rounds, seconds)

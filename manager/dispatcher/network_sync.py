@@ -20,7 +20,7 @@ class Session(Protocol):
     @property
     def networks(self) -> NodeNetworks: ...
 
-    def send_networks(self) -> None: ...
+    def send_networks(self, is_broadcast: bool = False) -> None: ...
 
 
 class NetworkSync:
@@ -97,7 +97,7 @@ class NetworkSync:
         receivers, self._receivers = sorted(self._receivers & self._sessions.keys()), set()
         self._broadcast_at = self._clock.now() + BROADCAST_PAUSE * len(receivers)
         for node_id in receivers:
-            self._sessions[node_id].send_networks()
+            self._sessions[node_id].send_networks(is_broadcast=True)
 
     def _wait(self, effect: Effect, alive: Iterable[str]) -> None:
         for timer, waiting in ((self._starting, effect.starting), (self._stopping, effect.stopping)):

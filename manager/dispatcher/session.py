@@ -33,25 +33,32 @@ class WakeQueue:
 
     So the event loop has time for other work while many sessions have changes to send. Changes that a session collects
     while it waits are sent in one message.
+
+    Broadcasts to all nodes have their own queue, so that a node's new tasks do not wait for thousands of other nodes.
+    If both queues are long, each gets half of a batch.
     """
 
     def __init__(self) -> None:
         self._waiting: dict[asyncio.Event, None] = {}
+        self._broadcast: dict[asyncio.Event, None] = {}
         self._running = False
 
-    def wake(self, waiter: asyncio.Event) -> None:
+    def wake(self, waiter: asyncio.Event, is_broadcast: bool = False) -> None:
         """Set `waiter` when its turn comes. A waiter that is already in the queue is not added again."""
-        self._waiting[waiter] = None
+        (self._broadcast if is_broadcast else self._waiting)[waiter] = None
         if not self._running:
             self._running = True
             loop = asyncio.get_running_loop()
             loop.call_soon(self._wake_batch, loop.time())
 
     def _wake_batch(self, due: float) -> None:
-        for waiter in list(islice(self._waiting, max(WAKE_BATCH, len(self._waiting) // _BATCHES))):
-            del self._waiting[waiter]
+        size = max(WAKE_BATCH, max(len(self._waiting), len(self._broadcast)) // _BATCHES)
+        first = list(islice(self._waiting, size - min(len(self._broadcast), size // 2)))
+        for waiter in first + list(islice(self._broadcast, size - len(first))):
+            self._waiting.pop(waiter, None)
+            self._broadcast.pop(waiter, None)
             waiter.set()
-        self._running = bool(self._waiting)
+        self._running = bool(self._waiting or self._broadcast)
         if self._running:
             loop = asyncio.get_running_loop()
             now = loop.time()
@@ -175,10 +182,10 @@ class AgentSession:
         self._assignments_due = True
         self._wake()
 
-    def send_networks(self) -> None:
-        """Send what has changed in the node's networks."""
+    def send_networks(self, is_broadcast: bool = False) -> None:
+        """Send what has changed in the node's networks. No task's start waits for a broadcast."""
         self._networks_due = True
-        self._wake()
+        self._wake(is_broadcast)
 
     def send_ports(self) -> None:
         """Send what has changed in the published ports.
@@ -186,7 +193,7 @@ class AgentSession:
         Networks are sent first, because nodes need the addresses of the tasks that serve the ports.
         """
         self._ports_due = self._networks_due = True
-        self._wake()
+        self._wake(is_broadcast=True)
 
     def send_ack(self, sequence: int) -> None:
         """Acknowledge the agent's status reports up to `sequence`."""
@@ -233,8 +240,8 @@ class AgentSession:
             if self.closed:
                 return
 
-    def _wake(self) -> None:
-        self._wake_queue.wake(self._awake)
+    def _wake(self, is_broadcast: bool = False) -> None:
+        self._wake_queue.wake(self._awake, is_broadcast)
 
     def _next_messages(self, source: Source) -> Iterator[pb.DispatcherMessage]:
         if self._ack is not None:

@@ -90,7 +90,7 @@ class SimAgent:
         """The leader's object that creates the network updates for this node."""
         return self.networks_held.sent
 
-    def send_networks(self) -> None:
+    def send_networks(self, is_broadcast: bool = False) -> None:
         self.touch(None)
 
     def lose_all(self) -> None:

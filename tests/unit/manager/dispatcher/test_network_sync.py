@@ -30,7 +30,7 @@ class Session:
         self.networks = NodeNetworks(node_id)
         self.wakes = 0
 
-    def send_networks(self) -> None:
+    def send_networks(self, is_broadcast: bool = False) -> None:
         self.wakes += 1
 
 

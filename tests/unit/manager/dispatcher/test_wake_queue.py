@@ -33,3 +33,15 @@ async def test_repeated_request_wakes_a_waiter_once() -> None:
     wake_queue.wake(waiter)
     await asyncio.sleep(0)
     assert waiter.is_set()
+
+
+async def test_waiters_pass_a_long_broadcast_but_do_not_stop_it() -> None:
+    wake_queue = WakeQueue()
+    broadcast, others = ([asyncio.Event() for _ in range(2 * WAKE_BATCH)] for _ in range(2))
+    for waiter in broadcast:
+        wake_queue.wake(waiter, is_broadcast=True)
+    for waiter in others:
+        wake_queue.wake(waiter)
+    await asyncio.sleep(0)
+    assert [sum(waiter.is_set() for waiter in group) for group in (broadcast, others)] == [WAKE_BATCH // 2] * 2
+    await asyncio.gather(*(waiter.wait() for waiter in broadcast + others))

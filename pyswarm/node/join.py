@@ -129,7 +129,7 @@ async def _join_at(
     timeout *= timeout_factor
     try:
         async with asyncio.timeout(timeout):
-            root = (await _repeat(lambda: _get_root(address, clock, timeout_factor), _Busy, unavailable)).cert
+            root = (await _get_root(address, clock, unavailable, timeout_factor)).cert
             _check_root(address, root, parsed)
             await _check_certificate_chain(address, root)
             return await _request_certificate(address, root, token, availability, unavailable, timeout_factor)
@@ -164,7 +164,7 @@ async def clock_difference(manager: str, clock: Clock) -> int | None:
     before = clock.now()
     try:
         async with asyncio.timeout(TIMEOUT):
-            answer = await _get_root(bootstrap_address(manager), clock)
+            answer = await _get_root(bootstrap_address(manager), clock, [])
     except TimeoutError:
         raise DeadlineExceeded(f"{manager} did not answer within {TIMEOUT:g} s") from None
     if not answer.now:
@@ -172,7 +172,9 @@ async def clock_difference(manager: str, clock: Clock) -> int | None:
     return answer.now - min(max(answer.now, before), clock.now())
 
 
-async def _get_root(address: str, clock: Clock, timeout_factor: int = 1) -> pb.GetRootCAResponse:
+async def _get_root(
+    address: str, clock: Clock, unavailable: list[Unavailable], timeout_factor: int = 1
+) -> pb.GetRootCAResponse:
     """Return the server's answer with its unverified root certificate (PEM).
 
     Repeat the request if the server has renewed its certificate since `_read_certificate`.
@@ -181,7 +183,7 @@ async def _get_root(address: str, clock: Clock, timeout_factor: int = 1) -> pb.G
     while True:
         _check_dates(address, certificate, clock.now())
         try:
-            return await _fetch_root(address, certificate, timeout_factor)
+            return await _fetch_root(address, certificate, unavailable, timeout_factor)
         except Unavailable:
             before, certificate = certificate, await _read_certificate(address)
             if certificate == before:
@@ -228,15 +230,23 @@ async def _check_certificate_chain(address: str, root: bytes) -> None:
     writer.transport.abort()
 
 
-async def _fetch_root(address: str, certificate: bytes, timeout_factor: int) -> pb.GetRootCAResponse:
-    async with _channel(address, certificate, timeout_factor) as channel:
+async def _fetch_root(
+    address: str, certificate: bytes, unavailable: list[Unavailable], timeout_factor: int
+) -> pb.GetRootCAResponse:
+    """Request the root certificate. Repeat the request while the manager is busy, and append these errors to
+    `unavailable`."""
+
+    async def fetch() -> pb.GetRootCAResponse:
         try:
             return await BootstrapStub(channel).GetRootCA(pb.GetRootCARequest())
         except grpc.aio.AioRpcError as failure:
             error = error_of(failure)
-    if isinstance(error, ResourceExhausted):
-        raise _Busy(address)
-    raise Unavailable(f"{address} is not a manager of a pyswarm cluster: {error.message}")
+        if isinstance(error, ResourceExhausted):
+            raise _Busy(address)
+        raise Unavailable(f"{address} is not a manager of a pyswarm cluster: {error.message}")
+
+    async with _channel(address, certificate, timeout_factor) as channel:
+        return await _repeat(fetch, _Busy, unavailable)
 
 
 async def _read_certificate(address: str) -> bytes:

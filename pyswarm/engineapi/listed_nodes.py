@@ -7,6 +7,8 @@ waited for all changes that were acknowledged before the command started. So the
 
 import asyncio
 from collections.abc import Iterable
+from dataclasses import dataclass
+from time import monotonic
 from weakref import WeakKeyDictionary
 
 from aiohttp import web
@@ -18,29 +20,46 @@ from pyswarm.engineapi.request import NODE
 
 MANY_NODES = 100
 """With fewer nodes in a list, the command is fast anyway."""
+LONGEST_PAUSE = 5.0
+"""Seconds without a request after which the command has probably ended. A proxy may then reuse its connection."""
 
-_listed: WeakKeyDictionary[asyncio.Task[None], set[str]] = WeakKeyDictionary()
-"""Maps the task that serves a connection to the ids of the nodes that its client has not requested yet."""
+
+@dataclass(slots=True)
+class _Listed:
+    node_ids: set[str]
+    """The nodes that the command has not requested yet."""
+    used_at: float
+
+
+_listed: WeakKeyDictionary[asyncio.Task[None], _Listed] = WeakKeyDictionary()
+"""The keys are the asyncio tasks that serve the connections."""
 
 
 def remember_nodes(request: web.Request, tasks: Iterable[Task]) -> None:
-    """Remember the nodes of `tasks` for later requests on the same connection.
-
-    Other clients than the docker command keep their connections for long, so they could miss newer changes.
-    """
-    if DOCKER_COMMAND.match(request.headers.get("User-Agent", "")):
-        node_ids = {task.node_id for task in tasks}
-        if len(node_ids) >= MANY_NODES:
-            _listed[request.task] = node_ids
+    """Remember the nodes of `tasks` for the next requests on the same connection. Call this after sending the tasks."""
+    if _is_from_command(request) and len(node_ids := {task.node_id for task in tasks}) >= MANY_NODES:
+        _listed[request.task] = _Listed(node_ids, monotonic())
 
 
 def take_node(request: web.Request, node_id: str) -> Node | None:
-    """Return a remembered node, once. Return None for all other nodes and for managers, whose status the leader has."""
-    node_ids = _listed.get(request.task, set())
-    if node_id not in node_ids:
+    """Return the node if it is remembered, and forget it.
+
+    Return None for managers, because only the leader knows their status.
+    """
+    listed, now = _listed.get(request.task), monotonic()
+    if listed is None or node_id not in listed.node_ids:
         return None
-    node_ids.remove(node_id)
+    if now > listed.used_at + LONGEST_PAUSE or not _is_from_command(request):
+        del _listed[request.task]
+        return None
+    listed.node_ids.remove(node_id)
+    listed.used_at = now
     view = request.app[NODE].view()
     if view is None or (node := view.node(node_id)) is None or node.role is Role.MANAGER or node.manager is not None:
         return None
     return with_overlaps([node], view.networks())[0]
+
+
+def _is_from_command(request: web.Request) -> bool:
+    """Return whether the client is the docker command. Other clients run for a long time, and need newer changes."""
+    return DOCKER_COMMAND.match(request.headers.get("User-Agent", "")) is not None

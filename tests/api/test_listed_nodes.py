@@ -2,10 +2,16 @@
 
 import pytest
 
-from pyswarm.engineapi.listed_nodes import MANY_NODES
+from pyswarm.engineapi import listed_nodes
+from pyswarm.engineapi.listed_nodes import LONGEST_PAUSE, MANY_NODES
 from tests.support.memory_cluster import MemoryCluster
 
 DOCKER = {"User-Agent": "Docker-Client/28.5.1 (linux)"}
+
+
+@pytest.fixture(autouse=True)
+def stopped_clock(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(listed_nodes, "monotonic", lambda: 0)
 
 
 @pytest.fixture
@@ -43,6 +49,15 @@ async def test_only_first_request_of_the_docker_command_skips_the_leader(session
         await (await session.get(worker, headers=headers)).read()
         barriers.append(cluster.read_barriers - before)
     assert barriers == expected
+
+
+@pytest.mark.parametrize(("headers", "pause"), [(DOCKER, LONGEST_PAUSE + 1), ({}, 0)], ids=["pause", "other client"])
+async def test_reused_connection_of_a_proxy_asks_the_leader(session, cluster, worker, monkeypatch, headers, pause):
+    await (await session.get("http://api/tasks", headers=DOCKER)).read()
+    monkeypatch.setattr(listed_nodes, "monotonic", lambda: pause)
+    before = cluster.read_barriers
+    await (await session.get(worker, headers=headers)).read()
+    assert cluster.read_barriers == before + 1
 
 
 async def test_next_command_asks_the_leader_for_a_listed_node(session, docker, cluster, worker):

@@ -15,8 +15,9 @@ from pyswarm.engineapi.wire.task import show_spec, show_without_spec
 
 async def list_tasks(request: web.Request) -> web.StreamResponse:
     tasks = await ask(control(request).list_tasks(filters(request)))
+    response = await answer_list(request, tasks, await _shower(request, tasks))
     remember_nodes(request, tasks)
-    return await answer_list(request, tasks, await _shower(request, tasks))
+    return response
 
 
 async def inspect(request: web.Request) -> web.Response:

@@ -3,8 +3,8 @@
 - tasks: connections from a task to a service on another node. They are compared with a VXLAN without pyswarm on the
   same hosts, and with the hosts' own network.
 - published: connections of an outside client to a published port, through a node without a task of the service. They
-  are compared with a container without pyswarm, to which the client's packets are routed directly, with the shortest
-  path through the same two nodes, and with the hosts' own network.
+  are compared with a container without pyswarm, to which the client's packets are routed directly, and with the hosts'
+  own network. The shortest path through the same two nodes is also compared with this container.
 - names: DNS queries of a container.
 - creation: time from the request until a task runs, with and without a network. It is compared with the time to
   start a container without pyswarm.
@@ -217,11 +217,13 @@ def published(hosts: Hosts, rounds: int, seconds: int) -> dict[str, Any]:
     sides = {
         "pyswarm": Side(client, Server(hosts.server, hosts.entry.address, PUBLISHED)),
         "direct": Side(client, Server(routed, "10.78.0.2")),
-        "shortest": shortest_path(hosts, client),
         "host": Side(client, Server(hosts.plain_server, hosts.exit.address)),
     }
     result = compare(sides, rounds, seconds)
-    return {**result, "cpu_of_relays_s": round(cpu_time(relays) - before, 2)}
+    result["cpu_of_relays_s"] = round(cpu_time(relays) - before, 2)
+    # The shortest path is added last, because its rules would slow down the other sides.
+    limit = compare({"shortest": shortest_path(hosts, client), "direct": sides["direct"]}, rounds, seconds)
+    return {**result, "shortest path": limit}
 
 
 def names(hosts: Hosts, rounds: int, seconds: int) -> dict[str, Any]:

@@ -5,9 +5,8 @@ node already has.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
-from functools import lru_cache
 
 from core.codec import dump, encode
 from core.model import NetworkChange, NetworkPeer, NetworkService, NetworkSettings, NetworkUpdate
@@ -15,8 +14,6 @@ from manager.dispatcher.change_log import Log
 
 MAX_ENTRIES = 5_000
 """The maximum number of peers or services in one NetworkChange."""
-_CACHED_PEERS = 20_000
-"""Each node receives all entrances with its first published task. The cache avoids encoding them for each node."""
 
 
 class NetworkLog:
@@ -42,6 +39,9 @@ class NetworkLog:
         """The version of the last change."""
         self._encoded: dict[tuple[int, int | None], list[bytes]] = {}
         """A cache for `changes_since`, because many nodes receive the same changes."""
+        self._encoded_entrances: dict[str, bytes] = {}
+        """Maps node ids to serialized NetworkChanges with only the node's entrance. This cache outlasts changes of the
+        network, because each node receives all entrances with its first published task."""
 
     @property
     def is_unused(self) -> bool:
@@ -61,6 +61,7 @@ class NetworkLog:
         """Set the node's entrance, or remove it if `entrance` is None. Return whether this changes anything."""
         if entrance == self.entrances.get(node_id):
             return False
+        self._encoded_entrances.pop(node_id, None)
         self.entrances.put(node_id, entrance, version)
         if node_id in self.users:
             self.peers.put(node_id, entrance, version)
@@ -100,10 +101,10 @@ class NetworkLog:
         if version < self.shared_at or (entrances is not None and entrances < self.entrances.changed_at):
             known = version, entrances
             if known not in self._encoded:
-                self._encoded[known] = _encoded(self._changes_since(network_id, version, entrances))
+                self._encoded[known] = list(map(self._encode, self._changes_since(network_id, version, entrances)))
             found += self._encoded[known]
         if entrances is None and (own := self.entrances.changed_after(node_id, version)) is not None:
-            found += _encoded([NetworkChange(network_id, peers=(own,))])
+            found.append(dump(NetworkUpdate(changes=(NetworkChange(network_id, peers=(own,)),))))
         return found
 
     def _changes_since(self, network_id: str, version: int, entrances_since: int | None) -> Iterator[NetworkChange]:
@@ -123,18 +124,16 @@ class NetworkLog:
             yield replace(begin, peers=tuple(peers[part]), services=tuple(services[part]))
             begin = NetworkChange(network_id)
 
+    def _encode(self, change: NetworkChange) -> bytes:
+        """Return a serialized NetworkUpdate with the change."""
+        containers = tuple(peer for peer in change.peers if peer.task_id != peer.node_id)
+        entrances = [self._encode_entrance(peer) for peer in change.peers if peer.task_id == peer.node_id]
+        update = encode(NetworkUpdate(changes=(replace(change, peers=containers),)))
+        update.changes[0].MergeFromString(b"".join(entrances))
+        data: bytes = update.SerializeToString(deterministic=True)
+        return data
 
-def _encoded(changes: Iterable[NetworkChange]) -> list[bytes]:
-    """Return a serialized NetworkUpdate for each change."""
-    found = []
-    for change in changes:
-        update = encode(NetworkUpdate(changes=(replace(change, peers=()),)))
-        update.changes[0].MergeFromString(b"".join(map(_encoded_peer, change.peers)))
-        found.append(update.SerializeToString(deterministic=True))
-    return found
-
-
-@lru_cache(maxsize=_CACHED_PEERS)
-def _encoded_peer(peer: NetworkPeer) -> bytes:
-    """Return a serialized NetworkChange that has only the peer."""
-    return dump(NetworkChange(peers=(peer,)))
+    def _encode_entrance(self, entrance: NetworkPeer) -> bytes:
+        if entrance.node_id not in self._encoded_entrances:
+            self._encoded_entrances[entrance.node_id] = dump(NetworkChange(peers=(entrance,)))
+        return self._encoded_entrances[entrance.node_id]

@@ -91,11 +91,10 @@ def test_other_nodes_receive_their_own_entrance_and_those_of_nodes_with_publishe
 @pytest.mark.usefixtures("large_cluster")
 def test_entrances_are_not_encoded_again_for_each_node_with_a_published_task() -> None:
     def encoding_work(count: int) -> int:
-        world = World(INGRESS, *(node(f"of-{count}-{number}") for number in range(count)))
-        first, second = f"of-{count}-0", f"of-{count}-1"
-        world.put(task("a", first, networks=("ing",)))
-        world.updates(first)
-        world.put(task("b", second, networks=("ing",)))
-        return count_instructions(lambda: world.updates(second))["encode"]
+        world = World(INGRESS, *(node(f"n{number}") for number in range(count)))
+        world.put(task("a", "n0", networks=("ing",)))
+        world.updates("n0")
+        world.put(task("b", "n1", networks=("ing",)))
+        return count_instructions(lambda: world.updates("n1"))["_codec.<locals>.encode_object"]
 
     assert 0 < encoding_work(20) == encoding_work(200)

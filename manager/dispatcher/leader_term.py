@@ -298,7 +298,7 @@ class LeaderTerm:
         for node_id, session in self._sessions.items():
             node = self._store.node(node_id)
             if node is not None:
-                session.send_info(session_info(cluster, node))
+                session.send_info(session_info(cluster, node), is_broadcast=True)
 
     # Waiting tasks
 

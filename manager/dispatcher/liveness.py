@@ -98,7 +98,7 @@ class Liveness:
         self._deadlines[node_id] = now + spread + MISSED * self.period
 
     def not_registered(self, node_id: str, now: int, spread: int, has_session: bool) -> None:
-        """Set the deadline of the node's next attempt. A node without an earlier session becomes suspect.
+        """Set the deadline of the node's next attempt. A node without an open session becomes suspect.
 
         In a large cluster, the node has as much time as for a registration. It first tries the other managers, and
         overload is the likely reason for the failure.

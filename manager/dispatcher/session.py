@@ -35,7 +35,7 @@ class WakeQueue:
     while it waits are sent in one message.
 
     Broadcasts to all nodes have their own queue, so that a node's new tasks do not wait for thousands of other nodes.
-    If both queues are long, each gets half of a batch.
+    Each queue has its own batches, so neither slows down the other.
     """
 
     def __init__(self) -> None:
@@ -52,12 +52,11 @@ class WakeQueue:
             loop.call_soon(self._wake_batch, loop.time())
 
     def _wake_batch(self, due: float) -> None:
-        size = max(WAKE_BATCH, max(len(self._waiting), len(self._broadcast)) // _BATCHES)
-        first = list(islice(self._waiting, size - min(len(self._broadcast), size // 2)))
-        for waiter in first + list(islice(self._broadcast, size - len(first))):
-            self._waiting.pop(waiter, None)
-            self._broadcast.pop(waiter, None)
-            waiter.set()
+        for queue in (self._waiting, self._broadcast):
+            for waiter in list(islice(queue, max(WAKE_BATCH, len(queue) // _BATCHES))):
+                self._waiting.pop(waiter, None)
+                self._broadcast.pop(waiter, None)
+                waiter.set()
         self._running = bool(self._waiting or self._broadcast)
         if self._running:
             loop = asyncio.get_running_loop()
@@ -167,10 +166,10 @@ class AgentSession:
         self._subscribed: set[str] = set()
         """The log subscriptions that the agent has received."""
 
-    def send_info(self, info: pb.SessionInfo) -> None:
-        """Send `info` if it differs from what was sent last."""
+    def send_info(self, info: pb.SessionInfo, is_broadcast: bool = False) -> None:
+        """Send `info` if it differs from what was sent last. Set `is_broadcast` if all nodes get the change."""
         self._info = info
-        self._wake()
+        self._wake(is_broadcast)
 
     def touch(self, task_id: str) -> None:
         """Check the task's assignment again, and send what has changed."""
@@ -183,7 +182,7 @@ class AgentSession:
         self._wake()
 
     def send_networks(self, is_broadcast: bool = False) -> None:
-        """Send what has changed in the node's networks. No task's start waits for a broadcast."""
+        """Send what has changed in the node's networks. Set `is_broadcast` if no task needs the change to start."""
         self._networks_due = True
         self._wake(is_broadcast)
 

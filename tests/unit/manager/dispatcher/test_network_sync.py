@@ -28,10 +28,11 @@ INGRESS = Network("ing", spec=NetworkSpec("ingress", ingress=True), vni=4098, su
 class Session:
     def __init__(self, node_id: str) -> None:
         self.networks = NodeNetworks(node_id)
-        self.wakes = 0
+        self.wakes = self.broadcasts = 0
 
     def send_networks(self, is_broadcast: bool = False) -> None:
         self.wakes += 1
+        self.broadcasts += is_broadcast
 
 
 class Timer:
@@ -89,4 +90,4 @@ def test_new_published_tasks_are_announced_to_all_nodes_together() -> None:
     assert other.wakes == 1
     assert cluster.delays == [0, ((NODES - 1) * BROADCAST_PAUSE - SECOND // 10) / SECOND]
     cluster.fire()
-    assert other.wakes == 2
+    assert (other.wakes, other.broadcasts, own.broadcasts) == (2, 2, 0)

@@ -2,7 +2,11 @@
 
 import asyncio
 
-from manager.dispatcher.session import WAKE_BATCH, WakeQueue
+import pytest
+
+from core.model import Role
+from manager.dispatcher.session import WAKE_BATCH, AgentSession, WakeQueue
+from proto.dispatcher_pb2 import SessionInfo
 
 
 async def test_single_waiter_is_woken_in_the_next_loop_iteration() -> None:
@@ -35,13 +39,31 @@ async def test_repeated_request_wakes_a_waiter_once() -> None:
     assert waiter.is_set()
 
 
-async def test_waiters_pass_a_long_broadcast_but_do_not_stop_it() -> None:
-    wake_queue = WakeQueue()
-    broadcast, others = ([asyncio.Event() for _ in range(2 * WAKE_BATCH)] for _ in range(2))
-    for waiter in broadcast:
+async def test_other_waiters_do_not_slow_down_a_broadcast() -> None:
+    wake_queue, waiters = WakeQueue(), [asyncio.Event() for _ in range(3 * WAKE_BATCH)]
+    for waiter in waiters:
         wake_queue.wake(waiter, is_broadcast=True)
-    for waiter in others:
+    for waiter in waiters[:WAKE_BATCH]:
         wake_queue.wake(waiter)
     await asyncio.sleep(0)
-    assert [sum(waiter.is_set() for waiter in group) for group in (broadcast, others)] == [WAKE_BATCH // 2] * 2
-    await asyncio.gather(*(waiter.wait() for waiter in broadcast + others))
+    assert [waiter.is_set() for waiter in waiters] == [True] * 2 * WAKE_BATCH + [False] * WAKE_BATCH
+    await waiters[-1].wait()
+
+
+@pytest.mark.parametrize(
+    "broadcast",
+    [
+        AgentSession.send_ports,
+        lambda session: session.send_networks(is_broadcast=True),
+        lambda session: session.send_info(SessionInfo(), is_broadcast=True),
+    ],
+    ids=["ports", "networks", "info"],
+)
+async def test_session_with_a_new_task_does_not_wait_for_a_broadcast(broadcast) -> None:
+    wake_queue = WakeQueue()
+    sessions = [AgentSession(f"s{number}", f"n{number}", Role.WORKER, 1, wake_queue) for number in range(100)]
+    for session in sessions:
+        broadcast(session)
+    sessions[-1].touch("task")
+    await asyncio.sleep(0)
+    assert [session._awake.is_set() for session in sessions[-2:]] == [False, True]

@@ -73,7 +73,7 @@ class Watch:
     def __init__(self, manager: Manager) -> None:
         self._manager = manager
         self._ready = ReadyNodes(manager)
-        self._running: set[str] = set()
+        self._running = 0
         self._failed: set[str] = set()
         self._new_tasks = 0
         manager.store.watch(self._take)
@@ -88,14 +88,12 @@ class Watch:
 
     def _take(self, commit: Commit) -> None:
         if commit.restored:
-            tasks = self._manager.store.tasks()
-            self._running = {task.id for task in tasks if task.status.state is TaskState.RUNNING}
+            self._running = sum(map(_runs, self._manager.store.tasks()))
         leads = self._manager.is_leader
         for event in commit.events:
             item = event.object
             if isinstance(item, Task):
-                runs = item.status.state is TaskState.RUNNING
-                (self._running.add if runs else self._running.discard)(item.id)
+                self._running += -_runs(item) if event.kind is EventKind.DELETE else _runs(item) - _runs(event.old)
                 if item.status.state is TaskState.FAILED:
                     self._failed.add(item.id)
                 self._new_tasks += leads and event.kind is EventKind.CREATE
@@ -109,11 +107,15 @@ class Watch:
             standbys=len(manager._dispatcher._standbys._turns),
             sessions=len(self._answered),
             ready=len(self._ready.ids),
-            running=len(self._running),
+            running=self._running,
             failed=len(self._failed),
             downs=self._ready.downs,
             new_tasks=self._new_tasks,
         )
+
+
+def _runs(task: object) -> bool:
+    return isinstance(task, Task) and task.status.state is TaskState.RUNNING
 
 
 class Setup(NamedTuple):

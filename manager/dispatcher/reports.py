@@ -3,6 +3,7 @@
 import ipaddress
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import lru_cache
 
 from core.codec import decode
 from core.errors import InvalidArgument, PermissionDenied
@@ -80,9 +81,13 @@ def _checked(status: TaskStatus) -> TaskStatus:
             _check_address(container.address)
     if len(status.ports) > _MAX_PORTS or any(_bytes(port.name) > _MAX_NAME for port in status.ports):
         raise InvalidArgument("a status has too many ports, or the name of a port is too long")
-    if len(status.message) > MAX_TEXT or len(status.err) > MAX_TEXT:
-        return replace(status, message=status.message[:MAX_TEXT], err=status.err[:MAX_TEXT])
-    return status
+    return replace(status, message=_shared(status.message[:MAX_TEXT]), err=status.err[:MAX_TEXT])
+
+
+@lru_cache(maxsize=64)
+def _shared(message: str) -> str:
+    """Return one object for equal messages. This saves memory in clusters with 100,000 tasks."""
+    return message
 
 
 def _check_address(address: str) -> None:

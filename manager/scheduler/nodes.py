@@ -25,6 +25,8 @@ class Nodes:
         self._pools: dict[Requirements, Pool] = {}
         """The least recently used pool comes first."""
         self._latest: Pool | None = None
+        self._last_claim: Claim | None = None
+        """Tasks with equal claims share one object if they are placed one after another. This saves memory."""
         self._copies: dict[str, dict[NodeInfo, int]] = {}
         self._changed: set[str] = set()
         self.suspects: set[NodeInfo] = set()
@@ -128,7 +130,10 @@ class Nodes:
     def place(self, task: Task, info: NodeInfo, requirements: Requirements) -> None:
         """Reserve the task's resources on the node. The node must not have a claim of this task yet."""
         counts = task.desired_state < TaskState.SHUTDOWN
-        info.hold(task.id, Claim(task.service_id, requirements, task.generic, counts))
+        claim = Claim(task.service_id, requirements, task.generic, counts)
+        if self._last_claim is None or claim != self._last_claim:
+            self._last_claim = claim
+        info.hold(task.id, self._last_claim)
         if counts:
             self._change_load(info, task.service_id, 1)
 

@@ -67,7 +67,7 @@ LARGE_CLUSTER_OPTIONS: tuple[Option, ...] = (
     # rarely send pings, which would cost much CPU time.
     ("grpc.keepalive_time_ms", 60 * _MILLISECONDS),
     # Each connection has a buffer of this size, by default 16 KiB. The smaller buffer saves memory for thousands of
-    # connections. The size without 100 bytes of overhead must exceed gRPC's output buffer of 8 KiB. Otherwise, gRPC
+    # connections. This size minus 100 bytes must exceed gRPC's output buffer of 8 KiB. Otherwise, gRPC
     # sends uninitialized memory after a write that exactly fills a TLS record, and the connection breaks.
     ("grpc.tsi.max_frame_size", (8 << 10) + 256),
 )

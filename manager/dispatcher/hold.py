@@ -31,7 +31,10 @@ class AssignmentHold:
         self._held: set[str] = set()
 
     def begin(self, spread: int, nodes: int, standbys: int) -> None:
-        """Hold back assignments in a large cluster if fewer than half of the nodes have standby sessions."""
+        """Hold back assignments if fewer than half of the nodes have standby sessions, unless `spread` is 0.
+
+        `spread` is the result of `reconnection_spread`, which is 0 in small clusters.
+        """
         self.is_active = spread > 0 and 2 * standbys < nodes
 
     def add(self, node_id: str) -> None:

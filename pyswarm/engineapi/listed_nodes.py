@@ -61,5 +61,5 @@ def take_node(request: web.Request, node_id: str) -> Node | None:
 
 
 def _is_from_command(request: web.Request) -> bool:
-    """Return whether the client is the docker command. Other clients run for a long time, and need newer changes."""
+    """Return whether the client is the docker command. Other clients may wait for changes after the list."""
     return DOCKER_COMMAND.match(request.headers.get("User-Agent", "")) is not None

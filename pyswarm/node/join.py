@@ -56,7 +56,8 @@ class _Busy(Unavailable):
 
     def __init__(self, address: str) -> None:
         super().__init__(
-            f"{_describe_address(address)} gets too many requests: try again, and join fewer nodes at the same time"
+            f"{_describe_address(address)} gets too many requests: try again, and join fewer nodes at the same time "
+            "through one address"
         )
 
 
@@ -75,7 +76,7 @@ async def join(
 
     Raises InvalidArgument for a malformed token or address, and PermissionDenied for a rotated token or the token of
     another cluster. Raises FailedPrecondition if the clocks differ too much, and Unavailable or DeadlineExceeded if no
-    manager answers.
+    manager answers, or all get too many requests.
     """
     parsed = parse_token(token.strip())
     addresses = [bootstrap_address(manager) for manager in managers]

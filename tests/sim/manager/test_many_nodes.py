@@ -90,7 +90,8 @@ async def lose_leader_and_all_daemons() -> None:
     disturbances.services_complete = False
     await cluster.create_service("second", NODES)
     await settle(cluster, disturbances)
-    assert all(len(list(cluster.store.tasks_of_node(node_id))) == 2 for node_id in cluster.node_ids)
+    # The first service was created while nodes were still connecting, so only the second one must be on all nodes.
+    assert {task.node_id for task in cluster.store.tasks() if task.service_id == "second"} == set(cluster.node_ids)
     await cluster.stop_agents()
 
 

@@ -182,7 +182,7 @@ class AgentSession:
         self._wake()
 
     def send_networks(self, is_broadcast: bool = False) -> None:
-        """Send what has changed in the node's networks. Set `is_broadcast` if no task needs the change to start."""
+        """Send what has changed in the node's networks. Set `is_broadcast` for changes of the ingress network."""
         self._networks_due = True
         self._wake(is_broadcast)
 

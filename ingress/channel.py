@@ -55,7 +55,8 @@ class Channel:
         self._writer.write(pack({"call": name, **arguments}))
         limit = self._timeout_factor * CALL_LIMIT
         try:
-            message = await asyncio.wait_for(answer, limit)
+            async with asyncio.timeout(limit):
+                message = await answer
         except TimeoutError:
             self.close()
             raise DeadlineExceeded(f"the relay has not answered for {limit:.0f} s") from None

@@ -322,7 +322,8 @@ async def _stop_relay(channel: Channel, drain: int) -> None:
     pid = channel.relay_pid
     try:
         await channel.call("stop", drain=drain)
-        await asyncio.wait_for(asyncio.shield(channel.closed), STOP_LIMIT)
+        async with asyncio.timeout(STOP_LIMIT):
+            await asyncio.shield(channel.closed)
         if drain or await process.gone(pid, STOP_LIMIT):
             return
     except (PyswarmError, TimeoutError) as error:

@@ -121,7 +121,8 @@ async def _read_all(file: int, limit: float) -> str:
     protocol = asyncio.StreamReaderProtocol(reader)
     transport, _ = await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, os.fdopen(file, "rb"))
     try:
-        return (await asyncio.wait_for(reader.read(), limit)).decode(errors="replace")
+        async with asyncio.timeout(limit):
+            return (await reader.read()).decode(errors="replace")
     except TimeoutError:
         return f"no answer within {limit:.0f} s. On a slow host, start the daemon with a higher --timeout-factor"
     finally:
@@ -133,7 +134,8 @@ async def _readable(file: int, within: float) -> bool:
     readable = asyncio.Event()
     loop.add_reader(file, readable.set)
     try:
-        return await asyncio.wait_for(readable.wait(), within)
+        async with asyncio.timeout(within):
+            return await readable.wait()
     except TimeoutError:
         return False
     finally:

@@ -77,7 +77,8 @@ class Follower:
         """Wait until the cluster has changed since `version`, but at most `seconds`."""
         if self.version == version:
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._changed.wait(), seconds)
+                async with asyncio.timeout(seconds):
+                    await self._changed.wait()
 
     async def refresh(self, collection: str, item_id: str) -> None:
         """Read one service or node again.
@@ -168,7 +169,8 @@ class Follower:
             else:
                 self._report_success("lists")
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._outdated.wait(), _LIST_SECONDS)
+                async with asyncio.timeout(_LIST_SECONDS):
+                    await self._outdated.wait()
             await asyncio.sleep(_RETRY_SECONDS / 4)
 
     async def _read_list(self, name: str) -> None:

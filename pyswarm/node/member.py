@@ -217,7 +217,8 @@ class Member:
                 raise
         await self._run()
         with suppress(TimeoutError):  # the agent continues to connect in the background
-            await asyncio.wait_for(self._agent.wait_for_first_session(), SESSION_WAIT)
+            async with asyncio.timeout(SESSION_WAIT):
+                await self._agent.wait_for_first_session()
 
     async def resume(self) -> None:
         """Start the services after a restart of the daemon. The agent starts even if the manager cannot."""

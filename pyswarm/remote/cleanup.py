@@ -129,7 +129,8 @@ async def _end_session(leader: int, hurry: asyncio.Event) -> None:
 async def _pause(hurry: asyncio.Event, seconds: float) -> None:
     """Return after `seconds`, or as soon as `hurry` is set."""
     with suppress(TimeoutError):
-        await asyncio.wait_for(hurry.wait(), seconds)
+        async with asyncio.timeout(seconds):
+            await hurry.wait()
 
 
 def _signal(leader: int, number: signal.Signals) -> None:

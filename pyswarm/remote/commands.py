@@ -44,7 +44,8 @@ class Command:
     async def until_sized(self) -> None:
         """Wait until a client has sent the terminal's size, but only for a moment."""
         with suppress(TimeoutError):
-            await asyncio.wait_for(self._sized.wait(), _SIZE_SECONDS)
+            async with asyncio.timeout(_SIZE_SECONDS):
+                await self._sized.wait()
 
     def failed(self, exit_code: int) -> None:
         """Record an exit code instead of the command's own one."""

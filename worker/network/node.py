@@ -114,7 +114,8 @@ class NodeNetworks:
         loop = asyncio.get_running_loop()
         try:
             with suppress(TimeoutError):  # without a manager, use the stored networks, which can be outdated
-                await asyncio.wait_for(self._updated.wait(), START_DELAY)
+                async with asyncio.timeout(START_DELAY):
+                    await self._updated.wait()
             checked = loop.time()
             while True:
                 try:

@@ -93,6 +93,11 @@ class NetworkPeer:
     serving: bool = False
     """Whether new connections to the service may go to this container."""
 
+    @property
+    def is_entrance(self) -> bool:
+        """Whether the peer is a node that forwards published ports."""
+        return self.task_id == self.node_id
+
 
 @dataclass(frozen=True, slots=True)
 class NetworkService:

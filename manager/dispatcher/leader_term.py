@@ -33,7 +33,8 @@ from manager.dispatcher.liveness import CatchUp, Liveness, LivenessMonitor
 from manager.dispatcher.network_sync import NetworkSync
 from manager.dispatcher.nodes import RegistrationLimit
 from manager.dispatcher.reports import read_report
-from manager.dispatcher.session import AgentSession, WakeQueue
+from manager.dispatcher.session import AgentSession
+from manager.dispatcher.wake_queue import WakeQueue
 from manager.dispatcher.writes import OBJECT_SIZE, NodeWriter, ReportWriter, WriteQueue
 from manager.outdated import unsupported_ports
 from manager.replicator import Replicator

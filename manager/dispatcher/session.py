@@ -1,126 +1,20 @@
-"""One agent's session on the leader: its outgoing messages, and status reports that are not stored yet. A queue limits
-how many sessions send at the same time."""
+"""One agent's session on the leader, with its outgoing messages."""
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterator
 from hashlib import sha256
-from itertools import islice
 from typing import Protocol
 
 from core.errors import PyswarmError
 from core.following import combined
-from core.model import Role, TaskStatus
+from core.model import Role
 from manager.dispatcher.assignments import NodeAssignments
+from manager.dispatcher.inbox import StatusInbox
 from manager.dispatcher.ingress_state import NodePorts
 from manager.dispatcher.network_state import NodeNetworks
+from manager.dispatcher.wake_queue import WakeQueue
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
-
-WAKE_BATCH = 10
-"""The smallest number of sessions that are woken at a time."""
-_BATCHES = 200
-"""If more than WAKE_BATCH * _BATCHES sessions wait, the batches are larger."""
-_WAKE_INTERVAL = 0.008
-"""Seconds between two batches. 1,000 sessions take less than a second."""
-_LATE_FACTOR = 3
-"""If the event loop is late, the interval grows by this multiple of the loop's delay."""
-_MAX_EXTRA = 0.03
-"""The maximum growth in seconds."""
-
-
-class WakeQueue:
-    """Wakes waiting sessions in order, a batch at a time.
-
-    So the event loop has time for other work while many sessions have changes to send. Changes that a session collects
-    while it waits are sent in one message.
-
-    Broadcasts to all nodes have their own queue, so that a node's new tasks do not wait for thousands of other nodes.
-    Each queue has its own batches, so neither slows down the other.
-    """
-
-    def __init__(self) -> None:
-        self._waiting: dict[asyncio.Event, None] = {}
-        self._broadcast: dict[asyncio.Event, None] = {}
-        self._running = False
-
-    def wake(self, waiter: asyncio.Event, is_broadcast: bool = False) -> None:
-        """Set `waiter` when its turn comes. A waiter that is already in the queue is not added again."""
-        (self._broadcast if is_broadcast else self._waiting)[waiter] = None
-        if not self._running:
-            self._running = True
-            loop = asyncio.get_running_loop()
-            loop.call_soon(self._wake_batch, loop.time())
-
-    def _wake_batch(self, due: float) -> None:
-        for queue in (self._waiting, self._broadcast):
-            for waiter in list(islice(queue, max(WAKE_BATCH, len(queue) // _BATCHES))):
-                self._waiting.pop(waiter, None)
-                self._broadcast.pop(waiter, None)
-                waiter.set()
-        self._running = bool(self._waiting or self._broadcast)
-        if self._running:
-            loop = asyncio.get_running_loop()
-            now = loop.time()
-            due = now + _WAKE_INTERVAL + min(_LATE_FACTOR * (now - due), _MAX_EXTRA)
-            loop.call_at(due, self._wake_batch, due)
-
-
-MAX_STATUSES = 200
-"""The maximum number of statuses of one session that are written at the same time."""
-
-
-class StatusInbox:
-    """Collects an agent's status reports until they are written to the store.
-
-    Only the newest status of a task is kept.
-    """
-
-    def __init__(self) -> None:
-        self._pending: dict[str, TaskStatus] = {}
-        self._received = 0
-        """The number of the last report."""
-        self._taken = 0
-        """The number of the last report whose statuses `take` has returned completely."""
-        self._acked = 0
-        self.writing = False
-        """Whether statuses returned by `take` are still being written."""
-
-    def add(self, sequence: int, statuses: Mapping[str, TaskStatus]) -> None:
-        """Add the agent's report number `sequence`."""
-        self._pending |= statuses
-        self._received = sequence
-        # An agent may use a number again, and expects another acknowledgement.
-        self._taken, self._acked = min(self._taken, sequence - 1), min(self._acked, sequence - 1)
-
-    def take(self) -> dict[str, TaskStatus]:
-        """Return the statuses to write next; empty while others are being written."""
-        if self.writing:
-            return {}
-        taken = {task_id: self._pending.pop(task_id) for task_id in list(self._pending)[:MAX_STATUSES]}
-        self.writing = bool(taken)
-        if not self._pending:
-            self._taken = self._received
-        return taken
-
-    def written(self) -> None:
-        """Record that the statuses from `take` are committed."""
-        self.writing = False
-
-    def failed(self) -> None:
-        """Drop all pending statuses after a failed write. The agent gets no acknowledgement, and sends them again."""
-        self.writing = False
-        self._pending.clear()
-        self._taken = self._acked = self._received
-
-    def next_ack(self) -> int | None:
-        """Return the number of the newest committed report if it is not acknowledged yet, otherwise None.
-
-        A report is acknowledged even if a newer one waits. Otherwise, the agent would repeat it.
-        """
-        if self.writing or self._taken <= self._acked:
-            return None
-        self._acked = self._taken
-        return self._acked
 
 
 class Source(Protocol):

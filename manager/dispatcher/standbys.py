@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Collection
 from typing import Any
 
-from manager.dispatcher.session import WakeQueue
+from manager.dispatcher.wake_queue import WakeQueue
 
 
 class Standbys:

@@ -9,8 +9,8 @@ from core.clock import ManualClock
 from core.codec import encode
 from core.errors import ResourceExhausted
 from core.model import IngressAck, Node, NodeSpec, PortError, TaskState, TaskStatus
+from manager.dispatcher.inbox import MAX_STATUSES
 from manager.dispatcher.nodes import MAX_PORT_ERRORS, MAX_TEXT, with_port_errors
-from manager.dispatcher.session import MAX_STATUSES
 from manager.dispatcher.writes import WriteQueue
 from manager.store import Transaction
 from raft import MAX_COMMAND

@@ -11,9 +11,9 @@ from core.clock import SECOND
 from core.codec import encode
 from core.errors import InvalidArgument, NotFound, PermissionDenied
 from core.model import ContainerStatus, Node, NodeDescription, NodeState, NodeStatus, TaskState, TaskStatus
+from manager.dispatcher.inbox import MAX_STATUSES, StatusInbox
 from manager.dispatcher.nodes import MAX_DESCRIPTION, host_of, read_register, register, set_state
 from manager.dispatcher.reports import MAX_TEXT, read_report, record_statuses
-from manager.dispatcher.session import MAX_STATUSES, StatusInbox
 from manager.store import Store, Transaction
 from proto import dispatcher_pb2 as pb
 from tests.support.leading import make_task

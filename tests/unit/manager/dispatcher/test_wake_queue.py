@@ -5,7 +5,8 @@ import asyncio
 import pytest
 
 from core.model import Role
-from manager.dispatcher.session import WAKE_BATCH, AgentSession, WakeQueue
+from manager.dispatcher.session import AgentSession
+from manager.dispatcher.wake_queue import WAKE_BATCH, WakeQueue
 from proto.dispatcher_pb2 import SessionInfo
 
 

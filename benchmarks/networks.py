@@ -27,6 +27,7 @@ from typing import Any, NamedTuple
 
 from benchmarks.flows import FLOWS, PORT, Result, Server, cpu_time, inside, measure, serving
 from benchmarks.report import publish, report_progress, summary
+from benchmarks.shortest_path import SHORTEST_PORT, connect_shortest_path
 from benchmarks.sides import CONFIG
 from benchmarks.target import Pyswarm
 from pyswarm.dev import Host, Lab
@@ -61,37 +62,6 @@ ip -n routed address add 10.78.0.2/24 dev eth0
 ip -n routed route add default via 10.78.0.1
 """
 """Connects the namespace `routed` to a bridge on its host, in the same way as Docker connects containers."""
-
-SHORTEST_PORT = 8081
-SHORTEST_TUNNEL = """
-ip link add short-vxlan type vxlan id 78 dstport 4791 local {own} remote {other} nolearning
-ip link set short-vxlan up
-nft add table ip shortest
-for hook in prerouting output; do
-    nft add chain ip shortest $hook "{{ type filter hook $hook priority -400; udp dport 4791 notrack; }}"
-done
-nft add table netdev shortest
-ingress() {{ nft add chain netdev shortest from_$1 "{{ type filter hook ingress device $1 priority 0; $2; }}"; }}
-"""
-"""Begins the scripts of the shortest path: a VXLAN between two hosts, without bridges, routing or connection tracking.
-This path serves only one client and one server. It shows the upper limit for published ports."""
-SHORTEST_ENTRY = """
-ingress eth0 "tcp dport {port} tcp dport set {target} ip daddr set 10.79.0.2 \
-    ether daddr set 02:00:00:00:00:02 fwd to short-vxlan"
-ingress short-vxlan "tcp sport {target} tcp sport set {port} ip saddr set {own} \
-    ether saddr set $(cat /sys/class/net/eth0/address) ether daddr set {client} fwd to eth0"
-"""
-SHORTEST_EXIT = """
-ip netns add shortest
-ip link add short-port type veth peer name eth0 netns shortest
-ip link set short-port up
-ip -n shortest link set eth0 address 02:00:00:00:00:02 mtu 1450 up
-ip -n shortest address add 10.79.0.2/24 dev eth0
-ip -n shortest route add default via 10.79.0.1
-ip -n shortest neigh add 10.79.0.1 lladdr 02:00:00:00:00:01 dev eth0
-ingress short-vxlan "fwd to short-port"
-ingress short-port "fwd to short-vxlan"
-"""
 
 
 class Side(NamedTuple):
@@ -199,15 +169,6 @@ def tasks(hosts: Hosts, rounds: int, seconds: int) -> dict[str, Any]:
     return compare(sides, rounds, seconds)
 
 
-def shortest_path(hosts: Hosts, client: Path) -> Side:
-    """Connect the network namespace `client` to a new server over the shortest path through both hosts."""
-    (link,) = json.loads(subprocess.check_output([*inside(client), "ip", "-json", "link", "show", "eth0"]))
-    values = {"port": SHORTEST_PORT, "target": PORT, "client": link["address"]}
-    for host, other, script in ((hosts.entry, hosts.exit, SHORTEST_ENTRY), (hosts.exit, hosts.entry, SHORTEST_EXIT)):
-        host.run("sh", "-ec", (SHORTEST_TUNNEL + script).format(own=host.address, other=other.address, **values))
-    return Side(client, Server(hosts.serve(namespace(hosts.exit, "shortest")), hosts.entry.address, SHORTEST_PORT))
-
-
 def published(hosts: Hosts, rounds: int, seconds: int) -> dict[str, Any]:
     hosts.exit.run("sh", "-ec", ROUTED)
     routed = hosts.serve(namespace(hosts.exit, "routed"))
@@ -222,7 +183,9 @@ def published(hosts: Hosts, rounds: int, seconds: int) -> dict[str, Any]:
     result = compare(sides, rounds, seconds)
     result["cpu_of_relays_s"] = round(cpu_time(relays) - before, 2)
     # The shortest path is added last, because its rules would slow down the other sides.
-    limit = compare({"shortest": shortest_path(hosts, client), "direct": sides["direct"]}, rounds, seconds)
+    connect_shortest_path(client, hosts.entry, hosts.exit)
+    shortest = Server(hosts.serve(namespace(hosts.exit, "shortest")), hosts.entry.address, SHORTEST_PORT)
+    limit = compare({"shortest": Side(client, shortest), "direct": sides["direct"]}, rounds, seconds)
     return {**result, "shortest path": limit}
 
 

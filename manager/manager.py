@@ -25,6 +25,7 @@ from manager.config import Founding, ManagerConfig, timing_for
 from manager.control import Control, RoutedControl, add_control_to_server
 from manager.controllers import new_controllers
 from manager.dispatcher import Dispatcher, DispatcherServicer
+from manager.dispatcher.admission import SessionAdmission
 from manager.ingress_network import create_ingress_network
 from manager.joining import announce, join
 from manager.leader import LeaderLoop
@@ -194,7 +195,7 @@ class Manager:
         self._watch_cluster(interceptor.end_outdated_streams)
         options = dict(SERVER_OPTIONS) | dict(LARGE_CLUSTER_OPTIONS if config.is_large else ())
         server = grpc.aio.server(
-            interceptors=[interceptor],
+            interceptors=[SessionAdmission(self.store), interceptor],
             options=with_longer_timeouts(options.items(), self._credentials.timeout_factor),
         )
         add_RaftServicer_to_server(self._raft.servicer, server)

@@ -98,7 +98,7 @@ class Dispatcher:
     async def stand_by(
         self, node_id: str, description: NodeDescription, addr: str, asked: "asyncio.Future[Any]"
     ) -> None:
-        """Wait until this manager leads. A new leader ends these waits in small batches.
+        """Wait until this manager leads. A new leader ends these waits in batches.
 
         `asked` is done when the agent sends another message, to ask for an answer now. A follower then raises
         NotLeader. Raises Unavailable if this manager leads already, or if the registration has become outdated.

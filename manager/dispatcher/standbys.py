@@ -6,13 +6,17 @@ from typing import Any
 
 from manager.dispatcher.wake_queue import WakeQueue
 
+RELEASE_BATCH = 50
+"""The number of standby sessions that a new leader answers at a time. With smaller batches, the pauses between them
+would leave the leader idle."""
+
 
 class Standbys:
     """Each node has at most one standby session on this manager."""
 
     def __init__(self) -> None:
         self._turns: dict[str, asyncio.Event] = {}
-        self._queue = WakeQueue()
+        self._queue = WakeQueue(RELEASE_BATCH)
 
     async def wait(self, node_id: str, asked: "asyncio.Future[Any]") -> None:
         """Wait until `release` ends this wait.

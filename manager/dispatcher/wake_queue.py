@@ -4,9 +4,9 @@ import asyncio
 from itertools import islice
 
 WAKE_BATCH = 10
-"""The smallest number of sessions that are woken at a time."""
+"""The default for the smallest number of sessions that are woken at a time."""
 _BATCHES = 200
-"""If more than WAKE_BATCH * _BATCHES sessions wait, the batches are larger."""
+"""A batch has at least 1/_BATCHES of the waiting sessions."""
 _WAKE_INTERVAL = 0.008
 """Seconds between two batches. 1,000 sessions take less than a second."""
 _LATE_FACTOR = 3
@@ -25,7 +25,8 @@ class WakeQueue:
     Each queue has its own batches, so neither slows down the other.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, smallest_batch: int = WAKE_BATCH) -> None:
+        self._smallest_batch = smallest_batch
         self._waiting: dict[asyncio.Event, None] = {}
         self._broadcast: dict[asyncio.Event, None] = {}
         self._running = False
@@ -40,7 +41,7 @@ class WakeQueue:
 
     def _wake_batch(self, due: float) -> None:
         for queue in (self._waiting, self._broadcast):
-            for waiter in list(islice(queue, max(WAKE_BATCH, len(queue) // _BATCHES))):
+            for waiter in list(islice(queue, max(self._smallest_batch, len(queue) // _BATCHES))):
                 self._waiting.pop(waiter, None)
                 self._broadcast.pop(waiter, None)
                 waiter.set()

@@ -21,7 +21,7 @@ PURE_MODULES = {
     "manager/control": "dependencies explain filters lookup networks nodes overlaps port_errors proxied_ports"
     " references remedies services",
     "manager/control/validation": "*",
-    "manager/dispatcher": "assignments change_log info ingress_state network_entries network_log network_state"
+    "manager/dispatcher": "assignments change_log inbox info ingress_state network_entries network_log network_state"
     " nodes reports",
     "manager/logbroker": "order part",
     "manager/orchestrator": "*",

@@ -42,7 +42,7 @@ ingress short-port "fwd to short-vxlan"
 
 
 def connect_shortest_path(client: Path, entry: Host, exit_: Host) -> None:
-    """Forward the connections of the network namespace `client` to SHORTEST_PORT of the host `entry`.
+    """Forward connections that the network namespace `client` makes to SHORTEST_PORT of the host `entry`.
 
     They arrive at PORT in the new network namespace `shortest` on the host `exit_`.
     """

@@ -1,8 +1,8 @@
 """Starts new sessions in batches if the cluster is large.
 
-gRPC hands over one new call in each iteration of the event loop. If each session started at once, the leader would
-alternate between all steps of a registration, and write a log entry for every few nodes. In batches, each step runs for
-many nodes in a row, which needs about a third less CPU time.
+gRPC's server accepts new calls one at a time. If each session started at once, the leader would switch constantly
+between the steps of different registrations, and write a log entry for every few nodes. In a batch, each step runs for
+many nodes in a row, which is faster.
 """
 
 import asyncio
@@ -22,7 +22,8 @@ _SESSION = f"/{pb.DESCRIPTOR.services_by_name['Dispatcher'].full_name}/Session"
 
 
 class SessionAdmission(grpc.aio.ServerInterceptor):
-    """Delays only calls of `Dispatcher.Session`. It must come before the interceptor that checks certificates."""
+    """Delays calls of `Dispatcher.Session`. This is an interceptor, so that the checks of the callers' certificates
+    run in batches too."""
 
     def __init__(self, view: View) -> None:
         self._view = view

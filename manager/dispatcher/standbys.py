@@ -7,7 +7,7 @@ from typing import Any
 from manager.dispatcher.wake_queue import WakeQueue
 
 RELEASE_BATCH = 50
-"""The number of standby sessions that a new leader answers at a time. With smaller batches, the pauses between them
+"""A new leader answers at least this many standby sessions at a time. With smaller batches, the pauses between them
 would leave the leader idle."""
 
 

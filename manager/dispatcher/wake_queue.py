@@ -4,7 +4,7 @@ import asyncio
 from itertools import islice
 
 WAKE_BATCH = 10
-"""The default for the smallest number of sessions that are woken at a time."""
+"""The default minimum size of a batch."""
 _BATCHES = 200
 """A batch has at least 1/_BATCHES of the waiting sessions."""
 _WAKE_INTERVAL = 0.008

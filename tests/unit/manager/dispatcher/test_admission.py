@@ -5,16 +5,19 @@ from types import SimpleNamespace
 
 import pytest
 
+from benchmarks import fleet
 from core.clock import ManualClock
 from core.model import Node
 from manager.dispatcher.admission import SessionAdmission
 from manager.dispatcher.change_log import LARGE_CLUSTER
+from proto import dispatcher_pb2 as pb
 from proto.dispatcher_pb2_grpc import DispatcherStub
 from tests.support.one_manager import OneManager
+from tests.support.ports import free_port
 
-NAMES = SimpleNamespace(**dict.fromkeys(("stream_stream", "stream_unary"), lambda method, **_: method))
-"""A channel with which a stub's attributes are the names that gRPC sends for its methods."""
-METHODS = DispatcherStub(NAMES)
+FAKE_CHANNEL = SimpleNamespace(**dict.fromkeys(("stream_stream", "stream_unary"), lambda method, **_: method))
+"""Each method of a stub on this channel is only the method's gRPC name."""
+METHODS = DispatcherStub(FAKE_CHANNEL)
 
 
 async def admission_with(nodes: int) -> SessionAdmission:
@@ -61,3 +64,23 @@ async def test_session_starts_if_no_other_session_follows() -> None:
 async def test_other_calls_do_not_wait(nodes: int, method: str) -> None:
     task = await call(await admission_with(nodes), method)
     assert task.result() == method
+
+
+async def test_manager_answers_sessions_that_have_waited_for_their_batch(monkeypatch: pytest.MonkeyPatch) -> None:
+    admitted = []
+    intercept = SessionAdmission.intercept_service
+
+    async def record(self, continuation, details):
+        admitted.append(details.method)
+        return await intercept(self, continuation, details)
+
+    monkeypatch.setattr(SessionAdmission, "intercept_service", record)
+    monkeypatch.setattr(fleet, "PORT", free_port())
+    async with (
+        fleet.leader(LARGE_CLUSTER) as (_, authority, node_ids),
+        authority.credentials(node_ids[0]).channel(f"127.0.0.1:{fleet.PORT}") as channel,
+    ):
+        session = DispatcherStub(channel).Session()
+        await session.write(pb.AgentMessage(register=pb.Register()))
+        assert (await session.read()).HasField("welcome")
+    assert admitted == [METHODS.Session]

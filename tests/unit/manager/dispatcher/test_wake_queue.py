@@ -18,11 +18,12 @@ async def test_single_waiter_is_woken_in_the_next_loop_iteration() -> None:
     assert waiter.is_set()
 
 
-async def test_many_waiters_are_woken_in_order_and_in_batches() -> None:
-    wake_queue, waiters = WakeQueue(), [asyncio.Event() for _ in range(2 * WAKE_BATCH + 1)]
+@pytest.mark.parametrize("batch", [WAKE_BATCH, 3 * WAKE_BATCH])
+async def test_many_waiters_are_woken_in_order_and_in_batches(batch: int) -> None:
+    wake_queue, waiters = WakeQueue(batch), [asyncio.Event() for _ in range(2 * batch + 1)]
     for waiter in waiters:
         wake_queue.wake(waiter)
-    for woken in (WAKE_BATCH, 2 * WAKE_BATCH, 2 * WAKE_BATCH + 1):
+    for woken in (batch, 2 * batch, 2 * batch + 1):
         await waiters[woken - 1].wait()
         assert [waiter.is_set() for waiter in waiters] == [True] * woken + [False] * (len(waiters) - woken)
 

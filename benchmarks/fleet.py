@@ -269,7 +269,21 @@ async def many_replicas(manager: Manager, agents: Fleet, replicas: int, publishe
     result |= await idle(manager, agents)
     begin = time.monotonic()
     await _remove(manager, service)
-    return result | {"gone_s": round(time.monotonic() - begin, 2)}
+    gone = round(time.monotonic() - begin, 2)
+    await _until_all_sent(manager)
+    return result | {"gone_s": gone}
+
+
+async def _until_all_sent(manager: Manager) -> None:
+    """Wait until no session has had a message to send for a second, so that these messages delay no other part."""
+    term = manager._dispatcher._term
+    assert term is not None
+    quiet_since = time.monotonic()
+    async with asyncio.timeout(_TIMEOUT):
+        while time.monotonic() < quiet_since + 1:
+            await asyncio.sleep(_TICK)
+            if term._wake_queue._running:
+                quiet_since = time.monotonic()
 
 
 async def idle(manager: Manager, agents: Fleet) -> dict[str, Any]:

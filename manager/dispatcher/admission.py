@@ -22,8 +22,10 @@ _SESSION = f"/{pb.DESCRIPTOR.services_by_name['Dispatcher'].full_name}/Session"
 
 
 class SessionAdmission(grpc.aio.ServerInterceptor):
-    """Delays calls of `Dispatcher.Session`. This is an interceptor, so that the checks of the callers' certificates
-    run in batches too."""
+    """Delays calls of `Dispatcher.Session` until their batch starts.
+
+    This is an interceptor, so that the checks of the callers' certificates run in batches too.
+    """
 
     def __init__(self, view: View) -> None:
         self._view = view

@@ -7,5 +7,5 @@ proto/level.proto.
 
 FIRST = 1
 """The level of managers that report no level."""
-LEVEL = 4
+LEVEL = 5
 """The level of this version."""

@@ -31,6 +31,7 @@ class AgentMessage(_message.Message):
     INGRESS_ACK_FIELD_NUMBER: _builtins.int
     CERTIFICATE_FIELD_NUMBER: _builtins.int
     NETWORK_ACK_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
     FOLLOWING_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def register(self) -> Global___Register: ...
@@ -45,6 +46,10 @@ class AgentMessage(_message.Message):
     @_builtins.property
     def network_ack(self) -> _model_pb2.NetworkAck: ...
     @_builtins.property
+    def volumes(self) -> _model_pb2.NodeVolumes:
+        """after the first VolumeOrders of a session, and after each change"""
+
+    @_builtins.property
     def following(self) -> _containers.RepeatedCompositeFieldContainer[Global___AgentMessage]:
         """sent together with this message, if `Welcome.accepts_following` is set"""
 
@@ -57,13 +62,14 @@ class AgentMessage(_message.Message):
         ingress_ack: _model_pb2.IngressAck | None = ...,
         certificate: Global___HeldCertificate | None = ...,
         network_ack: _model_pb2.NetworkAck | None = ...,
+        volumes: _model_pb2.NodeVolumes | None = ...,
         following: _abc.Iterable[Global___AgentMessage] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "certificate", b"certificate", "heartbeat", b"heartbeat", "ingress_ack", b"ingress_ack", "network_ack", b"network_ack", "register", b"register", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "certificate", b"certificate", "heartbeat", b"heartbeat", "ingress_ack", b"ingress_ack", "network_ack", b"network_ack", "register", b"register", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "certificate", b"certificate", "following", b"following", "heartbeat", b"heartbeat", "ingress_ack", b"ingress_ack", "network_ack", b"network_ack", "register", b"register", "status", b"status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "certificate", b"certificate", "following", b"following", "heartbeat", b"heartbeat", "ingress_ack", b"ingress_ack", "network_ack", b"network_ack", "register", b"register", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["register", "heartbeat", "status", "ingress_ack", "certificate", "network_ack"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["register", "heartbeat", "status", "ingress_ack", "certificate", "network_ack", "volumes"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -215,6 +221,7 @@ class DispatcherMessage(_message.Message):
     NETWORKS_FIELD_NUMBER: _builtins.int
     INVITATION_FIELD_NUMBER: _builtins.int
     INGRESS_CHANGE_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
     FOLLOWING_FIELD_NUMBER: _builtins.int
     networks: _builtins.bytes
     """a serialized NetworkUpdate, so that changes for many nodes are serialized only once"""
@@ -235,6 +242,12 @@ class DispatcherMessage(_message.Message):
     @_builtins.property
     def ingress_change(self) -> _model_pb2.IngressChange: ...
     @_builtins.property
+    def volumes(self) -> _model_pb2.VolumeOrders:
+        """For nodes with the volume feature `homes`, once the cluster has feature level 5. Sent before the tasks that
+        use the volumes.
+        """
+
+    @_builtins.property
     def following(self) -> _containers.RepeatedCompositeFieldContainer[Global___DispatcherMessage]:
         """sent together with this message, if `Register.accepts_following` is set"""
 
@@ -250,13 +263,14 @@ class DispatcherMessage(_message.Message):
         networks: _builtins.bytes = ...,
         invitation: _streams_pb2.StreamInvitation | None = ...,
         ingress_change: _model_pb2.IngressChange | None = ...,
+        volumes: _model_pb2.VolumeOrders | None = ...,
         following: _abc.Iterable[Global___DispatcherMessage] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "status_ack", b"status_ack", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "status_ack", b"status_ack", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "following", b"following", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "status_ack", b"status_ack", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "following", b"following", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "status_ack", b"status_ack", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["welcome", "info", "assignments", "status_ack", "ingress", "logs", "networks", "invitation", "ingress_change"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["welcome", "info", "assignments", "status_ack", "ingress", "logs", "networks", "invitation", "ingress_change", "volumes"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 

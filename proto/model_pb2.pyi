@@ -1218,6 +1218,7 @@ class ClusterSpec(_message.Message):
     LOG_ENTRIES_FOR_SLOW_FOLLOWERS_FIELD_NUMBER: _builtins.int
     ELECTION_TICK_FIELD_NUMBER: _builtins.int
     HEARTBEAT_TICK_FIELD_NUMBER: _builtins.int
+    VOLUME_PLACEMENT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     task_history_limit: _builtins.int
     heartbeat_period: _builtins.int
@@ -1229,6 +1230,7 @@ class ClusterSpec(_message.Message):
     log_entries_for_slow_followers: _builtins.int
     election_tick: _builtins.int
     heartbeat_tick: _builtins.int
+    volume_placement: _builtins.str
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -1249,10 +1251,11 @@ class ClusterSpec(_message.Message):
         log_entries_for_slow_followers: _builtins.int = ...,
         election_tick: _builtins.int = ...,
         heartbeat_tick: _builtins.int = ...,
+        volume_placement: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["log_driver", b"log_driver"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_lock", b"auto_lock", "election_tick", b"election_tick", "force_rotate", b"force_rotate", "heartbeat_period", b"heartbeat_period", "heartbeat_tick", b"heartbeat_tick", "keep_old_snapshots", b"keep_old_snapshots", "labels", b"labels", "log_driver", b"log_driver", "log_entries_for_slow_followers", b"log_entries_for_slow_followers", "name", b"name", "node_cert_expiry", b"node_cert_expiry", "snapshot_interval", b"snapshot_interval", "task_history_limit", b"task_history_limit"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_lock", b"auto_lock", "election_tick", b"election_tick", "force_rotate", b"force_rotate", "heartbeat_period", b"heartbeat_period", "heartbeat_tick", b"heartbeat_tick", "keep_old_snapshots", b"keep_old_snapshots", "labels", b"labels", "log_driver", b"log_driver", "log_entries_for_slow_followers", b"log_entries_for_slow_followers", "name", b"name", "node_cert_expiry", b"node_cert_expiry", "snapshot_interval", b"snapshot_interval", "task_history_limit", b"task_history_limit", "volume_placement", b"volume_placement"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1603,6 +1606,8 @@ class NodeDescription(_message.Message):
     NETWORK_FEATURES_FIELD_NUMBER: _builtins.int
     NETWORK_PROBLEMS_FIELD_NUMBER: _builtins.int
     HOST_SUBNETS_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    VOLUME_FEATURES_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_version: _builtins.str
     engine_error: _builtins.str
@@ -1611,6 +1616,7 @@ class NodeDescription(_message.Message):
     level: _builtins.int
     """Agents send the fields below again to each new leader, so it does not need the values from the log."""
     data_path_addr: _builtins.str
+    version: _builtins.str
     @_builtins.property
     def platform(self) -> Global___Platform: ...
     @_builtins.property
@@ -1625,6 +1631,8 @@ class NodeDescription(_message.Message):
     def network_problems(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def host_subnets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def volume_features(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -1642,10 +1650,12 @@ class NodeDescription(_message.Message):
         network_features: _abc.Iterable[_builtins.str] | None = ...,
         network_problems: _abc.Iterable[_builtins.str] | None = ...,
         host_subnets: _abc.Iterable[_builtins.str] | None = ...,
+        version: _builtins.str = ...,
+        volume_features: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "data_path_addr", b"data_path_addr", "engine_error", b"engine_error", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "platform", b"platform", "plugins", b"plugins", "resources", b"resources", "trust_root", b"trust_root"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "data_path_addr", b"data_path_addr", "engine_error", b"engine_error", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "platform", b"platform", "plugins", b"plugins", "resources", b"resources", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1743,6 +1753,7 @@ class Node(_message.Message):
     CERTIFICATE_DUE_FIELD_NUMBER: _builtins.int
     NEVER_MANAGER_FIELD_NUMBER: _builtins.int
     NETWORK_ERRORS_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _builtins.int
     certificate_expires_at: _builtins.int
@@ -1763,6 +1774,8 @@ class Node(_message.Message):
     def port_errors(self) -> _containers.RepeatedCompositeFieldContainer[Global___PortError]: ...
     @_builtins.property
     def network_errors(self) -> _containers.RepeatedCompositeFieldContainer[Global___NetworkError]: ...
+    @_builtins.property
+    def volumes(self) -> Global___NodeVolumes: ...
     def __init__(
         self,
         *,
@@ -1779,10 +1792,11 @@ class Node(_message.Message):
         certificate_due: _builtins.bool = ...,
         never_manager: _builtins.bool = ...,
         network_errors: _abc.Iterable[Global___NetworkError] | None = ...,
+        volumes: Global___NodeVolumes | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "meta", b"meta", "spec", b"spec", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "meta", b"meta", "spec", b"spec", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "description", b"description", "id", b"id", "manager", b"manager", "meta", b"meta", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "role", b"role", "spec", b"spec", "status", b"status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "description", b"description", "id", b"id", "manager", b"manager", "meta", b"meta", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "role", b"role", "spec", b"spec", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2067,6 +2081,7 @@ class Task(_message.Message):
     GENERIC_FIELD_NUMBER: _builtins.int
     LOG_DRIVER_FIELD_NUMBER: _builtins.int
     ADDRESSES_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     service_name: _builtins.str
@@ -2087,6 +2102,8 @@ class Task(_message.Message):
     def log_driver(self) -> Global___LogDriver: ...
     @_builtins.property
     def addresses(self) -> _containers.RepeatedCompositeFieldContainer[Global___NetworkAddress]: ...
+    @_builtins.property
+    def volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeClaim]: ...
     def __init__(
         self,
         *,
@@ -2104,10 +2121,11 @@ class Task(_message.Message):
         generic: _abc.Iterable[Global___GenericResource] | None = ...,
         log_driver: Global___LogDriver | None = ...,
         addresses: _abc.Iterable[Global___NetworkAddress] | None = ...,
+        volumes: _abc.Iterable[Global___VolumeClaim] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "meta", b"meta", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "generic", b"generic", "id", b"id", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "meta", b"meta", "node_id", b"node_id", "ports", b"ports", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "generic", b"generic", "id", b"id", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "meta", b"meta", "node_id", b"node_id", "ports", b"ports", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_iteration: _TypeAlias = _typing.Literal["job_iteration"]  # noqa: Y015
     _WhichOneofArgType__job_iteration: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration"]  # noqa: Y015
@@ -2453,6 +2471,847 @@ class AttachedContainer(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___AttachedContainer: _TypeAlias = AttachedContainer  # noqa: Y015
+
+@_typing.final
+class VolumeSpec(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class LabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NAME_FIELD_NUMBER: _builtins.int
+    LABELS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    @_builtins.property
+    def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["labels", b"labels", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeSpec: _TypeAlias = VolumeSpec  # noqa: Y015
+
+@_typing.final
+class VolumeClaim(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_ID_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    IS_SHARED_FIELD_NUMBER: _builtins.int
+    volume_id: _builtins.str
+    name: _builtins.str
+    generation: _builtins.int
+    is_shared: _builtins.bool
+    def __init__(
+        self,
+        *,
+        volume_id: _builtins.str = ...,
+        name: _builtins.str = ...,
+        generation: _builtins.int = ...,
+        is_shared: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["generation", b"generation", "is_shared", b"is_shared", "name", b"name", "volume_id", b"volume_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeClaim: _TypeAlias = VolumeClaim  # noqa: Y015
+
+@_typing.final
+class DataLeft(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    HOSTNAME_FIELD_NUMBER: _builtins.int
+    AT_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.str
+    hostname: _builtins.str
+    at: _builtins.int
+    reason: _builtins.str
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.str = ...,
+        hostname: _builtins.str = ...,
+        at: _builtins.int = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "hostname", b"hostname", "node_id", b"node_id", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DataLeft: _TypeAlias = DataLeft  # noqa: Y015
+
+@_typing.final
+class VolumeTransfer(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    TO_NODE_FIELD_NUMBER: _builtins.int
+    STEP_FIELD_NUMBER: _builtins.int
+    STARTED_AT_FIELD_NUMBER: _builtins.int
+    STEP_AT_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    OF_VOLUME_FIELD_NUMBER: _builtins.int
+    NODE_IS_OFF_FIELD_NUMBER: _builtins.int
+    ATTEMPT_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    to_node: _builtins.str
+    step: _builtins.int
+    started_at: _builtins.int
+    step_at: _builtins.int
+    error: _builtins.str
+    snapshot: _builtins.str
+    target: _builtins.str
+    of_volume: _builtins.str
+    node_is_off: _builtins.bool
+    attempt: _builtins.int
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        to_node: _builtins.str = ...,
+        step: _builtins.int = ...,
+        started_at: _builtins.int = ...,
+        step_at: _builtins.int = ...,
+        error: _builtins.str = ...,
+        snapshot: _builtins.str = ...,
+        target: _builtins.str = ...,
+        of_volume: _builtins.str = ...,
+        node_is_off: _builtins.bool = ...,
+        attempt: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "error", b"error", "id", b"id", "node_is_off", b"node_is_off", "of_volume", b"of_volume", "snapshot", b"snapshot", "started_at", b"started_at", "step", b"step", "step_at", b"step_at", "target", b"target", "to_node", b"to_node"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeTransfer: _TypeAlias = VolumeTransfer  # noqa: Y015
+
+@_typing.final
+class BackupSnapshot(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    AT_FIELD_NUMBER: _builtins.int
+    SIZE_FIELD_NUMBER: _builtins.int
+    TAG_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    at: _builtins.int
+    size: _builtins.int
+    tag: _builtins.str
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        at: _builtins.int = ...,
+        size: _builtins.int = ...,
+        tag: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "id", b"id", "size", b"size", "tag", b"tag"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupSnapshot: _TypeAlias = BackupSnapshot  # noqa: Y015
+
+@_typing.final
+class VolumeRuns(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RUN_ID_FIELD_NUMBER: _builtins.int
+    STARTED_AT_FIELD_NUMBER: _builtins.int
+    FINISHED_AT_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    FAILURES_FIELD_NUMBER: _builtins.int
+    DATA_AT_FIELD_NUMBER: _builtins.int
+    ENABLED_AT_FIELD_NUMBER: _builtins.int
+    PLACE_FIELD_NUMBER: _builtins.int
+    HAS_STOPPED_FIELD_NUMBER: _builtins.int
+    run_id: _builtins.str
+    started_at: _builtins.int
+    finished_at: _builtins.int
+    error: _builtins.str
+    failures: _builtins.int
+    data_at: _builtins.int
+    enabled_at: _builtins.int
+    place: _builtins.str
+    has_stopped: _builtins.bool
+    def __init__(
+        self,
+        *,
+        run_id: _builtins.str = ...,
+        started_at: _builtins.int = ...,
+        finished_at: _builtins.int = ...,
+        error: _builtins.str = ...,
+        failures: _builtins.int = ...,
+        data_at: _builtins.int = ...,
+        enabled_at: _builtins.int = ...,
+        place: _builtins.str = ...,
+        has_stopped: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "has_stopped", b"has_stopped", "place", b"place", "run_id", b"run_id", "started_at", b"started_at"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeRuns: _TypeAlias = VolumeRuns  # noqa: Y015
+
+@_typing.final
+class VolumeRemoval(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    COPY_ID_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    node_id: _builtins.str
+    copy_id: _builtins.str
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        copy_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "id", b"id", "node_id", b"node_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeRemoval: _TypeAlias = VolumeRemoval  # noqa: Y015
+
+@_typing.final
+class BackupTargetSpec(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class LabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NAME_FIELD_NUMBER: _builtins.int
+    LABELS_FIELD_NUMBER: _builtins.int
+    URL_FIELD_NUMBER: _builtins.int
+    SECRET_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    url: _builtins.str
+    secret: _builtins.str
+    @_builtins.property
+    def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        url: _builtins.str = ...,
+        secret: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["labels", b"labels", "name", b"name", "secret", b"secret", "url", b"url"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupTargetSpec: _TypeAlias = BackupTargetSpec  # noqa: Y015
+
+@_typing.final
+class LocalVolume(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    VOLUME_ID_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    SIZE_FIELD_NUMBER: _builtins.int
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    volume_id: _builtins.str
+    generation: _builtins.int
+    state: _builtins.int
+    size: _builtins.int
+    options: _builtins.str
+    error: _builtins.str
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        volume_id: _builtins.str = ...,
+        generation: _builtins.int = ...,
+        state: _builtins.int = ...,
+        size: _builtins.int = ...,
+        options: _builtins.str = ...,
+        error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "generation", b"generation", "name", b"name", "options", b"options", "size", b"size", "state", b"state", "volume_id", b"volume_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LocalVolume: _TypeAlias = LocalVolume  # noqa: Y015
+
+@_typing.final
+class VolumeCopy(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    KIND_FIELD_NUMBER: _builtins.int
+    SIZE_FIELD_NUMBER: _builtins.int
+    AT_FIELD_NUMBER: _builtins.int
+    EXPIRES_AT_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    id: _builtins.str
+    kind: _builtins.int
+    size: _builtins.int
+    at: _builtins.int
+    expires_at: _builtins.int
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        id: _builtins.str = ...,
+        kind: _builtins.int = ...,
+        size: _builtins.int = ...,
+        at: _builtins.int = ...,
+        expires_at: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "expires_at", b"expires_at", "id", b"id", "kind", b"kind", "name", b"name", "size", b"size"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeCopy: _TypeAlias = VolumeCopy  # noqa: Y015
+
+@_typing.final
+class VolumeJobStatus(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    IS_READY_FIELD_NUMBER: _builtins.int
+    IS_DONE_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    COPIED_FIELD_NUMBER: _builtins.int
+    TOTAL_FIELD_NUMBER: _builtins.int
+    DATA_AT_FIELD_NUMBER: _builtins.int
+    SNAPSHOTS_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    is_ready: _builtins.bool
+    is_done: _builtins.bool
+    error: _builtins.str
+    copied: _builtins.int
+    total: _builtins.int
+    data_at: _builtins.int
+    @_builtins.property
+    def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackupSnapshot]: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        is_ready: _builtins.bool = ...,
+        is_done: _builtins.bool = ...,
+        error: _builtins.str = ...,
+        copied: _builtins.int = ...,
+        total: _builtins.int = ...,
+        data_at: _builtins.int = ...,
+        snapshots: _abc.Iterable[Global___BackupSnapshot] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied", b"copied", "data_at", b"data_at", "error", b"error", "id", b"id", "is_done", b"is_done", "is_ready", b"is_ready", "snapshots", b"snapshots", "total", b"total"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeJobStatus: _TypeAlias = VolumeJobStatus  # noqa: Y015
+
+@_typing.final
+class NodeVolumes(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUMES_FIELD_NUMBER: _builtins.int
+    COPIES_FIELD_NUMBER: _builtins.int
+    JOBS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___LocalVolume]: ...
+    @_builtins.property
+    def copies(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeCopy]: ...
+    @_builtins.property
+    def jobs(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeJobStatus]: ...
+    def __init__(
+        self,
+        *,
+        volumes: _abc.Iterable[Global___LocalVolume] | None = ...,
+        copies: _abc.Iterable[Global___VolumeCopy] | None = ...,
+        jobs: _abc.Iterable[Global___VolumeJobStatus] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copies", b"copies", "jobs", b"jobs", "volumes", b"volumes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeVolumes: _TypeAlias = NodeVolumes  # noqa: Y015
+
+@_typing.final
+class VolumeHome(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class LabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    VOLUME_ID_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    IS_HOME_FIELD_NUMBER: _builtins.int
+    HAS_DATA_FIELD_NUMBER: _builtins.int
+    IS_INSTALLED_FIELD_NUMBER: _builtins.int
+    ORIGIN_FIELD_NUMBER: _builtins.int
+    LABELS_FIELD_NUMBER: _builtins.int
+    WAS_MOVED_FIELD_NUMBER: _builtins.int
+    KEEPS_MIRROR_FIELD_NUMBER: _builtins.int
+    volume_id: _builtins.str
+    name: _builtins.str
+    generation: _builtins.int
+    is_home: _builtins.bool
+    has_data: _builtins.bool
+    is_installed: _builtins.bool
+    origin: _builtins.str
+    was_moved: _builtins.bool
+    keeps_mirror: _builtins.bool
+    @_builtins.property
+    def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        volume_id: _builtins.str = ...,
+        name: _builtins.str = ...,
+        generation: _builtins.int = ...,
+        is_home: _builtins.bool = ...,
+        has_data: _builtins.bool = ...,
+        is_installed: _builtins.bool = ...,
+        origin: _builtins.str = ...,
+        labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        was_moved: _builtins.bool = ...,
+        keeps_mirror: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["generation", b"generation", "has_data", b"has_data", "is_home", b"is_home", "is_installed", b"is_installed", "keeps_mirror", b"keeps_mirror", "labels", b"labels", "name", b"name", "origin", b"origin", "volume_id", b"volume_id", "was_moved", b"was_moved"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeHome: _TypeAlias = VolumeHome  # noqa: Y015
+
+@_typing.final
+class VolumeImage(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IMAGE_FIELD_NUMBER: _builtins.int
+    REGISTRY_AUTH_FIELD_NUMBER: _builtins.int
+    image: _builtins.str
+    registry_auth: _builtins.str
+    def __init__(
+        self,
+        *,
+        image: _builtins.str = ...,
+        registry_auth: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "registry_auth", b"registry_auth"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeImage: _TypeAlias = VolumeImage  # noqa: Y015
+
+@_typing.final
+class VolumeJob(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class LabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    ID_FIELD_NUMBER: _builtins.int
+    KIND_FIELD_NUMBER: _builtins.int
+    VOLUME_ID_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    COPY_ID_FIELD_NUMBER: _builtins.int
+    PEER_ID_FIELD_NUMBER: _builtins.int
+    PEER_ADDR_FIELD_NUMBER: _builtins.int
+    TICKET_FIELD_NUMBER: _builtins.int
+    IMAGES_FIELD_NUMBER: _builtins.int
+    LABELS_FIELD_NUMBER: _builtins.int
+    REPOSITORY_FIELD_NUMBER: _builtins.int
+    CREDENTIALS_FIELD_NUMBER: _builtins.int
+    TAG_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_FIELD_NUMBER: _builtins.int
+    OF_VOLUME_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    kind: _builtins.int
+    volume_id: _builtins.str
+    name: _builtins.str
+    generation: _builtins.int
+    copy_id: _builtins.str
+    peer_id: _builtins.str
+    peer_addr: _builtins.str
+    ticket: _builtins.str
+    repository: _builtins.str
+    credentials: _builtins.bytes
+    tag: _builtins.str
+    snapshot: _builtins.str
+    of_volume: _builtins.str
+    @_builtins.property
+    def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeImage]: ...
+    @_builtins.property
+    def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        kind: _builtins.int = ...,
+        volume_id: _builtins.str = ...,
+        name: _builtins.str = ...,
+        generation: _builtins.int = ...,
+        copy_id: _builtins.str = ...,
+        peer_id: _builtins.str = ...,
+        peer_addr: _builtins.str = ...,
+        ticket: _builtins.str = ...,
+        images: _abc.Iterable[Global___VolumeImage] | None = ...,
+        labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        repository: _builtins.str = ...,
+        credentials: _builtins.bytes = ...,
+        tag: _builtins.str = ...,
+        snapshot: _builtins.str = ...,
+        of_volume: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "generation", b"generation", "id", b"id", "images", b"images", "kind", b"kind", "labels", b"labels", "name", b"name", "of_volume", b"of_volume", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "repository", b"repository", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeJob: _TypeAlias = VolumeJob  # noqa: Y015
+
+@_typing.final
+class VolumeOrders(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HOMES_FIELD_NUMBER: _builtins.int
+    JOBS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def homes(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeHome]: ...
+    @_builtins.property
+    def jobs(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeJob]: ...
+    def __init__(
+        self,
+        *,
+        homes: _abc.Iterable[Global___VolumeHome] | None = ...,
+        jobs: _abc.Iterable[Global___VolumeJob] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["homes", b"homes", "jobs", b"jobs"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeOrders: _TypeAlias = VolumeOrders  # noqa: Y015
+
+@_typing.final
+class VolumeCommand(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class LabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    ACTION_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    COPY_ID_FIELD_NUMBER: _builtins.int
+    LABELS_FIELD_NUMBER: _builtins.int
+    REMOVED_LABELS_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    NEW_NAME_FIELD_NUMBER: _builtins.int
+    NODE_IS_OFF_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
+    action: _builtins.int
+    name: _builtins.str
+    node: _builtins.str
+    copy_id: _builtins.str
+    snapshot: _builtins.str
+    target: _builtins.str
+    new_name: _builtins.str
+    node_is_off: _builtins.bool
+    force: _builtins.bool
+    @_builtins.property
+    def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def removed_labels(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        action: _builtins.int = ...,
+        name: _builtins.str = ...,
+        node: _builtins.str = ...,
+        copy_id: _builtins.str = ...,
+        labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        removed_labels: _abc.Iterable[_builtins.str] | None = ...,
+        snapshot: _builtins.str = ...,
+        target: _builtins.str = ...,
+        new_name: _builtins.str = ...,
+        node_is_off: _builtins.bool = ...,
+        force: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "copy_id", b"copy_id", "force", b"force", "labels", b"labels", "name", b"name", "new_name", b"new_name", "node", b"node", "node_is_off", b"node_is_off", "removed_labels", b"removed_labels", "snapshot", b"snapshot", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___VolumeCommand: _TypeAlias = VolumeCommand  # noqa: Y015
+
+@_typing.final
+class Volume(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class MountLabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    ID_FIELD_NUMBER: _builtins.int
+    META_FIELD_NUMBER: _builtins.int
+    SPEC_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    HOSTNAME_FIELD_NUMBER: _builtins.int
+    GENERATION_FIELD_NUMBER: _builtins.int
+    FIRST_GENERATION_FIELD_NUMBER: _builtins.int
+    HAS_DATA_FIELD_NUMBER: _builtins.int
+    IS_INSTALLED_FIELD_NUMBER: _builtins.int
+    ORIGIN_FIELD_NUMBER: _builtins.int
+    MOVED_FROM_FIELD_NUMBER: _builtins.int
+    MOUNT_LABELS_FIELD_NUMBER: _builtins.int
+    SERVICE_NAME_FIELD_NUMBER: _builtins.int
+    SLOT_FIELD_NUMBER: _builtins.int
+    LEFT_FIELD_NUMBER: _builtins.int
+    TRANSFER_FIELD_NUMBER: _builtins.int
+    BACKUP_FIELD_NUMBER: _builtins.int
+    SNAPSHOTS_FIELD_NUMBER: _builtins.int
+    STANDBY_FIELD_NUMBER: _builtins.int
+    REMOVALS_FIELD_NUMBER: _builtins.int
+    REMOVAL_ERROR_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    node_id: _builtins.str
+    hostname: _builtins.str
+    generation: _builtins.int
+    first_generation: _builtins.int
+    has_data: _builtins.bool
+    is_installed: _builtins.bool
+    origin: _builtins.str
+    moved_from: _builtins.str
+    service_name: _builtins.str
+    slot: _builtins.int
+    removal_error: _builtins.str
+    removed: _builtins.bool
+    @_builtins.property
+    def meta(self) -> Global___Meta: ...
+    @_builtins.property
+    def spec(self) -> Global___VolumeSpec: ...
+    @_builtins.property
+    def mount_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def left(self) -> Global___DataLeft: ...
+    @_builtins.property
+    def transfer(self) -> Global___VolumeTransfer: ...
+    @_builtins.property
+    def backup(self) -> Global___VolumeRuns: ...
+    @_builtins.property
+    def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackupSnapshot]: ...
+    @_builtins.property
+    def standby(self) -> Global___VolumeRuns: ...
+    @_builtins.property
+    def removals(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeRemoval]: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        meta: Global___Meta | None = ...,
+        spec: Global___VolumeSpec | None = ...,
+        node_id: _builtins.str = ...,
+        hostname: _builtins.str = ...,
+        generation: _builtins.int = ...,
+        first_generation: _builtins.int = ...,
+        has_data: _builtins.bool = ...,
+        is_installed: _builtins.bool = ...,
+        origin: _builtins.str = ...,
+        moved_from: _builtins.str = ...,
+        mount_labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        service_name: _builtins.str = ...,
+        slot: _builtins.int = ...,
+        left: Global___DataLeft | None = ...,
+        transfer: Global___VolumeTransfer | None = ...,
+        backup: Global___VolumeRuns | None = ...,
+        snapshots: _abc.Iterable[Global___BackupSnapshot] | None = ...,
+        standby: Global___VolumeRuns | None = ...,
+        removals: _abc.Iterable[Global___VolumeRemoval] | None = ...,
+        removal_error: _builtins.str = ...,
+        removed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "left", b"left", "meta", b"meta", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Volume: _TypeAlias = Volume  # noqa: Y015
+
+@_typing.final
+class BackupTarget(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    META_FIELD_NUMBER: _builtins.int
+    SPEC_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    @_builtins.property
+    def meta(self) -> Global___Meta: ...
+    @_builtins.property
+    def spec(self) -> Global___BackupTargetSpec: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        meta: Global___Meta | None = ...,
+        spec: Global___BackupTargetSpec | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupTarget: _TypeAlias = BackupTarget  # noqa: Y015
 
 @_typing.final
 class Backend(_message.Message):
@@ -2951,6 +3810,7 @@ class Explanation(_message.Message):
     WAITING_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     service_name: _builtins.str
     task_id: _builtins.str
@@ -2959,6 +3819,8 @@ class Explanation(_message.Message):
     message: _builtins.str
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeVerdict]: ...
+    @_builtins.property
+    def volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -2969,10 +3831,11 @@ class Explanation(_message.Message):
         waiting: _builtins.int = ...,
         message: _builtins.str = ...,
         nodes: _abc.Iterable[Global___NodeVerdict] | None = ...,
+        volumes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "node_id", b"node_id", "nodes", b"nodes", "service_id", b"service_id", "service_name", b"service_name", "task_id", b"task_id", "waiting", b"waiting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "node_id", b"node_id", "nodes", b"nodes", "service_id", b"service_id", "service_name", b"service_name", "task_id", b"task_id", "volumes", b"volumes", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

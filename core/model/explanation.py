@@ -42,3 +42,5 @@ class Explanation:
     message: str = ""
     nodes: tuple[NodeVerdict, ...] = ()
     """Sorted by hostname."""
+    volumes: tuple[str, ...] = ()
+    """Problems with the service's volumes, each with its remedy."""

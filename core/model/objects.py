@@ -18,6 +18,17 @@ from core.model.spec import (
 )
 from core.model.states import Role, TaskState, UpdateOrder
 from core.model.status import JobStatus, ManagerStatus, NodeDescription, NodeStatus, PortError, TaskStatus, UpdateStatus
+from core.model.volumes import (
+    BackupSnapshot,
+    BackupTargetSpec,
+    DataLeft,
+    NodeVolumes,
+    VolumeClaim,
+    VolumeRemoval,
+    VolumeRuns,
+    VolumeSpec,
+    VolumeTransfer,
+)
 from core.records import dataclass
 
 
@@ -51,6 +62,8 @@ class Node:
     never_manager: bool = False
     """Whether it is certain that the node never had a manager's certificate."""
     network_errors: tuple[NetworkError, ...] = ()
+    volumes: NodeVolumes | None = None
+    """None until the node has reported its volumes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +140,8 @@ class Task:
     """The cluster's default log driver, if the spec has none."""
     addresses: tuple[NetworkAddress, ...] = ()
     """Reserved until the task has ended."""
+    volumes: tuple[VolumeClaim, ...] = ()
+    """The bound volumes that the task uses."""
 
     @property
     def shown_slot(self) -> int:
@@ -249,4 +264,66 @@ class AttachedContainer:
         return frozenset(reference.network_id for reference in self.networks)
 
 
-StoreObject = Cluster | Node | Service | Task | Secret | Config | Network | AttachedContainer
+@dataclass(frozen=True, slots=True)
+class Volume:
+    """A named volume whose data is on one node, its home. The object outlives the services that use the volume."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: VolumeSpec = field(default_factory=VolumeSpec)
+    node_id: str = ""
+    """The home. If empty and `has_data` is set, a user must say where the data is. If only empty, the next task may
+    start on any node."""
+    hostname: str = ""
+    """The home's name, for messages after the node's removal."""
+    generation: int = 1
+    """Increases with each new home, restore and adoption. Only the copy with this generation is the volume."""
+    first_generation: int = 1
+    """The generation with which the present data began: after the last empty start or adoption."""
+    has_data: bool = False
+    """Whether a task may have written to the volume. From then on, the home never creates it empty."""
+    is_installed: bool = False
+    """Whether the home has reported that its engine's volume is this generation."""
+    origin: str = ""
+    """The id of the copy on the home that becomes this generation; empty for the engine's volume."""
+    moved_from: str = ""
+    """The node from which a move has brought this generation."""
+    mount_labels: Mapping[str, str] = field(default_factory=dict)
+    """The volume's labels in the services' mounts."""
+    service_name: str = ""
+    slot: int = 0
+    """The slot that keeps the volume if the service `service_name` has several replicas."""
+    left: DataLeft | None = None
+    transfer: VolumeTransfer | None = None
+    """The latest move or restore."""
+    backup: VolumeRuns = field(default_factory=VolumeRuns)
+    snapshots: tuple[BackupSnapshot, ...] = ()
+    """The newest snapshots on the target `backup.place`, oldest first."""
+    standby: VolumeRuns = field(default_factory=VolumeRuns)
+    removals: tuple[VolumeRemoval, ...] = ()
+    removal_error: str = ""
+    """Why the latest removal failed."""
+    removed: bool = False
+    """Whether a user has removed the volume. The object is deleted when `removals` are done."""
+
+    @property
+    def labels(self) -> Mapping[str, str]:
+        """The labels that apply, for `core.volumes.settings_of`."""
+        return {**self.mount_labels, **self.spec.labels}
+
+    @property
+    def data_tag(self) -> str:
+        """Identifies the present data in backups, so that backups after an empty start do not displace earlier ones."""
+        return f"{self.id}-{self.first_generation}"
+
+
+@dataclass(frozen=True, slots=True)
+class BackupTarget:
+    """A place for backups of volumes."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: BackupTargetSpec = field(default_factory=BackupTargetSpec)
+
+
+StoreObject = Cluster | Node | Service | Task | Secret | Config | Network | AttachedContainer | Volume | BackupTarget

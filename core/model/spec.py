@@ -206,6 +206,8 @@ class ClusterSpec:
     the API shows Docker's default."""
     election_tick: int = 0
     heartbeat_tick: int = 0
+    volume_placement: str = ""
+    """The default `core.volumes.Policy`. Empty in clusters that an earlier version created; this means `prefer`."""
 
 
 @dataclass(frozen=True, slots=True)

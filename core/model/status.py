@@ -42,6 +42,10 @@ class NodeDescription:
     host_subnets: tuple[str, ...] = ()
     """The subnets of the node's host, except subnets of containers. The cluster's networks must not overlap with these
     subnets."""
+    version: str = ""
+    """The node's version of pyswarm; empty before 0.3.0."""
+    volume_features: tuple[str, ...] = ()
+    """What the node can do with volumes (see `core.volumes.HOMES`)."""
 
 
 @dataclass(frozen=True, slots=True)

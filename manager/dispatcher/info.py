@@ -49,7 +49,9 @@ def cluster_info(view: View, members: Iterable[Member], timeout_factor: int) -> 
 
 def session_info(cluster: ClusterInfo, node: Node) -> pb.SessionInfo:
     """Return the information for the session of `node`, without what the node itself has reported."""
-    sent = replace(node, meta=Meta(), description=None, status=NodeStatus(), port_errors=(), network_errors=())
+    sent = replace(
+        node, meta=Meta(), description=None, status=NodeStatus(), port_errors=(), network_errors=(), volumes=None
+    )
     return pb.SessionInfo(
         node=encode(sent),
         managers=[pb.ManagerPeer(node_id=node_id, addr=addr) for node_id, addr in cluster.managers],

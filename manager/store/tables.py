@@ -1,11 +1,11 @@
 """The objects and their indexes. Mutable and owned by one Store."""
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, cast
 
 from core.codec import SpecKey
 from core.model import AttachedContainer, Cluster, Config, Network, Node, Secret, Service, StoreObject, Task, TaskSpec
-from manager.store.kinds import KINDS, Kind
+from manager.store.kinds import KINDS, STORED, Kind
 
 Slot = int | str
 """The slot number of a replicated service's task, or the node id of a global service's task."""
@@ -20,13 +20,12 @@ def name_of(item: StoreObject) -> str:
 
     Only the newest version of a secret or config has the name. A removed network has none.
     """
-    if isinstance(item, Service):
-        return item.spec.name
-    if isinstance(item, Secret | Config):
-        return "" if item.superseded_by else item.spec.name
-    if isinstance(item, Network):
-        return "" if item.removed else item.spec.name
-    return ""
+    name = STORED[type(item)].name
+    return name(item) if name is not None else ""
+
+
+def _name_key(kind: Kind, name: str) -> str:
+    return name.lower() if STORED[kind].ignores_case else name
 
 
 class Tables:
@@ -42,24 +41,33 @@ class Tables:
         self.secrets: dict[str, Secret] = self._by_kind[Secret]
         self.configs: dict[str, Config] = self._by_kind[Config]
         self.attached_containers: dict[str, AttachedContainer] = self._by_kind[AttachedContainer]
-        self._names: dict[Kind, dict[str, str]] = {Service: {}, Secret: {}, Config: {}, Network: {}}
-        """Object ids by lower-case name: names are unique without regard to case."""
+        self._names: dict[Kind, dict[str, str]] = {kind: {} for kind, stored in STORED.items() if stored.name}
+        """Object ids by name."""
+        self._indexes: dict[tuple[Kind, str], dict[str, dict[str, None]]] = {
+            (kind, index): {} for kind, stored in STORED.items() for index in stored.indexes
+        }
+        """For each kind and index, the ids of the objects with each key."""
         self.tasks_by_node: dict[str, dict[str, Task]] = {}
         self.tasks_by_slot: dict[str, dict[Slot, tuple[Task, ...]]] = {}
         """The tasks by service id and slot. Tuples need less memory than dicts."""
         self._specs: dict[SpecKey, tuple[TaskSpec, int]] = {}
         """The specs of tasks, each with the number of tasks that use it."""
 
-    def get(self, kind: Kind, object_id: str) -> StoreObject | None:
+    def get(self, kind: type[Any], object_id: str) -> StoreObject | None:
         found: StoreObject | None = self._by_kind[kind].get(object_id)
         return found
 
-    def all(self, kind: Kind) -> list[Any]:
+    def all(self, kind: type[Any]) -> list[Any]:
         return list(self._by_kind[kind].values())
 
-    def id_by_name(self, kind: Kind, name: str) -> str:
+    def id_by_name(self, kind: type[Any], name: str) -> str:
         """Return the id of the object with this name, or an empty string."""
-        return self._names[kind].get(name.lower(), "")
+        return self._names[kind].get(_name_key(kind, name), "")
+
+    def find(self, kind: type[Any], index: str, key: str) -> list[Any]:
+        """Return the objects that the index has under `key`, sorted by id."""
+        table = self._by_kind[kind]
+        return [table[object_id] for object_id in sorted(self._indexes[kind, index].get(key, ()))]
 
     def slots(self, service_id: str) -> Mapping[Slot, tuple[Task, ...]]:
         return self.tasks_by_slot.get(service_id, _NO_SLOTS)
@@ -72,16 +80,20 @@ class Tables:
         table[item.id] = item
         if isinstance(item, Task):
             self._put_task(item, old)
-        elif kind in self._names:
+            if not item.volumes and (old is None or not cast(Task, old).volumes):
+                return old  # most writes are of such tasks, and they are in no further index
+        self._reindex(kind, old, item)
+        if kind in self._names:
             if old is not None:
                 self._leave_name(old)
             name = name_of(item)
             if name:
-                self._names[kind][name.lower()] = item.id
+                self._names[kind][_name_key(kind, name)] = item.id
         return old
 
     def remove(self, kind: Kind, object_id: str) -> StoreObject | None:
         old: StoreObject | None = self._by_kind[kind].pop(object_id, None)
+        self._reindex(kind, old, None)
         if isinstance(old, Task):
             self._leave_node(old)
             self._leave_slot(old)
@@ -103,6 +115,18 @@ class Tables:
 
     def specs(self) -> dict[SpecKey, TaskSpec]:
         return {key: spec for key, (spec, _) in self._specs.items()}
+
+    def _reindex(self, kind: Kind, old: StoreObject | None, new: StoreObject | None) -> None:
+        for name, keys_of in STORED[kind].indexes.items():
+            index = self._indexes[kind, name]
+            if old is not None:
+                for key in set(keys_of(old)):
+                    del index[key][old.id]
+                    if not index[key]:
+                        del index[key]
+            if new is not None:
+                for key in keys_of(new):
+                    index.setdefault(key, {})[new.id] = None
 
     def _put_task(self, task: Task, old: Any) -> None:
         if task.node_id:
@@ -135,7 +159,7 @@ class Tables:
         self._specs[key] = (spec, users + 1)
 
     def _leave_name(self, old: StoreObject) -> None:
-        name = name_of(old).lower()
+        name = _name_key(type(old), name_of(old))
         names = self._names.get(type(old), {})
         if names.get(name) == old.id:
             del names[name]

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
-from typing import TypeVar
+from typing import TypeVar, cast
 
 from core.codec import SpecKey
 from core.model import (
@@ -15,12 +15,14 @@ from core.model import (
     Node,
     Secret,
     Service,
+    StoreObject,
     Task,
     TaskSpec,
 )
 from manager.store.tables import Slot, Tables
 
 T = TypeVar("T", Node, Service, Task, Secret, Config, Network)
+K = TypeVar("K", bound=StoreObject)
 
 
 class View:
@@ -31,6 +33,20 @@ class View:
 
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
+
+    def get(self, kind: type[K], object_id: str) -> K | None:
+        return cast("K | None", self._tables.get(kind, object_id))
+
+    def named(self, kind: type[K], name: str) -> K | None:
+        """Return the object with this unique name."""
+        return self.get(kind, self._tables.id_by_name(kind, name))
+
+    def all(self, kind: type[K]) -> list[K]:
+        return self._tables.all(kind)
+
+    def find(self, kind: type[K], index: str, key: str) -> list[K]:
+        """Return the objects that one of the kind's indexes (see manager.store.kinds) has under `key`, sorted by id."""
+        return self._tables.find(kind, index, key)
 
     @property
     def cluster(self) -> Cluster | None:

@@ -91,6 +91,8 @@ def test_newer_enumeration_numbers_are_marked(released: dict[str, Any]) -> None:
     for kind in vars(core.model).values():
         if not dataclasses.is_dataclass(kind) or kind.__name__ not in messages:
             continue
+        if not any(name.startswith(f"pyswarm.v1.{kind.__name__}.") for name in released["fields"]):
+            continue  # a new message needs no marks, because the field that contains it is marked
         for field, enumeration in enumerations(kind):
             newer = {int(number) for number in enumeration} - set(released["numbers"].get(enumeration.__name__, ()))
             marks = messages[kind.__name__].fields_by_name[field]

@@ -1,0 +1,356 @@
+"""Volumes that the cluster keeps track of, and what managers and nodes tell each other about them.
+
+Times are nanoseconds since the epoch; 0 means none. Sizes are bytes. docs/volumes.md describes the behaviour.
+"""
+
+from collections.abc import Mapping
+from dataclasses import field
+from enum import IntEnum
+
+from core.records import dataclass
+
+STANDBY = "standby"
+"""The id of a volume's complete standby copy on a node."""
+INCOMING = "incoming"
+"""The id of the copy that a move or restore fills on its target node."""
+LATEST = "latest"
+"""Stands for the newest snapshot in a backup repository."""
+
+
+# Stored by the managers
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeSpec:
+    name: str = ""
+    """The engine's name of the volume, with templates expanded. Case matters."""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    """Set by `volume update`. These labels override those of the services' mounts."""
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeClaim:
+    """A task's use of a bound volume. The scheduler writes it when it assigns the task."""
+
+    volume_id: str = ""
+    name: str = ""
+    generation: int = 0
+    is_shared: bool = False
+    """Whether the task may start while its predecessor still uses the volume (`sharing: all`)."""
+
+
+@dataclass(frozen=True, slots=True)
+class DataLeft:
+    """Records that a volume got a new home without its data."""
+
+    node_id: str = ""
+    hostname: str = ""
+    """The node that has the data."""
+    at: int = 0
+    reason: str = ""
+    """Why that node could not be used, such as `is down`."""
+
+
+class TransferStep(IntEnum):
+    COPYING = 0
+    """The data is copied to the target node while the tasks run."""
+    STOPPING = 1
+    """The tasks that use the volume stop. New tasks wait."""
+    FINISHING = 2
+    """The last changes are copied. Only moves have this step."""
+    DONE = 3
+    FAILED = 4
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeTransfer:
+    """A move or a restore. Both fill the copy INCOMING on a node, and then make this node the home."""
+
+    id: str = ""
+    """Volumes that move together have the same id."""
+    to_node: str = ""
+    step: TransferStep = TransferStep.COPYING
+    started_at: int = 0
+    step_at: int = 0
+    """When the present step began."""
+    error: str = ""
+    snapshot: str = ""
+    """Empty for a move. For a restore: a snapshot's id, LATEST or STANDBY."""
+    target: str = ""
+    """The name of the backup target that has the snapshot."""
+    of_volume: str = ""
+    """The name of the volume whose backup or standby copy is restored."""
+    node_is_off: bool = False
+    """Whether an operator has declared that the old home does not run."""
+    attempt: int = 0
+    """Counts the moves that a drain has tried in a row, from 1. 0 if a user has requested the transfer."""
+
+    @property
+    def is_active(self) -> bool:
+        return self.step < TransferStep.DONE
+
+    @property
+    def is_move(self) -> bool:
+        return not self.snapshot
+
+
+@dataclass(frozen=True, slots=True)
+class BackupSnapshot:
+    id: str = ""
+    at: int = 0
+    """The time of the data."""
+    size: int = 0
+    tag: str = ""
+    """The `Volume.data_tag` at the time of the backup."""
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeRuns:
+    """The state of a volume's backups, or of its standby copy."""
+
+    run_id: str = ""
+    """Set while a run is in progress."""
+    started_at: int = 0
+    """When the latest run began."""
+    finished_at: int = 0
+    error: str = ""
+    """Why the latest finished run failed."""
+    failures: int = 0
+    """The number of runs that failed in a row."""
+    data_at: int = 0
+    """The time of the data in the newest complete copy."""
+    enabled_at: int = 0
+    """When the first run began."""
+    place: str = ""
+    """The name of the backup target, or the id of the standby node."""
+    has_stopped: bool = False
+    """Whether the tasks were stopped for the run in progress (backup mode `stop`)."""
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeRemoval:
+    """A user's request to delete data on a node."""
+
+    id: str = ""
+    node_id: str = ""
+    copy_id: str = ""
+    """Empty for the engine's volume and all copies."""
+
+
+@dataclass(frozen=True, slots=True)
+class BackupTargetSpec:
+    name: str = ""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    url: str = ""
+    """A location in restic's syntax, such as `s3:https://host/bucket` or `/mnt/backups`. Each volume has the
+    repository `URL/NAME`."""
+    secret: str = ""
+    """The name of a secret with lines such as `RESTIC_PASSWORD=...`. Its newest version is used."""
+
+
+# Reported by nodes, and stored in `Node.volumes`
+
+
+class LocalState(IntEnum):
+    PRESENT = 0
+    MISSING = 1
+    """This node is the home of `volume_id` and `generation`, but does not have the data."""
+    REMOVED = 2
+    """A user has removed the volume through pyswarm's socket."""
+
+
+@dataclass(frozen=True, slots=True)
+class LocalVolume:
+    """A named volume of a node's engine."""
+
+    name: str = ""
+    volume_id: str = ""
+    generation: int = 0
+    """`volume_id` and `generation` are from the volume's marker file; empty and 0 if it has none."""
+    state: LocalState = LocalState.PRESENT
+    size: int = 0
+    """Measured only for volumes with a marker file."""
+    options: str = ""
+    """The result of `core.volumes.options_digest`; empty for the driver `local` without options."""
+    error: str = ""
+    """Why the node cannot prepare the volume."""
+
+
+class CopyKind(IntEnum):
+    SET_ASIDE = 0
+    """The data of an earlier generation."""
+    INCOMING = 1
+    STANDBY = 2
+    MIRROR = 3
+    """The consistent local copy from which backups and standby copies are made."""
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeCopy:
+    """A folder with a volume's data that no container uses."""
+
+    name: str = ""
+    """The volume's name."""
+    id: str = ""
+    """Unique among the node's copies of the volume."""
+    kind: CopyKind = CopyKind.SET_ASIDE
+    size: int = 0
+    at: int = 0
+    """The time of the data."""
+    expires_at: int = 0
+    """When the node deletes the copy. Set only for the source of a completed move."""
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeJobStatus:
+    id: str = ""
+    is_ready: bool = False
+    """For RECEIVE: the node accepts the data. For a BACKUP in the mode `stop`: the tasks must stop now."""
+    is_done: bool = False
+    """Whether the job has ended, with `error` if it has failed."""
+    error: str = ""
+    copied: int = 0
+    total: int = 0
+    data_at: int = 0
+    """For BACKUP and SEND_STANDBY: the time of the copied data."""
+    snapshots: tuple[BackupSnapshot, ...] = ()
+    """For BACKUP: the newest snapshots in the repository, oldest first."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeVolumes:
+    """A node's complete report. Each report replaces the one before."""
+
+    volumes: tuple[LocalVolume, ...] = ()
+    copies: tuple[VolumeCopy, ...] = ()
+    jobs: tuple[VolumeJobStatus, ...] = ()
+
+    def named(self, name: str) -> LocalVolume | None:
+        return next((volume for volume in self.volumes if volume.name == name), None)
+
+    def copies_of(self, name: str) -> list[VolumeCopy]:
+        return [copy for copy in self.copies if copy.name == name]
+
+    def job(self, job_id: str) -> VolumeJobStatus:
+        """Return the job's status; an empty status if the node has not reported it."""
+        return next((job for job in self.jobs if job.id == job_id), VolumeJobStatus(job_id))
+
+
+# Sent to nodes
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeHome:
+    """Tells a node whether it is the home of a volume. See `core.model.Volume` for the fields of the same name."""
+
+    volume_id: str = ""
+    name: str = ""
+    generation: int = 0
+    is_home: bool = False
+    """If false, the node sets its volume aside if the marker file has this id and a lower generation."""
+    has_data: bool = False
+    is_installed: bool = False
+    origin: str = ""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    """The labels with which the node creates the engine's volume."""
+    was_moved: bool = False
+    """Whether the new home has all data of this node's volume, so that the copy here may expire."""
+    keeps_mirror: bool = False
+    """Whether backups or standby copies are scheduled. If not, the node deletes its mirror when no job uses it."""
+
+
+class VolumeJobKind(IntEnum):
+    RECEIVE = 0
+    """Pull `images`, report `is_ready`, and accept data for the copy `copy_id` from the peer until the job is gone."""
+    PRECOPY = 1
+    """Send the volume to the peer while its containers run."""
+    FINAL_COPY = 2
+    """Send the remaining changes. Fail if a container uses the volume. Done when the peer has the data on disk."""
+    SEND_STANDBY = 3
+    """Send a consistent copy to the peer. Done when the peer has made it the copy STANDBY."""
+    BACKUP = 4
+    RESTORE = 5
+    """Pull `images`, and fill the copy INCOMING from `snapshot`. Done when the data is on disk."""
+    REMOVE = 6
+    """Delete the copy `copy_id`; if that is empty, the engine's volume and all copies."""
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeImage:
+    image: str = ""
+    registry_auth: str = field(default="", repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeJob:
+    """Work for a node. The node runs a job once, repeats it after a restart, and cancels it when the job is gone."""
+
+    id: str = ""
+    kind: VolumeJobKind = VolumeJobKind.RECEIVE
+    volume_id: str = ""
+    name: str = ""
+    generation: int = 0
+    copy_id: str = ""
+    peer_id: str = ""
+    peer_addr: str = ""
+    """Without port."""
+    ticket: str = field(default="", repr=False)
+    """The same for the sender and the receiver, and different for each volume and attempt."""
+    images: tuple[VolumeImage, ...] = ()
+    labels: Mapping[str, str] = field(default_factory=dict)
+    """The volume's settings, for `core.volumes.settings_of`."""
+    repository: str = ""
+    credentials: bytes = field(default=b"", repr=False)
+    """The data of the backup target's secret."""
+    tag: str = ""
+    """For BACKUP: the tag of the new snapshot. Retention applies only to snapshots with this tag."""
+    snapshot: str = ""
+    of_volume: str = ""
+    """For RESTORE from STANDBY: the volume whose standby copy is used."""
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeOrders:
+    """All that a node must know about volumes. Each message replaces the one before."""
+
+    homes: tuple[VolumeHome, ...] = ()
+    jobs: tuple[VolumeJob, ...] = ()
+
+
+# Requested by users
+
+
+class VolumeAction(IntEnum):
+    UPDATE = 0
+    """Add `labels`, and remove `removed_labels`."""
+    ADOPT = 1
+    """Make the data on `node` the volume: the engine's volume there, or the copy `copy_id`."""
+    FORGET = 2
+    """Let the next task start with an empty volume. No data is deleted."""
+    REMOVE = 3
+    """Delete the volume with all copies, or only the copy `copy_id` on `node`. `force` skips unreachable nodes."""
+    MOVE = 4
+    """Move the volume to `node`; if that is empty, to a suitable node."""
+    CANCEL = 5
+    """Cancel the move or restore."""
+    BACKUP = 6
+    """Start a backup now."""
+    RESTORE = 7
+    """Restore `snapshot` from `target` on `node`, as the volume `new_name` if that is set. All may be empty."""
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeCommand:
+    action: VolumeAction = VolumeAction.UPDATE
+    name: str = ""
+    node: str = ""
+    """A node's id or hostname."""
+    copy_id: str = ""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    removed_labels: tuple[str, ...] = ()
+    snapshot: str = ""
+    target: str = ""
+    new_name: str = ""
+    node_is_off: bool = False
+    """The operator declares that the home, which is down, does not run any more."""
+    force: bool = False

@@ -1,6 +1,9 @@
-"""Escaping of untrusted text for terminals."""
+"""Decoding of untrusted text, and escaping for terminals."""
 
+import codecs
 import re
+
+from core.errors import InvalidArgument
 
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 """All control characters except tab and line feed. Some terminals also interpret the codes from 0x80 to 0x9f."""
@@ -14,3 +17,19 @@ def printable(text: str) -> str:
 def has_control_characters(text: str) -> bool:
     """Return whether `text` has a control character, tabs and line ends included."""
     return _CONTROL.search(text) is not None or "\n" in text or "\t" in text
+
+
+def decoded(data: bytes, named: str) -> str:
+    """Return the text with line feeds as line ends.
+
+    The data is UTF-8, or UTF-16 with a byte-order mark. Otherwise, raise InvalidArgument, which calls the data `named`.
+    """
+    encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
+    try:
+        text = data.decode(encoding)
+    except UnicodeDecodeError:
+        text = "\0"
+    if "\0" in text:
+        raise InvalidArgument(f"cannot read {named}: it is not UTF-8 text")
+    # Some files have only carriage returns as line ends.
+    return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")

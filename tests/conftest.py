@@ -6,6 +6,9 @@ import signal
 import pytest
 from hypothesis import settings
 
+collect_ignore = ["acceptance"]
+"""Slow tests, which run only if their folder or file is named, as by `scripts/test --volumes`."""
+
 # Disable Hypothesis's time limit for each example, because tests must also pass on a slow machine.
 settings.register_profile("patient", deadline=None)
 settings.load_profile("patient")

@@ -36,7 +36,7 @@ CONFIG = LabConfig(
 
 _CALLS = (
     *("ca", "config", "info", "join-token", "leave", "metrics", "network", "node", "secret", "service", "stack"),
-    *("stats", "swarm", "unlock", "unlock-key", "update"),
+    *("stats", "swarm", "unlock", "unlock-key", "update", "volume"),
 )
 HOST_NETWORK = ("--network", "host")
 """For services whose network does not matter: containers without a network of their own take half the CPU time."""
@@ -275,13 +275,18 @@ def fetch(address: str, port: int, timeout: float = 2.0) -> str:
 
 
 @contextmanager
-def new_hosts(managers: int, workers: int) -> Iterator[Cluster]:
+def new_hosts(managers: int, workers: int, on_disk: bool = False) -> Iterator[Cluster]:
+    """Create hosts, and remove them when the block ends.
+
+    Without `on_disk`, their disks are in memory, because a busy disk takes long to write and delete thousands of small
+    files.
+    """
     lab = Lab(CONFIG)
     _remove(lab)
     try:
-        # The hosts' disks are in memory, because a busy disk takes long to write and delete thousands of small files.
         CONFIG.root.mkdir(mode=0o711)
-        subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=711", "tmpfs", CONFIG.root], check=True)
+        if not on_disk:
+            subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=711", "tmpfs", CONFIG.root], check=True)
         lab.up(managers, workers)
         yield Cluster(lab)
     finally:

@@ -31,6 +31,28 @@ EXAMPLES = {
         "pyswarm network create --subnet 10.20.0.0/24 --internal database",
     ],
     "network ls": ["pyswarm network ls --filter driver=overlay"],
+    "volume ls": ["pyswarm volume ls", "pyswarm volume ls --all --filter node=w1"],
+    "volume inspect": ["pyswarm volume inspect --pretty shop_data"],
+    "volume update": [
+        "pyswarm volume update --placement move --standby 5m shop_data",
+        "pyswarm volume update --backup 'offsite every=1h keep=24h,7d,4w' shop_data",
+        "pyswarm volume update --unset placement shop_data",
+    ],
+    "volume adopt": ["pyswarm volume adopt --node w2 shop_data"],
+    "volume forget": ["pyswarm volume forget --node-is-off shop_cache"],
+    "volume rm": ["pyswarm volume rm shop_data", "pyswarm volume rm --node w1 --copy standby shop_data"],
+    "volume move": ["pyswarm volume move --to w2 shop_data", "pyswarm volume move --cancel shop_data"],
+    "volume backup": ["pyswarm volume backup shop_data"],
+    "volume backups": ["pyswarm volume backups shop_data"],
+    "volume restore": [
+        "pyswarm volume restore --to w2 --node-is-off shop_data",
+        "pyswarm volume restore --from standby --node-is-off shop_data",
+        "pyswarm volume restore --from 4f2a9c1e --as trial shop_data",
+    ],
+    "volume target create": [
+        "pyswarm volume target create --secret restic-keys offsite s3:https://s3.example.com/backups",
+        "pyswarm volume target create --secret restic-password nas /mnt/nas/backups",
+    ],
     "secret create": ["pyswarm secret create db-password password.txt", "pwgen 32 1 | pyswarm secret create key -"],
     "secret update": ["pyswarm secret update db-password new-password.txt"],
     "config create": ["pyswarm config create nginx.conf ./nginx.conf"],
@@ -75,6 +97,8 @@ FILTERS = {
     "service ps": _TASKS,
     "stack ps": "desired-state, id, label, name, node, runtime",
     "stack services": _SERVICES,
+    "volume ls": "label, name, node, service",
+    "volume target ls": _DEPENDENCIES,
 }
 
 

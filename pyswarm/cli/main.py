@@ -29,6 +29,7 @@ COMMANDS: Lazy = {
     "swarm": ("pyswarm.cli.swarm", "swarm", "Manage the cluster (init, join, leave, update, ca and more)"),
     "node": ("pyswarm.cli.node", "node", "Manage nodes"),
     "network": ("pyswarm.cli.network", "network", "Manage networks"),
+    "volume": ("pyswarm.cli.volume", "volume", "Manage the volumes of services"),
     "secret": ("pyswarm.cli.dependency", "secret", "Manage secrets"),
     "config": ("pyswarm.cli.dependency", "config", "Manage configs"),
     "service": ("pyswarm.cli.service", "service", "Manage services"),

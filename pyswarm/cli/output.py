@@ -1,13 +1,13 @@
 """Output of `ls`, `inspect` and similar commands: tables, JSON and Go templates."""
 
 import sys
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 import click
 
 from core.text import printable
-from pyswarm.cli.client import Json
+from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import fail_if, for_each
 from pyswarm.cli.inspected import api_field
 from pyswarm.cli.template import Row, Template, dump_json, row_field
@@ -15,7 +15,6 @@ from pyswarm.cli.template import Row, Template, dump_json, row_field
 _MIN_COLUMN = 10
 _PADDING = 3
 _TABLE = "table"
-_QUIET = "{{.ID}}"
 
 
 @dataclass(frozen=True)
@@ -26,6 +25,8 @@ class Listing:
     """Maps names in `--format raw` to fields; empty if the command has no format `raw`."""
     table: str = ""
     """The table's template; by default, one column for each heading."""
+    quiet: str = "{{.ID}}"
+    """The template of --quiet."""
 
     def is_table(self, template: str, quiet: bool) -> bool:
         return template.startswith(_TABLE) if template else not quiet
@@ -41,7 +42,7 @@ class Listing:
     def _template(self, template: str, quiet: bool) -> str:
         if template in ("", _TABLE):
             default = self.table or "\t".join(f"{{{{.{name}}}}}" for name in self.headings)
-            return _QUIET if quiet else default
+            return self.quiet if quiet else default
         if template == "json":
             return "{{json .}}"
         if template == "raw" and self.raw:
@@ -68,6 +69,29 @@ def print_listing(listing: Listing, rows: Sequence[Row], template: str, quiet: b
 def print_text(text: str, err: bool = False) -> None:
     """Escape control characters, because the text may contain user input."""
     click.echo(printable(text), err=err)
+
+
+def print_warnings(texts: Iterable[str]) -> None:
+    """Print each different text once, to standard error."""
+    for text in dict.fromkeys(texts):
+        print_text(f"WARNING: {text}", err=True)
+
+
+def label_lines(heading: str, labels: Mapping[str, str] | None) -> Iterator[str]:
+    """Yield the lines of `inspect --pretty` for labels; none if there are no labels."""
+    if labels:
+        yield heading
+        yield from (f" - {key}={value}" if value else f" - {key}" for key, value in sorted(labels.items()))
+
+
+def remove_each(client: Client, collection: str, references: Sequence[str]) -> None:
+    """Remove each object, and print its reference. Raise click.ClickException at the end if a removal failed."""
+
+    def delete(reference: str) -> None:
+        client.delete(path_to(collection, reference))
+        click.echo(reference)
+
+    fail_if(for_each(references, delete))
 
 
 def print_inspected(found: Sequence[Json], template: str) -> None:

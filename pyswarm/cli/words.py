@@ -60,6 +60,16 @@ def duration_in_words(seconds: float) -> str:
     return f"{int(seconds) // 3600 // _DAY // 365} years"
 
 
+def ago(moment: str, now: float) -> str:
+    """Return words like `3 hours ago` for a time of the API. `now` is in seconds since 1970."""
+    return f"{duration_in_words(now - seconds_of(moment))} ago"
+
+
+def local_time(moment: str) -> str:
+    """Return a time of the API in the local time zone, in whole seconds."""
+    return f"{datetime.fromtimestamp(seconds_of(moment)):%Y-%m-%d %H:%M:%S}"
+
+
 def capitalised(text: str) -> str:
     return text[:1].upper() + text[1:].lower()
 

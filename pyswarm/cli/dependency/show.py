@@ -12,9 +12,9 @@ from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import Command, command
 from pyswarm.cli.completion import complete_configs, complete_secrets
 from pyswarm.cli.options import filters_of, inspect_format_option, listing_flags, pretty_option
-from pyswarm.cli.output import Listing, inspect_each, print_listing
+from pyswarm.cli.output import Listing, inspect_each, label_lines, print_listing
 from pyswarm.cli.template import Row
-from pyswarm.cli.words import duration_in_words, go_time, natural_sort_key, seconds_of
+from pyswarm.cli.words import ago, go_time, natural_sort_key
 
 _SECRETS = "{{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.CreatedAt}}\t{{.UpdatedAt}}"
 _CONFIGS = "{{.ID}}\t{{.Name}}\t{{.CreatedAt}}\t{{.UpdatedAt}}"
@@ -63,17 +63,13 @@ def _row(item: Json, listing: Listing, now: float) -> Row:
         "ID": item["ID"],
         "Name": spec["Name"],
         "Driver": "",
-        "CreatedAt": _ago(item["CreatedAt"], now),
-        "UpdatedAt": _ago(item["UpdatedAt"], now),
+        "CreatedAt": ago(item["CreatedAt"], now),
+        "UpdatedAt": ago(item["UpdatedAt"], now),
         "Labels": ",".join(f"{key}={value}" for key, value in (spec.get("Labels") or {}).items()),
     }
     row = Row({field: values[field] for field in listing.headings})
     row.labels = spec.get("Labels") or {}
     return row
-
-
-def _ago(moment: str, now: float) -> str:
-    return f"{duration_in_words(now - seconds_of(moment))} ago"
 
 
 def _inspect(noun: str) -> Command:
@@ -96,9 +92,7 @@ def _pretty(noun: str, item: Json) -> Iterator[str]:
     first, second = ("\t\t\t", "            \t") if noun == "config" else ("              ", "        ")
     yield f"ID:{first}{item['ID']}"
     yield f"Name:{first}{item['Spec']['Name']}"
-    if labels := item["Spec"].get("Labels"):
-        yield "Labels:"
-        yield from (f" - {key}={value}" if value else f" - {key}" for key, value in sorted(labels.items()))
+    yield from label_lines("Labels:", item["Spec"].get("Labels"))
     if item["Revision"] > 1:
         yield f"Revision:  {second}{item['Revision']}"
     if noun == "secret":

@@ -9,10 +9,11 @@ import sys
 import click
 
 from pyswarm.cli.client import Client, Json, path_to
-from pyswarm.cli.commands import Command, command, fail_if, for_each
+from pyswarm.cli.commands import Command, command
 from pyswarm.cli.dependency.show import one, several
 from pyswarm.cli.node.change import change_labels
 from pyswarm.cli.options import LABEL, mapping
+from pyswarm.cli.output import remove_each
 
 _STDIN = "-"
 _MAX_READ = 1000 << 10
@@ -81,11 +82,7 @@ def _remove(noun: str) -> Command:
     @several(noun)
     @click.pass_obj
     def remove(client: Client, references: tuple[str, ...]) -> None:
-        def delete(reference: str) -> None:
-            client.delete(path_to(f"/{noun}s", reference))
-            click.echo(reference)
-
-        fail_if(for_each(references, delete))
+        remove_each(client, f"/{noun}s", references)
 
     return remove
 

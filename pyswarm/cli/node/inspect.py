@@ -10,7 +10,7 @@ from pyswarm.cli.commands import command
 from pyswarm.cli.completion import complete_nodes
 from pyswarm.cli.node.listing import resolve
 from pyswarm.cli.options import inspect_format_option, pretty_option
-from pyswarm.cli.output import inspect_each
+from pyswarm.cli.output import inspect_each, label_lines
 from pyswarm.cli.words import capitalised, go_time
 
 
@@ -33,7 +33,7 @@ def pretty_node(found: Json) -> Iterator[str]:
     yield f"ID:\t\t\t{found['ID']}"
     if found["Spec"].get("Name"):
         yield f"Name:\t\t\t{found['Spec']['Name']}"
-    yield from _labels("Labels:", found["Spec"].get("Labels"))
+    yield from label_lines("Labels:", found["Spec"].get("Labels"))
     yield f"Hostname:              \t{description.get('Hostname', '')}"
     yield f"Joined at:             \t{go_time(found['CreatedAt']).lower()}"
     yield "Status:"
@@ -81,10 +81,4 @@ def _engine(engine: Json) -> Iterator[str]:
         yield "Plugins:"
         yield from (f" {kind}:\t\t{', '.join(names)}" for kind, names in sorted(plugins.items()))
     yield f"Engine Version:\t\t{engine.get('EngineVersion', '')}"
-    yield from _labels("Engine Labels:", engine.get("Labels"))
-
-
-def _labels(heading: str, labels: Json) -> Iterator[str]:
-    if labels:
-        yield heading
-        yield from (f" - {key}={value}" if value else f" - {key}" for key, value in sorted(labels.items()))
+    yield from label_lines("Engine Labels:", engine.get("Labels"))

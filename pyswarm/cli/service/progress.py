@@ -31,14 +31,17 @@ class Silent:
 
 
 class PlainLines:
-    """Display for logs and pipes: writes each line when it changes, and leaves out lines with a progress bar."""
+    """Display for logs and pipes: writes each line when it changes. Of a line with a bar, it writes only `logged`."""
 
     def __init__(self) -> None:
-        self._last: dict[str, str] = {}
+        self._last: dict[str, set[str]] = {}
 
     def text_of(self, lines: Sequence[Line]) -> str:
-        changed = [line for line in lines if line.progress is None and self._last.get(line.label) != line.text]
-        self._last.update({line.label: line.text for line in lines})
+        lines = [Line(line.label, line.logged) if line.logged else line for line in lines]
+        changed = [line for line in lines if line.progress is None and line.text not in self._last.get(line.label, ())]
+        self._last.update({line.label: set() for line in lines})
+        for line in lines:
+            self._last[line.label].add(line.text)
         return "".join(f"{_text(line)}\n" for line in changed)
 
 
@@ -47,15 +50,15 @@ class Bars:
 
     def __init__(self, width: int) -> None:
         self._width = width
-        self._drawn: dict[str, str] = {}
+        self._drawn: list[str] = []
 
     def text_of(self, lines: Sequence[Line]) -> str:
         rewind = _UP.format(len(self._drawn)) if self._drawn else ""
-        drawn = {line.label: self._draw(line) for line in lines}
+        drawn = [self._draw(line) for line in lines]
         if drawn == self._drawn:
             return ""
         self._drawn = drawn
-        return rewind + _CLEAR_DOWN + "".join(f"{text}\n" for text in drawn.values())
+        return rewind + _CLEAR_DOWN + "".join(f"{text}\n" for text in drawn)
 
     def _draw(self, line: Line) -> str:
         text = _text(line)

@@ -29,6 +29,8 @@ class Line:
     total: int = len(STATES)
     is_error: bool = False
     """Whether the text is the error of a task."""
+    logged: str = ""
+    """The text for logs and pipes, which get no bars. It should change less often than `text`."""
 
 
 @dataclass(frozen=True)

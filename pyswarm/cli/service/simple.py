@@ -8,7 +8,7 @@ from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command, fail_if, for_each
 from pyswarm.cli.completion import complete_scale
 from pyswarm.cli.errors import ApiError
-from pyswarm.cli.output import print_text
+from pyswarm.cli.output import print_text, remove_each
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option, service_argument, services_argument
 from pyswarm.cli.service.progress import wait_until_converged
 
@@ -76,11 +76,7 @@ def rollback(client: Client, service: str, detach: bool, quiet: bool, if_version
 @services_argument
 @click.pass_obj
 def remove(client: Client, services: tuple[str, ...]) -> None:
-    def delete(service: str) -> None:
-        client.delete(path_to("/services", service))
-        click.echo(service)
-
-    fail_if(for_each(services, delete))
+    remove_each(client, "/services", services)
 
 
 def send_update(

@@ -13,6 +13,7 @@ from pyswarm.cli.raft import raft
 from pyswarm.cli.service import service
 from pyswarm.cli.swarm import swarm
 from pyswarm.cli.system import system
+from pyswarm.cli.volume import volume
 
 _HEAVY = """
     aiodocker aiohttp asyncio cryptography google.protobuf grpc manager multiprocessing prometheus_client psutil
@@ -66,7 +67,7 @@ def test_every_command_has_help(name):
     assert modules.isdisjoint(HEAVY)
 
 
-@pytest.mark.parametrize("group", [network, node, raft, service, swarm, system], ids=lambda group: group.name)
+@pytest.mark.parametrize("group", [network, node, raft, service, swarm, system, volume], ids=lambda group: group.name)
 def test_every_group_and_subcommand_has_help(group):
     verbs = group.list_commands(None)
     (shown, modules), *helps = loaded_by(group.name, *(f"{group.name} {verb} --help" for verb in verbs))

@@ -1,0 +1,54 @@
+"""The API calls and the arguments that the volume commands share."""
+
+from collections.abc import Iterable
+
+import click
+
+from pyswarm.cli.client import Client, Json, path_to
+from pyswarm.cli.completion import complete_names
+from pyswarm.cli.errors import NOT_FOUND, ApiError
+from pyswarm.cli.output import print_warnings
+
+VOLUMES, TARGETS = "/pyswarm/volumes", "/pyswarm/backup-targets"
+
+complete_volumes = complete_names(VOLUMES, lambda volume: [volume["Name"]])
+complete_targets = complete_names(TARGETS, lambda target: [target["Spec"]["Name"]])
+
+volume_argument = click.argument("name", metavar="VOLUME", shell_complete=complete_volumes)
+volumes_argument = click.argument(
+    "names", metavar="VOLUME [VOLUME...]", nargs=-1, required=True, shell_complete=complete_volumes
+)
+node_is_off_option = click.option(
+    "--node-is-off",
+    is_flag=True,
+    help="Confirm that the volume's node, which is down, is switched off. Otherwise its task may still write.",
+)
+
+
+def read_volume(client: Client, name: str) -> Json:
+    return client.get(path_to(VOLUMES, name))
+
+
+def find_volume(client: Client, name: str) -> Json | None:
+    """Return the volume, or None if the cluster has no volume of this name."""
+    try:
+        return read_volume(client, name)
+    except ApiError as error:
+        if error.status != NOT_FOUND:
+            raise
+        return None
+
+
+def volumes_of(client: Client, key: str, values: Iterable[str]) -> list[Json]:
+    """Return the volumes for which the filter `key` matches one of `values`."""
+    wanted = dict.fromkeys(values, True)
+    return client.get(VOLUMES, {"filters": {key: wanted}}) if wanted else []
+
+
+def send(client: Client, name: str, action: str, **fields: Json) -> Json:
+    """Request an action such as `move`, and return the volume."""
+    return client.post(f"{path_to(VOLUMES, name)}/{action}", fields)
+
+
+def print_problems(volumes: Iterable[Json]) -> None:
+    print_warnings(problem for volume in volumes for problem in volume.get("Problems") or ())

@@ -1,0 +1,110 @@
+"""`volume move`, `backup` and `restore`."""
+
+from functools import partial
+
+import click
+
+from pyswarm.cli.client import Client
+from pyswarm.cli.commands import command
+from pyswarm.cli.completion import complete_nodes
+from pyswarm.cli.node.listing import resolve
+from pyswarm.cli.output import print_text
+from pyswarm.cli.volume.calls import (
+    complete_targets,
+    find_volume,
+    node_is_off_option,
+    read_volume,
+    send,
+    volume_argument,
+)
+from pyswarm.cli.volume.change import set_aside
+from pyswarm.cli.volume.progress import backup_report, transfer_report
+from pyswarm.cli.volume.waiting import wait_for_volume
+
+_detach_option = click.option("-d", "--detach", is_flag=True, help="Exit immediately instead of waiting for the end.")
+_to_option = partial(click.option, "--to", "node", default="", metavar="NODE", shell_complete=complete_nodes)
+
+
+@command(
+    "move",
+    "Move a volume and its tasks to another node. The data is copied while the tasks run. They stop only for the "
+    "last changes. Volumes that a task uses together move together.",
+)
+@volume_argument
+@_to_option(help="The new node (default: a node that can run the tasks).")
+@click.option("--cancel", is_flag=True, help="Cancel the move or restore that is in progress.")
+@_detach_option
+@click.pass_obj
+def move(client: Client, name: str, node: str, cancel: bool, detach: bool) -> None:
+    if cancel and node:
+        raise click.UsageError("--cancel cannot be used with --to")
+    if cancel:
+        send(client, name, "cancel")
+        print_text(f"Cancelled. The data of {name} is unchanged.")
+        return
+    started = send(client, name, "move", Node=resolve(client, node))
+    source, destination = started["Hostname"], started["Transfer"]["Hostname"]
+    print_text(f"Moving {name} from {source} to {destination}")
+    if not detach:
+        wait_for_volume(client, name, partial(transfer_report, started))
+        print_text(f"{name} is now on {destination}. The old copy on {source} is deleted after 24 hours.")
+
+
+@command("backup", "Back up a volume now, to the target that `volume update --backup` or its label names.")
+@volume_argument
+@_detach_option
+@click.pass_obj
+def backup(client: Client, name: str, detach: bool) -> None:
+    before = read_volume(client, name)
+    send(client, name, "backup")
+    if detach:
+        print_text(name)
+        return
+    wait_for_volume(client, name, partial(backup_report, before))
+    print_text(f"{name} is backed up. `pyswarm volume backups {name}` lists the snapshots.")
+
+
+@command(
+    "restore",
+    "Restore a volume from a backup or from its standby copy. Its tasks then restart with the restored data. The "
+    "present data is set aside, not deleted.",
+)
+@volume_argument
+@_to_option(help="The node for the restored data (default: a node that can run the tasks).")
+@click.option(
+    "--from",
+    "snapshot",
+    default="",
+    metavar="standby|SNAPSHOT",
+    help="The standby copy, or a snapshot that `volume backups` lists (default: the newest snapshot).",
+)
+@click.option(
+    "--target",
+    default="",
+    metavar="TARGET",
+    shell_complete=complete_targets,
+    help="The backup target to read from, for example in a new cluster (default: the volume's target).",
+)
+@click.option(
+    "--as", "new_name", default="", metavar="NAME", help="Restore into a new volume, and leave VOLUME unchanged."
+)
+@node_is_off_option
+@_detach_option
+@click.pass_obj
+def restore(
+    client: Client, name: str, node: str, snapshot: str, target: str, new_name: str, node_is_off: bool, detach: bool
+) -> None:
+    before = None if new_name else find_volume(client, name)
+    fields = {"Snapshot": snapshot, "Target": target, "NewName": new_name, "NodeIsOff": node_is_off}
+    started = send(client, name, "restore", Node=resolve(client, node), **fields)
+    restored = f"{name} as {new_name}" if new_name else name
+    destination = started["Transfer"]["Hostname"]
+    print_text(f"Restoring {restored} on {destination}")
+    if detach:
+        return
+    wait_for_volume(client, started["Name"], partial(transfer_report, started))
+    print_text(f"Restored {restored} on {destination}.")
+    if new_name:
+        print_text(f"{name} is unchanged. A service that mounts {new_name} gets the restored data.")
+    elif before is not None and before["Hostname"]:
+        print_text(set_aside(name, before["Hostname"]))

@@ -1,0 +1,77 @@
+"""`volume inspect`."""
+
+import time
+from collections.abc import Iterator
+from functools import partial
+
+import click
+
+from core.units import format_duration, format_size
+from pyswarm.cli.client import Client, Json
+from pyswarm.cli.commands import command
+from pyswarm.cli.options import inspect_format_option, pretty_option
+from pyswarm.cli.output import aligned, inspect_each, label_lines
+from pyswarm.cli.volume.calls import read_volume, volumes_argument
+from pyswarm.cli.volume.words import status_of
+from pyswarm.cli.words import ago, local_time
+
+
+@command("inspect", "Display detailed information on one or more volumes.")
+@volumes_argument
+@pretty_option
+@inspect_format_option
+@click.pass_obj
+def inspect(client: Client, names: tuple[str, ...], pretty: bool, template: str) -> None:
+    inspect_each(names, partial(read_volume, client), template, partial(pretty_volume, now=time.time()), pretty)
+
+
+def pretty_volume(volume: Json, now: float) -> Iterator[str]:
+    """Yield the lines of --pretty."""
+    yield f"Name:\t\t{volume['Name']}"
+    yield f"Node:\t\t{volume['Hostname'] or '-'}"
+    yield f"Status:\t\t{status_of(volume)}"
+    yield f"Size:\t\t{format_size(volume['Size'])}"
+    yield f"Services:\t{', '.join(volume['Services']) or '-'}"
+    yield f"Placement:\t{volume['Placement']}"
+    yield f"Created at:\t{local_time(volume['CreatedAt'])}"
+    yield from label_lines("Labels:", volume["Labels"])
+    if transfer := volume.get("Transfer"):
+        yield from _transfer(transfer)
+    if backup := volume.get("Backup"):
+        yield from ("Backup:", f" Target:\t{backup['Target']}", *_runs(backup, now))
+    if standby := volume.get("Standby"):
+        yield from ("Standby:", f" Node:\t\t{standby['Hostname'] or '-'}", *_runs(standby, now))
+    if copies := volume["Copies"]:
+        yield "Copies:"
+        yield from aligned([(" NODE", "COPY", "KIND", "SIZE", "DATA OF", "EXPIRES"), *map(_copy, copies)])
+    if problems := volume["Problems"]:
+        yield "Problems:"
+        yield from (f" - {problem}" for problem in problems)
+
+
+def _transfer(transfer: Json) -> Iterator[str]:
+    yield f"Latest {transfer['Kind']}:"
+    yield f" To:\t\t{transfer['Hostname'] or '-'}"
+    yield f" Started at:\t{local_time(transfer['StartedAt'])}"
+    yield f" Step:\t\t{transfer['Step']}"
+    if transfer["Total"]:
+        yield f" Copied:\t{format_size(transfer['Copied'])} of {format_size(transfer['Total'])}"
+    if transfer.get("Error"):
+        yield f" Error:\t\t{transfer['Error']}"
+
+
+def _runs(runs: Json, now: float) -> Iterator[str]:
+    if runs["Every"]:
+        yield f" Every:\t\t{format_duration(runs['Every'])}"
+    at = runs.get("DataAt")
+    yield f" Newest copy:\t{f'{local_time(at)} ({ago(at, now).lower()})' if at else 'none yet'}"
+    if runs["Running"]:
+        yield f" Running since:\t{local_time(runs['StartedAt'])}"
+    if runs.get("Error"):
+        yield f" Last error:\t{runs['Error']}"
+
+
+def _copy(copy: Json) -> tuple[str, ...]:
+    times = (local_time(copy[key]) if copy.get(key) else "-" for key in ("At", "ExpiresAt"))
+    size = format_size(copy["Size"]) if copy["Size"] else "-"
+    return f" {copy['Hostname']}", copy["ID"] or "-", copy["Kind"], size, *times

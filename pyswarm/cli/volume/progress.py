@@ -1,0 +1,117 @@
+"""Progress of moves, restores, backups and removals. This module does no I/O.
+
+The functions take the volume as the API returns it now; None if the volume no longer exists.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from core.units import format_size
+from pyswarm.cli.client import Json
+from pyswarm.cli.service.report import MAX_IDLE_POLLS, Line, Report
+from pyswarm.cli.volume.words import is_active
+
+_STEPS = {
+    "copying": "copying to {}",
+    "stopping": "stopping its tasks",
+    "finishing": "copying the last changes to {}",
+    "done": "complete",
+    "failed": "failed",
+}
+
+
+def transfer_report(started: Json, volume: Json | None) -> Report:
+    """Report on a move or restore. `started` is the volume as the API returned it at the start."""
+    name, kind = started["Name"], started["Transfer"]["Kind"]
+    if volume is None:
+        return Report(error=f"{name} was removed during the {kind}")
+    transfer = volume.get("Transfer")
+    if transfer is None or transfer["ID"] != started["Transfer"]["ID"]:
+        return Report(error=f"another change of {name} has followed the {kind}: check `pyswarm volume ls`")
+    return Report(_transfer_lines(volume), transfer["Step"] == "done", _failure(volume))
+
+
+def _transfer_lines(volume: Json) -> list[Line]:
+    name, transfer = volume["Name"], volume["Transfer"]
+    lines = [Line(name, _STEPS[transfer["Step"]].format(transfer["Hostname"]))]
+    return lines + _bar(transfer) if transfer["Step"] == "copying" else lines
+
+
+def _bar(job: Json) -> list[Line]:
+    """Return a line with the bytes that the job has copied; no line if the total is not known yet."""
+    total = job.get("Total", 0)
+    if not total:
+        return []
+    copied = min(job["Copied"], total)
+    text = f"{format_size(copied)} of {format_size(total)}"
+    return [Line("copied", text, copied, total, logged=f"{copied * 10 // total * 10}%")]
+
+
+def _failure(volume: Json) -> str:
+    transfer = volume["Transfer"]
+    if transfer["Step"] != "failed":
+        return ""
+    unchanged = f"\nThe data of {volume['Name']} on {volume['Hostname']} is unchanged." if volume["Hostname"] else ""
+    return f"the {transfer['Kind']} of {volume['Name']} failed: {transfer['Error']}{unchanged}"
+
+
+def backup_report(before: Json, volume: Json | None) -> Report:
+    """Report on a backup. `before` is the volume before the request."""
+    name = before["Name"]
+    backup = volume.get("Backup") if volume else None
+    if backup is None:
+        return Report(error=f"the backup of {name} was cancelled: the volume or its backup setting was removed")
+    if backup["Running"] or backup.get("FinishedAt") == (before.get("Backup") or {}).get("FinishedAt"):
+        return Report([Line(name, f"backing up to {backup['Target']}"), *_bar(backup)])
+    if backup.get("Error"):
+        error = f"the backup of {name} failed: {backup['Error']}\nEarlier backups are unchanged."
+        return Report([Line(name, "failed")], error=error)
+    return Report([Line(name, "complete")], done=True)
+
+
+def removal_report(name: str, volume: Json | None) -> Report:
+    """Report on the removal of a volume, or of one of its copies."""
+    if volume is not None and volume["Removing"]:
+        return Report([Line(name, "deleting the data")])
+    if volume is not None and volume.get("RemovalError"):
+        return Report(error=f"cannot delete the data of {name}: {volume['RemovalError']}")
+    return Report(done=True)
+
+
+@dataclass
+class DrainProgress:
+    """Progress of the moves that a drain starts. `before` are the node's volumes before the drain."""
+
+    before: Sequence[Json]
+    _idle_polls: int = field(default=0, init=False)
+
+    def report(self, volumes: Mapping[str, Json]) -> Report:
+        """Report an error only when no move is in progress any more. `volumes` maps names to volumes."""
+        lines: list[Line] = []
+        errors, waiting, is_moving = [], [], False
+        for old in self.before:
+            name, volume = old["Name"], volumes.get(old["Name"])
+            if volume is None:
+                continue
+            transfer, earlier = volume.get("Transfer"), old.get("Transfer")
+            is_new = transfer is not None and (earlier is None or is_active(earlier) or transfer["ID"] != earlier["ID"])
+            if volume["NodeID"] != old["NodeID"] and volume.get("Left") not in (None, old.get("Left")):
+                errors.append(_not_moved(volume))
+            elif volume["NodeID"] != old["NodeID"]:
+                lines.append(Line(name, f"moved to {volume['Hostname']}"))
+            elif is_new:
+                lines += _transfer_lines(volume)
+                errors += filter(None, [_failure(volume)])
+                is_moving = is_moving or is_active(transfer)
+            else:
+                lines.append(Line(name, "waiting"))
+                waiting.append(volume)
+        self._idle_polls = 0 if is_moving else self._idle_polls + 1
+        if is_moving or (waiting and self._idle_polls < MAX_IDLE_POLLS):
+            return Report(lines)
+        errors += map(_not_moved, waiting)
+        return Report(lines, done=not errors, error="\n".join(errors))
+
+
+def _not_moved(volume: Json) -> str:
+    return ": ".join(filter(None, [f"{volume['Name']} was not moved", " ".join(volume["Problems"])]))

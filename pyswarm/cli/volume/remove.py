@@ -1,0 +1,50 @@
+"""`volume rm`."""
+
+from collections.abc import Iterator
+from functools import partial
+
+import click
+
+from pyswarm.cli.client import Client, Json, path_to
+from pyswarm.cli.commands import command, fail_if, for_each
+from pyswarm.cli.completion import complete_nodes
+from pyswarm.cli.node.listing import resolve
+from pyswarm.cli.output import print_text
+from pyswarm.cli.volume.calls import VOLUMES, read_volume, volumes_argument
+from pyswarm.cli.volume.progress import removal_report
+from pyswarm.cli.volume.waiting import wait_for_volume
+
+
+@command(
+    "rm",
+    "Delete one or more volumes with their data and their copies on all nodes. Backups are kept. With --node and "
+    "--copy, delete only one copy.",
+)
+@volumes_argument
+@click.option("-f", "--force", is_flag=True, help="Remove a volume even if a node with its data is down.")
+@click.option("--node", default="", metavar="NODE", shell_complete=complete_nodes, help="The node that has the copy.")
+@click.option("--copy", default="", metavar="ID", help="The copy, which `volume inspect --pretty` lists.")
+@click.pass_obj
+def remove(client: Client, names: tuple[str, ...], force: bool, node: str, copy: str) -> None:
+    if bool(node) != bool(copy) or (copy and len(names) > 1):
+        raise click.UsageError("to delete a copy, give --node, --copy and one volume")
+
+    def delete(name: str) -> None:
+        before = read_volume(client, name)
+        client.delete(path_to(VOLUMES, name), {"force": force, "node": resolve(client, node), "copy": copy})
+        wait_for_volume(client, name, partial(removal_report, name))
+        if copy:
+            print_text(f"Deleted the copy {copy} of {name} on {node}.")
+        else:
+            print_text("\n".join([f"Removed {name}.", *_kept(client, before)]))
+
+    fail_if(for_each(names, delete))
+
+
+def _kept(client: Client, volume: Json) -> Iterator[str]:
+    """Yield a sentence for each place that still has data of the removed volume."""
+    ready = {node["ID"] for node in client.get("/nodes") if node["Status"]["State"] == "ready"}
+    hosts = {item["Hostname"] for item in (volume, *volume["Copies"]) if item["NodeID"] not in {"", *ready}}
+    yield from (f"Its data on {host} is not deleted, because the node cannot be reached." for host in sorted(hosts))
+    if volume["Snapshots"]:
+        yield "Its backups are kept."

@@ -1,0 +1,40 @@
+"""Waits for the work that nodes do on volumes."""
+
+import time
+from collections.abc import Callable
+
+import click
+
+from pyswarm.cli.client import Client, Json
+from pyswarm.cli.retry import INTERVAL, ask_again
+from pyswarm.cli.service.progress import display_for
+from pyswarm.cli.service.report import Report
+from pyswarm.cli.volume.calls import find_volume
+
+_CONTINUES = "The operation continues in the cluster. Check it with `pyswarm volume ls`."
+
+
+def wait_for_volume(client: Client, name: str, report_on: Callable[[Json | None], Report]) -> None:
+    """Like `wait_for`, with reports on one volume. `report_on` gets None if the volume does not exist."""
+    wait_for(lambda: report_on(find_volume(client, name)))
+
+
+def wait_for(poll: Callable[[], Report]) -> None:
+    """Show the reports that `poll` returns until one is `done`. Raise click.ClickException for one with an error.
+
+    An interrupt ends the command, but not the operation. The exit code is then not 0, so that a script does not go on
+    as if the data were copied.
+    """
+    display = display_for(quiet=False)
+    try:
+        while True:
+            report = ask_again(poll, _CONTINUES)
+            click.echo(display.text_of(report.lines), nl=False)
+            if report.error:
+                raise click.ClickException(report.error)
+            if report.done:
+                return
+            time.sleep(INTERVAL)
+    except KeyboardInterrupt:
+        click.echo(_CONTINUES)
+        raise

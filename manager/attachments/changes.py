@@ -11,8 +11,7 @@ from core.errors import FailedPrecondition, PermissionDenied
 from core.model import AttachedContainer, Network, Node
 from core.model.network import is_encrypted
 from core.records import dataclass
-from manager.control.lookup import find_network
-from manager.store import Transaction, View
+from manager.store import Transaction, View, lookup
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +28,7 @@ class Reported:
 
 def find_attachable(view: View, ref: str) -> Network:
     """Return the network `ref`. Raise PermissionDenied if it is not attachable."""
-    network = find_network(view, ref)
+    network = lookup(view, Network, ref)
     if not network.spec.attachable:
         raise not_attachable(network)
     return network

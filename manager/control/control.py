@@ -37,16 +37,7 @@ from manager.control.counts import KnownCounts, TaskCounts
 from manager.control.dependencies import without_data
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
 from manager.control.filters import filter_dependencies, filter_networks, filter_nodes, filter_services, filter_tasks
-from manager.control.lookup import (
-    find_config,
-    find_dependency,
-    find_network,
-    find_newest_task,
-    find_node,
-    find_secret,
-    find_service,
-    find_task,
-)
+from manager.control.lookup import find_newest_task, find_node, find_service
 from manager.control.names import name_for
 from manager.control.overlaps import with_overlaps
 from manager.control.port_errors import PortErrors
@@ -61,7 +52,7 @@ from manager.control.validation import (
     validate_service_spec,
 )
 from manager.replicator import Replicator
-from manager.store import Store
+from manager.store import Store, lookup
 from manager.watch import Changes, Selector, Watches
 from proto import streams_pb2
 from raft import Member
@@ -221,7 +212,7 @@ class Control:
 
     async def has_data(self, kind: DependencyKind, ref: str, data: bytes) -> bool:
         await self._read_barrier()
-        return versions_of(self._store, find_dependency(self._store, kind, ref))[-1].spec.data == data
+        return versions_of(self._store, lookup(self._store, kind, ref))[-1].spec.data == data
 
     async def add_dependency_version(
         self, kind: DependencyKind, ref: str, data: bytes, request_id: bytes, keep_services: bool = False, by: str = ""
@@ -253,7 +244,7 @@ class Control:
 
     async def get_network(self, ref: str) -> Network:
         await self._read_barrier()
-        return find_network(self._store, ref)
+        return lookup(self._store, Network, ref)
 
     async def list_attached_containers(self) -> list[AttachedContainer]:
         await self._read_barrier()
@@ -265,7 +256,7 @@ class Control:
 
     async def get_secret(self, ref: str) -> Secret:
         await self._read_barrier()
-        return without_data(find_secret(self._store, ref))
+        return without_data(lookup(self._store, Secret, ref))
 
     async def list_configs(self, filters: Filters) -> list[Config]:
         await self._read_barrier()
@@ -273,7 +264,7 @@ class Control:
 
     async def get_config(self, ref: str) -> Config:
         await self._read_barrier()
-        return find_config(self._store, ref)
+        return lookup(self._store, Config, ref)
 
     async def list_tasks(self, filters: Filters) -> list[Task]:
         await self._read_barrier()
@@ -287,7 +278,7 @@ class Control:
 
     async def get_task(self, ref: str) -> Task:
         await self._read_barrier()
-        return find_task(self._store, ref)
+        return lookup(self._store, Task, ref)
 
     async def past(self, selectors: Sequence[Selector], since: int) -> tuple[list[Changes], int]:
         await self._read_barrier()
@@ -304,7 +295,7 @@ class Control:
     ) -> AsyncGenerator[LogLine, None]:
         await self._read_barrier()
         service_ids = [find_service(self._store, ref).id for ref in service_refs]
-        task_ids = [find_task(self._store, ref).id for ref in task_refs]
+        task_ids = [lookup(self._store, Task, ref).id for ref in task_refs]
         async with aclosing(self._logs(service_ids, task_ids, options)) as lines:
             async for line in lines:
                 yield line

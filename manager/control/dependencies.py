@@ -7,26 +7,24 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
 from core.codec import dump
-from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, OutOfSequence
+from core.errors import FailedPrecondition, InvalidArgument, NotFound, OutOfSequence
 from core.model import (
-    Config,
     Dependency,
     DependencyKey,
     DependencyKind,
     DependencySpec,
     Meta,
     Secret,
-    SecretSpec,
     Service,
     ServiceSpec,
 )
 from core.model.dependencies import R, key_of, kind_of, noun_of, referring_to, with_data, with_labels
 from core.words import agreeing
-from manager.control.lookup import find_dependency
-from manager.control.references import dependency_by_name, refers, users_of, versions_of
+from manager.control import objects
+from manager.control.references import refers, users_of, versions_of
 from manager.control.services import with_spec
 from manager.orchestrator.update_status import is_under_way
-from manager.store import Transaction, View
+from manager.store import Transaction, View, lookup
 
 _MAX_CHANGE = 512 << 10
 """The maximum size of one transaction's changes in bytes. An entry of the Raft log can have 1 MiB."""
@@ -42,17 +40,7 @@ def create(tx: Transaction, new_id: str, spec: DependencySpec) -> None:
 
     Raise AlreadyExists for a name that is in use.
     """
-    noun, existing = noun_of(kind_of(spec)), tx.dependency((kind_of(spec), new_id))
-    if existing is not None:
-        if existing.spec.name != spec.name:
-            raise InvalidArgument(
-                f"this request id was already used to create {noun} {existing.spec.name}: use a new id"
-            )
-        return
-    made: Dependency = Secret(new_id, spec=spec) if isinstance(spec, SecretSpec) else Config(new_id, spec=spec)
-    if dependency_by_name(tx, type(made), spec.name) is not None:
-        raise AlreadyExists(f"{noun} {spec.name} already exists")
-    tx.create(made)
+    objects.create(tx, kind_of(spec), new_id, spec)
 
 
 def update(tx: Transaction, item_id: str, version: int, spec: DependencySpec) -> None:
@@ -83,7 +71,7 @@ def add_version(
     A new version would restart a running update of a service, and overwrite the spec for its rollback. So raise
     FailedPrecondition during an update. Raise NotFound if `ref` is unknown, and InvalidArgument if it is ambiguous.
     """
-    versions = versions_of(tx, find_dependency(tx, kind, ref))
+    versions = versions_of(tx, lookup(tx, kind, ref))
     newest, used = versions[-1], 0
     is_new = newest.spec.data != data and tx.dependency((kind, new_id)) is None
     older = {key_of(version) for version in (versions if is_new else versions[:-1])}
@@ -110,7 +98,7 @@ def remove(tx: Transaction, kind: DependencyKind, ref: str) -> None:
 
     Raise NotFound if `ref` is unknown, and InvalidArgument if it is ambiguous or a service uses the object.
     """
-    item = find_dependency(tx, kind, ref)
+    item: Dependency = lookup(tx, kind, ref)
     versions = versions_of(tx, item)
     keys = {key_of(version) for version in versions}
     users = [

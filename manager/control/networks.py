@@ -7,10 +7,10 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 from core.model import Network, NetworkSpec, PublishMode, Service, ServiceSpec
 from core.model.network import is_encrypted
-from manager.control.lookup import find_network
+from manager.control import objects
 from manager.control.overlaps import overlapping
 from manager.orchestrator.update_status import is_under_way
-from manager.store import Transaction, View
+from manager.store import Transaction, View, lookup
 
 _ENCRYPTED_FEATURE = "encrypted"
 
@@ -24,25 +24,21 @@ def create_network(tx: Transaction, network_id: str, spec: NetworkSpec) -> None:
     Raise AlreadyExists for a name in use or a second ingress network, and InvalidArgument for a subnet in use. Raise
     FailedPrecondition for an encrypted network if no node supports it.
     """
-    existing = tx.network(network_id)
-    if existing is not None:
-        if existing.spec.name != spec.name:
-            raise InvalidArgument(
-                f"this request id was already used to create network {existing.spec.name}: use a new id"
-            )
-        return
-    if tx.network_by_name(spec.name) is not None:
+    objects.create(tx, Network, network_id, spec, _check_new)
+
+
+def _check_new(view: View, spec: NetworkSpec) -> None:
+    if view.network_by_name(spec.name) is not None:
         raise AlreadyExists(f"network with name {spec.name} already exists")
     if spec.ingress:
-        for other in tx.networks():
+        for other in view.networks():
             if other.spec.ingress and not other.removed:
                 raise AlreadyExists(f"ingress network ({other.spec.name}) is already present: remove it first")
     if is_encrypted(spec.options):
-        _check_encryption(tx)
+        _check_encryption(view)
     for subnet in spec.subnets:
         if subnet.subnet:
-            _check_overlaps(tx, ip_network(subnet.subnet))
-    tx.create(Network(id=network_id, spec=spec))
+            _check_overlaps(view, ip_network(subnet.subnet))
 
 
 def remove_network(tx: Transaction, ref: str) -> None:
@@ -51,7 +47,7 @@ def remove_network(tx: Transaction, ref: str) -> None:
     Raise NotFound for an unknown network. Raise FailedPrecondition while a service or an attached container uses the
     network.
     """
-    network = find_network(tx, ref)
+    network = lookup(tx, Network, ref)
     users = list(_users(tx, network))
     if users and network.spec.ingress:
         raise FailedPrecondition(
@@ -83,7 +79,7 @@ def with_network_ids(view: View, spec: ServiceSpec) -> ServiceSpec:
     references = []
     found: set[str] = set()
     for reference in spec.task.networks:
-        network = find_network(view, reference.network_id)
+        network = lookup(view, Network, reference.network_id)
         if network.spec.ingress:
             raise InvalidArgument(
                 f'Service cannot be explicitly attached to the ingress network "{network.spec.name}": '

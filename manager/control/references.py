@@ -1,6 +1,6 @@
 """References of services to secrets and configs."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 
 from core.errors import InvalidArgument
 from core.model import Config, Dependency, DependencyKey, DependencyKind, Secret, Service, ServiceSpec
@@ -8,19 +8,9 @@ from core.model.dependencies import key_of, name_of, noun_of, references_of
 from manager.store import View
 
 
-def dependency_by_name(view: View, kind: DependencyKind, name: str) -> Dependency | None:
-    """Return the newest version of the secret or config with this name."""
-    return view.secret_by_name(name) if kind is Secret else view.config_by_name(name)
-
-
-def dependencies(view: View, kind: DependencyKind) -> Iterable[Dependency]:
-    """Return all versions of all secrets, or of all configs."""
-    return view.secrets() if kind is Secret else view.configs()
-
-
 def versions_of(view: View, item: Dependency) -> list[Dependency]:
     """Return all versions with the name of `item`, the oldest first."""
-    found = [other for other in dependencies(view, type(item)) if other.spec.name.lower() == item.spec.name.lower()]
+    found = [other for other in view.all(type(item)) if other.spec.name.lower() == item.spec.name.lower()]
     return sorted(found, key=lambda version: version.revision)
 
 

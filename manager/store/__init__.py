@@ -2,7 +2,8 @@
 
 from manager.store.entry import decode_entry, encode_entry
 from manager.store.events import Commit, Event, EventKind
-from manager.store.kinds import KINDS, Kind
+from manager.store.kinds import KINDS, STORED, Kind
+from manager.store.search import lookup
 from manager.store.store import Store
 from manager.store.tables import Slot, slot_of
 from manager.store.transaction import PENDING, Change, Transaction
@@ -11,6 +12,7 @@ from manager.store.view import View
 __all__ = [
     "KINDS",
     "PENDING",
+    "STORED",
     "Change",
     "Commit",
     "Event",
@@ -22,5 +24,6 @@ __all__ = [
     "View",
     "decode_entry",
     "encode_entry",
+    "lookup",
     "slot_of",
 ]

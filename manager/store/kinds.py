@@ -1,7 +1,11 @@
-"""The kinds of objects in the store, with their unique names and their indexes."""
+"""The kinds of objects in the store: their names and indexes, how users find them, and what watchers see of them.
+
+CONTRIBUTING.md lists the steps for a new kind.
+"""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import Any, Generic, TypeVar
 
 from core.model import (
@@ -18,6 +22,8 @@ from core.model import (
     Task,
     Volume,
 )
+from core.model.dependencies import with_data
+from manager.store.stamp import changed
 
 Kind = type[StoreObject]
 T = TypeVar("T", bound=StoreObject)
@@ -36,10 +42,34 @@ class StoredKind(Generic[T]):
     ignores_case: bool = True
     indexes: Mapping[str, Callable[[T], Iterable[str]]] = field(default_factory=dict)
     """For each index, a function that returns the keys under which `View.find` finds an object."""
+    finds_prefixes: bool = True
+    """Whether users may refer to an object by the beginning of its id."""
+    is_removed: Callable[[T], bool] = lambda _: False
+    """Returns whether users have removed an object that is still stored. They do not see such an object."""
+    shown_name: Callable[[T], str] = attrgetter("spec.name")
+    """Returns the name in filters and events, which need not be unique."""
+    labels: Callable[[T], Mapping[str, str]] = attrgetter("spec.labels")
+    watched: Callable[[T], T] | None = None
+    """Returns an object without the parts that watchers do not receive."""
+
+    @property
+    def noun(self) -> str:
+        """The kind's name in messages."""
+        return self.key.replace("_", " ")
 
 
 def _dependency_name(item: Secret | Config) -> str:
     return "" if item.superseded_by else item.spec.name
+
+
+def _without_data(item: Secret | Config) -> Any:
+    """Return `item` without its data. Secrets are confidential, and configs may be large."""
+    return with_data(item, b"")
+
+
+def _without_volumes(node: Node) -> Node:
+    """Return `node` without its report on volumes, whose sizes and progress change often."""
+    return node if node.volumes is None else changed(node, volumes=None)
 
 
 def _volumes_of_node(node: Node) -> Iterable[str]:
@@ -61,19 +91,42 @@ def _nodes_of_volume(volume: Volume) -> Iterable[str]:
 
 _ALL: tuple[StoredKind[Any], ...] = (
     StoredKind(Cluster, "cluster"),
-    StoredKind(Node, "node", indexes={"volume": _volumes_of_node}),
-    StoredKind(Network, "network", name=lambda network: "" if network.removed else network.spec.name),
-    StoredKind(Service, "service", name=lambda service: service.spec.name, indexes={"volume": _volumes_of_service}),
-    StoredKind(Secret, "secret", name=_dependency_name),
-    StoredKind(Config, "config", name=_dependency_name),
-    StoredKind(Task, "task", indexes={"volume": lambda task: [claim.volume_id for claim in task.volumes]}),
-    StoredKind(AttachedContainer, "attached_container"),
     StoredKind(
-        Volume, "volume", name=lambda volume: volume.spec.name, ignores_case=False, indexes={"node": _nodes_of_volume}
+        Node,
+        "node",
+        indexes={"volume": _volumes_of_node},
+        shown_name=lambda node: node.spec.name or (node.description.hostname if node.description else ""),
+        watched=_without_volumes,
+    ),
+    StoredKind(
+        Network,
+        "network",
+        name=lambda network: "" if network.removed else network.spec.name,
+        is_removed=lambda network: network.removed,
+    ),
+    StoredKind(Service, "service", name=lambda service: service.spec.name, indexes={"volume": _volumes_of_service}),
+    StoredKind(Secret, "secret", name=_dependency_name, watched=_without_data),
+    StoredKind(Config, "config", name=_dependency_name, watched=_without_data),
+    StoredKind(
+        Task,
+        "task",
+        indexes={"volume": lambda task: [claim.volume_id for claim in task.volumes]},
+        shown_name=lambda task: task.service_name and task.name,
+        labels=lambda task: task.spec.container.labels,
+    ),
+    StoredKind(AttachedContainer, "attached_container", shown_name=lambda item: item.name, labels=lambda _: {}),
+    StoredKind(
+        Volume,
+        "volume",
+        name=lambda volume: volume.spec.name,
+        ignores_case=False,
+        indexes={"node": _nodes_of_volume},
+        finds_prefixes=False,  # a mistyped name must not select another volume's data
+        labels=lambda volume: volume.labels,
     ),
     StoredKind(BackupTarget, "backup_target", name=lambda target: target.spec.name),
 )
-STORED: Mapping[Kind, StoredKind[Any]] = {item.kind: item for item in _ALL}
+STORED: Mapping[type[Any], StoredKind[Any]] = {item.kind: item for item in _ALL}
 KINDS: Mapping[str, Kind] = {item.key: item.kind for item in _ALL}
 FIELDS: Mapping[Kind, str] = {item.kind: item.key for item in _ALL}
 

@@ -60,6 +60,9 @@ class Tables:
     def all(self, kind: type[Any]) -> list[Any]:
         return list(self._by_kind[kind].values())
 
+    def like(self, kind: type[Any], prefix: str) -> list[Any]:
+        return [item for object_id, item in self._by_kind[kind].items() if object_id.startswith(prefix)]
+
     def id_by_name(self, kind: type[Any], name: str) -> str:
         """Return the id of the object with this name, or an empty string."""
         return self._names[kind].get(_name_key(kind, name), "")

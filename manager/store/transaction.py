@@ -11,7 +11,7 @@ from typing import NamedTuple, TypeVar
 from core.errors import AlreadyExists, FailedPrecondition, NotFound, OutOfSequence
 from core.model import Meta, StoreObject, Task, TaskState
 from manager.store.events import Event, EventKind
-from manager.store.kinds import FIELDS, Kind, kind_of
+from manager.store.kinds import FIELDS, STORED, Kind, kind_of
 from manager.store.stamp import changed
 from manager.store.tables import Tables, name_of
 from manager.store.view import View
@@ -112,7 +112,7 @@ class Transaction(View):
     def _check_name(self, item: StoreObject) -> None:
         name = name_of(item)
         if name and self._tables.id_by_name(type(item), name) not in ("", item.id):
-            noun = FIELDS[type(item)]
+            noun = STORED[type(item)].noun
             raise AlreadyExists(f"name conflicts with an existing object: {noun} {name} already exists")
 
     def _write(self, event: Event) -> None:

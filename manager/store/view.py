@@ -1,6 +1,6 @@
 """Read access to the store's objects. A transaction also reads its own writes."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 from typing import TypeVar, cast
 
@@ -21,7 +21,6 @@ from core.model import (
 )
 from manager.store.tables import Slot, Tables
 
-T = TypeVar("T", Node, Service, Task, Secret, Config, Network)
 K = TypeVar("K", bound=StoreObject)
 
 
@@ -43,6 +42,10 @@ class View:
 
     def all(self, kind: type[K]) -> list[K]:
         return self._tables.all(kind)
+
+    def like(self, kind: type[K], prefix: str) -> list[K]:
+        """Return the objects whose ids begin with `prefix`."""
+        return self._tables.like(kind, prefix)
 
     def find(self, kind: type[K], index: str, key: str) -> list[K]:
         """Return the objects that one of the kind's indexes (see manager.store.kinds) has under `key`, sorted by id."""
@@ -150,26 +153,3 @@ class View:
     def specs(self) -> Mapping[SpecKey, TaskSpec]:
         """Return the specs of all tasks."""
         return self._tables.specs()
-
-    def nodes_like(self, prefix: str) -> Iterator[Node]:
-        """Return the nodes whose id begins with `prefix`."""
-        return _like(self._tables.nodes, prefix)
-
-    def services_like(self, prefix: str) -> Iterator[Service]:
-        return _like(self._tables.services, prefix)
-
-    def tasks_like(self, prefix: str) -> Iterator[Task]:
-        return _like(self._tables.tasks, prefix)
-
-    def networks_like(self, prefix: str) -> Iterator[Network]:
-        return _like(self._tables.networks, prefix)
-
-    def secrets_like(self, prefix: str) -> Iterator[Secret]:
-        return _like(self._tables.secrets, prefix)
-
-    def configs_like(self, prefix: str) -> Iterator[Config]:
-        return _like(self._tables.configs, prefix)
-
-
-def _like(table: dict[str, T], prefix: str) -> Iterator[T]:
-    return (item for object_id, item in table.items() if object_id.startswith(prefix))

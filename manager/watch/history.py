@@ -7,10 +7,10 @@ from itertools import groupby, takewhile
 
 from core.codec import encode
 from core.errors import FailedPrecondition
-from core.model import Config, Secret, StoreObject, Task, TaskSpec
-from core.model.dependencies import with_data
+from core.model import StoreObject, Task, TaskSpec
 from core.records import dataclass
-from manager.store import Commit, Event, Kind
+from manager.store import STORED, Commit, Event, EventKind, Kind
+from manager.store.stamp import changed
 from manager.watch.selector import ALL_KINDS
 
 KEPT = 8192
@@ -71,7 +71,8 @@ class History:
         elif self._begins_at == NEVER:
             self._begins_at = commit.at
         for position, event in enumerate(commit.events):
-            self._rings[type(event.object)].add((commit.index, position), commit.at, _without_data(event))
+            if (watched := _watched(event)) is not None:
+                self._rings[type(event.object)].add((commit.index, position), commit.at, watched)
 
     def after(self, version: int, kinds: Iterable[Kind]) -> list[Changes]:
         """Raises VersionLost if some of the changes are no longer kept."""
@@ -140,11 +141,15 @@ def _by_entry(changes_by_kind: Iterable[list[_Kept]]) -> list[Changes]:
     return found
 
 
-def _without_data(event: Event) -> Event:
-    """Return the event without a secret's or config's data. Secrets are confidential, and configs may be large."""
-    if not isinstance(event.object, Secret | Config):
+def _watched(event: Event) -> Event | None:
+    """Return the event without the parts that watchers do not receive. Return None if only these parts changed."""
+    watched = STORED[type(event.object)].watched
+    if watched is None:
         return event
-    old: StoreObject | None = event.old
-    if isinstance(old, Secret | Config):
-        old = with_data(old, b"")
-    return Event(event.kind, with_data(event.object, b""), old)
+    new, old = watched(event.object), event.old and watched(event.old)
+    is_hidden = event.kind is EventKind.UPDATE and _is_same(new, old) and not _is_same(event.object, event.old)
+    return None if is_hidden else Event(event.kind, new, old)
+
+
+def _is_same(new: StoreObject, old: StoreObject | None) -> bool:
+    return old is not None and changed(new, meta=old.meta) == old

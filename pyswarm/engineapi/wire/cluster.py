@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from core.errors import InvalidArgument
 from core.model import Cluster, ClusterSpec
+from core.volumes import parse_policy
 from manager.control.api import Rotations
 from pyswarm.engineapi.wire.fields import UINT64_MAX, Fields
 from pyswarm.engineapi.wire.json_types import Json, omit_none, omit_zero, show_meta, sorted_by_key
@@ -21,9 +22,9 @@ _RAFT = {"LogEntriesForSlowFollowers": 500, "ElectionTick": 10, "HeartbeatTick":
 def read_update(body: object, current: ClusterSpec) -> tuple[ClusterSpec, Rotations]:
     """Return the new spec, and the new root certificate if `body` contains one.
 
-    Omitted settings get their defaults. Only ForceRotate keeps its value, because a change would create a new root
-    certificate. An empty body changes no setting: clients send it to rotate a token or the unlock key. Raises
-    InvalidArgument.
+    Omitted settings get their defaults. ForceRotate keeps its value, because a change would create a new root
+    certificate. So does VolumePlacement, because Docker's clients do not know it. An empty body changes no setting:
+    clients send it to rotate a token or the unlock key. Raises InvalidArgument.
     """
     if body in (None, {}):
         return current, Rotations()
@@ -39,6 +40,7 @@ def read_cluster_spec(fields: Fields, force_rotate: int = 0) -> tuple[ClusterSpe
     spec = ClusterSpec(
         labels=fields.labels("Labels"),
         force_rotate=force_rotate,
+        volume_placement=_read_volume_placement(fields),
         **_read_orchestration(fields.child("Orchestration")),
         **_read_raft(fields.child("Raft")),
     )
@@ -51,6 +53,15 @@ def read_cluster_spec(fields: Fields, force_rotate: int = 0) -> tuple[ClusterSpe
         spec = replace(spec, auto_lock=encryption.flag("AutoLockManagers"))
     ca = fields.child("CAConfig")
     return (spec, Rotations()) if ca is None else _read_authority(ca, spec)
+
+
+def _read_volume_placement(fields: Fields) -> str:
+    """Return an empty string if the setting is absent. The leader then keeps the present value."""
+    text = fields.text("VolumePlacement")
+    try:
+        return text and parse_policy(text).value
+    except InvalidArgument as error:
+        raise InvalidArgument(f"invalid {fields.name('VolumePlacement')} {text!r}: {error.message}") from None
 
 
 def _read_orchestration(fields: Fields | None) -> Json:
@@ -103,6 +114,7 @@ def show_cluster_spec(spec: ClusterSpec) -> Json:
         "CAConfig": {"NodeCertExpiry": spec.node_cert_expiry, **omit_zero(ForceRotate=spec.force_rotate)},
         "TaskDefaults": omit_none(LogDriver=spec.log_driver and show_log_driver(spec.log_driver)),
         "EncryptionConfig": {"AutoLockManagers": spec.auto_lock},
+        **omit_zero(VolumePlacement=spec.volume_placement),  # not in Docker's API
     }
 
 

@@ -15,6 +15,7 @@ def show_explanation(explanation: Explanation) -> Json:
         "Waiting": explanation.waiting,
         "Message": explanation.message,
         "Nodes": [_show_verdict(verdict) for verdict in explanation.nodes],
+        **omit_zero(Volumes=list(explanation.volumes)),
     }
 
 

@@ -56,7 +56,7 @@ def show_node(node: Node, roots: Roots) -> Json:
 
 
 def _show_description(description: NodeDescription) -> Json:
-    """Return the description. Only pyswarm has the fields `NetworkProblems` and `DataPlane`.
+    """Return the description. Only pyswarm has the fields `PyswarmVersion`, `NetworkProblems` and `DataPlane`.
 
     `DataPlane` is left out if the node's kernel forwards published ports. Otherwise it is `relay`, and tasks do not see
     the clients' addresses.
@@ -71,7 +71,7 @@ def _show_description(description: NodeDescription) -> Json:
             Labels=sorted_by_key(description.engine_labels),
             Plugins=plugins,
         ),
-        **omit_zero(NetworkProblems=list(description.network_problems)),
+        **omit_zero(PyswarmVersion=description.version, NetworkProblems=list(description.network_problems)),
         **omit_zero(DataPlane="" if _PUBLISHED_PORTS in description.network_features else "relay"),
     }
 

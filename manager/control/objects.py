@@ -1,0 +1,46 @@
+"""Transactions that create and remove objects of any kind."""
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from core.errors import AlreadyExists, InvalidArgument
+from core.model import StoreObject
+from manager.store import STORED, Transaction, View, lookup
+from manager.store.kinds import kind_of
+
+T = TypeVar("T", bound=StoreObject)
+
+
+def create(
+    tx: Transaction, kind: type[Any], new_id: str, spec: Any, check: Callable[[View, Any], None] | None = None
+) -> None:
+    """Create an object, unless the request is repeated. `check` raises an error if `spec` does not fit the cluster.
+
+    Raise AlreadyExists for a name that is in use.
+    """
+    if is_repeated(tx, kind, new_id, spec.name):
+        return
+    if check is not None:
+        check(tx, spec)
+    if tx.named(kind, spec.name) is not None:
+        raise AlreadyExists(f"{STORED[kind].noun} {spec.name} already exists")
+    tx.create(kind(new_id, spec=spec))
+
+
+def is_repeated(view: View, kind: type[T], new_id: str, name: str) -> bool:
+    """Return whether an earlier request has created `new_id`, which is derived from the request's id.
+
+    Raise InvalidArgument if that request had another name.
+    """
+    stored, existing = STORED[kind], view.get(kind, new_id)
+    if existing is not None and (used := stored.shown_name(existing)) != name:
+        raise InvalidArgument(f"this request id was already used to create {stored.noun} {used}: use a new id")
+    return existing is not None
+
+
+def remove(tx: Transaction, kind: type[T], ref: str, check: Callable[[View, T], None] | None = None) -> None:
+    """Delete an object. `check` raises an error if the object is in use."""
+    item = lookup(tx, kind, ref)
+    if check is not None:
+        check(tx, item)
+    tx.delete(kind_of(item), item.id)

@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -65,6 +66,16 @@ def wait_for_task(machine: DebianMachine) -> None:
     """Wait until the daemon answers and reports the running task."""
     command = ("pyswarm", "service", "ps", "--format", "{{.CurrentState}}", "web")
     wait_for("a running task", lambda: machine.run(*command, check=False).stdout.startswith("Running"))
+
+
+def test_version_of_the_package_sorts_between_the_last_and_the_next_release(package):
+    field = subprocess.run(["dpkg-deb", "-f", package, "Version"], capture_output=True, text=True, check=True)
+    version = field.stdout.strip()
+    release, is_development, _ = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"][
+        "version"
+    ].partition(".dev")
+    for relation, other in (("gt", "0.2.0+20261226101728.11e3d066"), ("lt" if is_development else "ge", release)):
+        assert subprocess.run(["dpkg", "--compare-versions", version, relation, other]).returncode == 0, version
 
 
 def test_containers_survive_upgrade_and_removal_of_the_package(machine, package, tmp_path):

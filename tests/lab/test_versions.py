@@ -1,7 +1,6 @@
-"""Updates a cluster of the first release to this version, one node at a time. The services keep running."""
+"""Updates a cluster of released versions to this version, one node at a time. The services keep running."""
 
 import os
-import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -15,24 +14,24 @@ from core.errors import PyswarmError
 from pyswarm.dev import Host
 from tests.support.lab import Cluster, new_hosts, patiently
 from tests.support.load import load_on
-from tests.support.versions import unpack
+from tests.support.versions import FIRST_RELEASE, LAST_RELEASE, RELEASES, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 PORT = 8080
 REQUESTS = int(os.environ.get("ROLLING_REQUESTS", "1000"))
 """The smallest number of requests during the update."""
-_START = "from pyswarm.node.launch import detached; detached('/run/pyswarm/pyswarm.sock')"
+VERSIONS = {"m1": FIRST_RELEASE, "m2": LAST_RELEASE, "m3": LAST_RELEASE, "w1": FIRST_RELEASE}
+"""One cluster has both releases, because each update takes a minute."""
 
 
 @pytest.fixture
 def released(tmp_path: Path) -> Iterator[Cluster]:
-    """Return a cluster of three managers and a worker that run the first release."""
-    source = unpack("68067bc", tmp_path / "released")
+    """Return a cluster of three managers and a worker that run the releases in VERSIONS."""
+    sources = {release: unpack(release, tmp_path / release.commit) for release in RELEASES}
     with new_hosts(managers=3, workers=1) as hosts:
-        for host in hosts.hosts:
-            host.run("env", f"PYTHONPATH={source}", sys.executable, "-P", "-c", _START)
-            wait_for(f"the daemon of {host.name} answers", hosts.api(host.name).is_up)
+        for name, release in VERSIONS.items():
+            hosts.start_daemon_from(sources[release], name)
         hosts.form("--dispatcher-heartbeat", "20s")  # under load, a daemon may need half a minute to restart
         yield hosts
 
@@ -46,7 +45,7 @@ def test_cluster_is_updated_node_by_node_while_it_is_used(released: Cluster) -> 
             requests.avoid(host.name)
             _update(released, host)
             released.wait_ready(len(released.hosts))
-            for manager in ("m1", "m2", "m3"):  # this version's command also works with the first release
+            for manager in ("m1", "m2", "m3"):  # this version's command also works with the releases
                 listed = partial(released.pyswarm, manager, "service", "ps", "web", check=False)
                 wait_for(f"{manager} lists the tasks", lambda listed=listed: "web.1" in listed())
             for other in released.hosts:
@@ -117,12 +116,12 @@ class Requests:
 
 
 def _update(cluster: Cluster, host: Host) -> None:
-    """Restart the daemon with this version, and wait until it has replaced the relay."""
+    """Restart the daemon with this version. Wait until it has replaced a relay of the first release."""
     old_relay = _relays(host)
     cluster.stop_daemon(host.name)
-    host.start_daemon()
-    wait_for(f"{host.name} answers", cluster.api(host.name).is_up)
-    wait_for(f"the relay of {host.name} is replaced", lambda: _relays(host) - old_relay)
+    cluster.start_daemons(host.name)
+    if VERSIONS[host.name] == FIRST_RELEASE:
+        wait_for(f"the relay of {host.name} is replaced", lambda: _relays(host) - old_relay)
 
 
 def _kernel_forwards(host: Host) -> bool:

@@ -108,6 +108,12 @@ class Cluster:
         for name in names:
             wait_for(f"the daemon of {name} answers", self.api(name).is_up)
 
+    def start_daemon_from(self, source: Path, name: str) -> None:
+        """Start the host's daemon with the code in the folder `source`, and wait until it answers."""
+        start = f"from pyswarm.node.launch import detached; detached({DEFAULT_SOCKET!r})"
+        self.host(name).run("env", f"PYTHONPATH={source}", sys.executable, "-P", "-c", start)
+        wait_for(f"the daemon of {name} answers", self.api(name).is_up)
+
     def form(self, *settings: str, hosts: Sequence[Host] = ()) -> None:
         """Create a cluster of `hosts`, by default of all: m1, m2, ... are managers, and w1, w2, ... are workers."""
         names = [host.name for host in hosts or self.hosts]

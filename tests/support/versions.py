@@ -9,7 +9,7 @@ import subprocess
 import sys
 import tarfile
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from core.errors import PyswarmError
 from pyswarm.cli.client import Client
@@ -20,9 +20,23 @@ RELEASED = PROJECT / "tests" / "released"
 """The folder with an archive of each released version. Git is not used, because a clone may lack old commits."""
 
 
-def unpack(version: str, folder: Path) -> Path:
+class Release(NamedTuple):
+    commit: str
+    level: int
+    """The feature level (core.levels)."""
+
+    def __str__(self) -> str:
+        return self.commit
+
+
+RELEASES = (Release("68067bc", level=1), Release("5f1944b3", level=4))
+"""The versions 0.1.0 and 0.2.0."""
+FIRST_RELEASE, LAST_RELEASE = RELEASES[0], RELEASES[-1]
+
+
+def unpack(release: Release, folder: Path) -> Path:
     """Unpack a released version, and return the folder to set as PYTHONPATH."""
-    with tarfile.open(RELEASED / f"{version}.tar.xz") as archive:
+    with tarfile.open(RELEASED / f"{release.commit}.tar.xz") as archive:
         archive.extractall(folder, filter="data")
     return folder
 

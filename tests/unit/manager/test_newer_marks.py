@@ -14,11 +14,11 @@ from google.protobuf.descriptor import Descriptor
 
 import core.model
 from core.codec import encode
-from core.levels import FIRST
+from core.levels import FIRST, LEVEL
 from core.model import EndpointSpec, PortConfig, Protocol, ServiceSpec
 from core.newer import _numbers, _reachable, _since, newer_than
 from proto import raft_pb2, store_pb2
-from tests.support.versions import unpack
+from tests.support.versions import RELEASES, unpack
 
 ROOTS = (store_pb2.StoreEntry, store_pb2.StoreSnapshotRecord)
 UNCHECKED = (raft_pb2.RaftEntry, raft_pb2.RaftCommand, raft_pb2.RaftSnapshotState)
@@ -48,10 +48,10 @@ print(json.dumps({"fields": known, "numbers": numbers}))
 """
 
 
-@pytest.fixture(scope="module")
-def released(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
-    """The field names and enumeration numbers of the first release."""
-    source = unpack("68067bc", tmp_path_factory.mktemp("released"))
+@pytest.fixture(scope="module", params=RELEASES, ids=str)
+def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
+    """The feature level, field names and enumeration numbers of a release."""
+    source = unpack(request.param, tmp_path_factory.mktemp("released"))
     done = subprocess.run(
         [sys.executable, "-P", "-c", LIST_FIELDS],
         cwd="/",
@@ -59,8 +59,7 @@ def released(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
         check=True,
         capture_output=True,
     )
-    found: dict[str, Any] = json.loads(done.stdout)
-    return found
+    return {"level": request.param.level, **json.loads(done.stdout)}
 
 
 def stored(*roots: Any) -> dict[str, Descriptor]:
@@ -75,9 +74,17 @@ def test_newer_stored_fields_are_marked(released: dict[str, Any]) -> None:
             if f"{name}.{field.name}" not in known:
                 # A new message needs no marks, because the field that contains it is marked.
                 is_new_message = not any(each.startswith(f"{name}.") for each in known)
-                (marked if _since(field) >= FIRST or is_new_message else unmarked).add(f"{name}.{field.name}")
-    assert not unmarked, "mark these with (since), see proto/level.proto"
-    assert "pyswarm.v1.Cluster.level" in marked
+                is_marked = _since(field) == FIRST or released["level"] < _since(field) <= LEVEL
+                (marked if is_marked or is_new_message else unmarked).add(f"{name}.{field.name}")
+    assert not unmarked, f"mark these with (since) = {LEVEL}, see proto/level.proto"
+    assert "pyswarm.v1.Task.volumes" in marked
+
+
+def test_released_fields_need_no_higher_level_than_their_release(released: dict[str, Any]) -> None:
+    levels = {
+        f"{name}.{field.name}": _since(field) for name, message in stored(*ROOTS).items() for field in message.fields
+    }
+    assert not [name for name in released["fields"] if levels.get(name, FIRST) > released["level"]]
 
 
 def test_raft_messages_have_no_newer_fields(released: dict[str, Any]) -> None:
@@ -96,7 +103,8 @@ def test_newer_enumeration_numbers_are_marked(released: dict[str, Any]) -> None:
         for field, enumeration in enumerations(kind):
             newer = {int(number) for number in enumeration} - set(released["numbers"].get(enumeration.__name__, ()))
             marks = messages[kind.__name__].fields_by_name[field]
-            assert _since(marks) > FIRST or newer <= _numbers(marks).keys(), f"add (newer) to {kind.__name__}.{field}"
+            marked = {number for number, since in _numbers(marks).items() if since > released["level"]}
+            assert _since(marks) > released["level"] or newer <= marked, f"add (newer) to {kind.__name__}.{field}"
             checked += 1
     assert checked > 5
 

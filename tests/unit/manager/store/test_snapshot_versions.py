@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from core.errors import FailedPrecondition, InvalidArgument
-from core.levels import FIRST, LEVEL
+from core.levels import LEVEL
 from core.model import Cluster
 from manager.store import Change, EventKind, Store, encode_entry
-from tests.support.versions import unpack
+from tests.support.versions import RELEASES, Release, unpack
 
 READ = """
 import sys
@@ -31,17 +31,16 @@ def snapshot(level: int) -> bytes:
     return b"".join(store.freeze()())
 
 
-@pytest.mark.parametrize("level", [FIRST, LEVEL])
-def test_first_release_refuses_snapshots_of_higher_levels(tmp_path: Path, level: int) -> None:
-    source = unpack("68067bc", tmp_path)
-    command = [sys.executable, "-P", "-c", READ]
-    done = subprocess.run(
-        command, cwd="/", env={**os.environ, "PYTHONPATH": str(source)}, input=snapshot(level), capture_output=True
-    )
-    if level == FIRST:
-        assert done.stdout == b"c1\n"
-    else:
-        assert b"a newer version of pyswarm wrote it" in done.stderr
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_release_reads_snapshots_of_its_level_and_refuses_higher_levels(tmp_path: Path, release: Release) -> None:
+    environment = {**os.environ, "PYTHONPATH": str(unpack(release, tmp_path))}
+
+    def read(level: int) -> "subprocess.CompletedProcess[bytes]":
+        command = [sys.executable, "-P", "-c", READ]
+        return subprocess.run(command, cwd="/", env=environment, input=snapshot(level), capture_output=True)
+
+    assert read(release.level).stdout == b"c1\n"
+    assert b"a newer version of pyswarm wrote it" in read(LEVEL).stderr
 
 
 def test_snapshot_of_a_later_version_is_refused() -> None:

@@ -89,3 +89,9 @@ def _value(key: str, text: str) -> Json:
     if key in ("source", "src") and text.startswith("."):
         return os.path.abspath(text)
     return text
+
+
+def named_volumes(spec: Json) -> list[Json]:
+    """Return the mounts of named volumes in a service's spec."""
+    mounts = spec.get("TaskTemplate", {}).get("ContainerSpec", {}).get("Mounts") or ()
+    return [mount for mount in mounts if mount.get("Type") == "volume" and mount.get("Source")]

@@ -4,6 +4,8 @@ from typing import Any
 
 from core.errors import InvalidArgument
 from core.units import parse_size
+from core.volumes import check_labels, own_labels
+from pyswarm.stack.document import StackError
 from pyswarm.stack.load import Stack
 from pyswarm.stack.names import is_external, labelled, object_name, undefined
 from pyswarm.stack.section import Section
@@ -71,13 +73,30 @@ def _volume(volume: Section, options: Section, stack: Stack, name: str) -> Json:
     if options.text("subpath"):
         chosen["Subpath"] = options.text("subpath")
     if not is_external(definition):
-        chosen["Labels"] = labelled(name, definition.mapping("labels"))
+        chosen["Labels"] = labelled(name, _labels(definition))
         if "driver" in definition or "driver_opts" in definition:
             driver_options = definition.mapping("driver_opts") if "driver_opts" in definition else None
             chosen["DriverConfig"] = {"Name": definition.text("driver"), "Options": driver_options}
     elif mixed := [key for key in ("driver", "driver_opts", "labels") if definition.table.get(key)]:
-        definition.fail(mixed[0], "an external volume exists already, so it cannot have this key")
+        advice = (
+            "; use `pyswarm volume update` instead"
+            if mixed == ["labels"] and own_labels(definition.mapping("labels"))
+            else ""
+        )
+        definition.fail(mixed[0], f"an external volume exists already, so it cannot have this key{advice}")
     return {"Source": object_name(name, key, definition), "VolumeOptions": chosen}
+
+
+def _labels(definition: Section) -> dict[str, str]:
+    """Return the labels of a volume. Raises StackError for an unknown setting or an invalid value."""
+    labels = definition.mapping("labels")
+    for key, value in labels.items():
+        try:
+            check_labels({key: value})
+        except InvalidArgument as error:
+            place = definition.section("labels").table.place_of(key)
+            raise StackError(place, f"{definition.path}.labels", error.message) from None
+    return labels
 
 
 def _tmpfs(text: str) -> Json:

@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
+from core.volumes import PREFIX, own_labels
 from pyswarm.stack.names import IMAGE
 
 Json = Any
@@ -78,7 +79,10 @@ def keep_pinned_image(current: Json, wanted: Json) -> bool:
 
 
 def _comparable(spec: Json, network_names: Mapping[str, str]) -> Json:
-    """Return `spec` with Docker's defaults, and with names instead of ids for networks, secrets and configs."""
+    """Return `spec` with Docker's defaults, and with names instead of ids for networks, secrets and configs.
+
+    The settings of volumes move from the mounts to the field `Volumes`, because their change restarts no task.
+    """
     template = spec["TaskTemplate"]
     container = dict(template["ContainerSpec"])
     for kind in ("Secret", "Config"):
@@ -89,6 +93,9 @@ def _comparable(spec: Json, network_names: Mapping[str, str]) -> Json:
         container[f"{kind}s"] = files
     if container.get("Isolation") == "default":
         del container["Isolation"]
+    mounts = container.get("Mounts") or ()
+    container["Mounts"] = [_without_settings(mount) for mount in mounts]
+    volumes = {mount.get("Source"): {"Labels": own_labels(_labels(mount))} for mount in mounts}
     variables = [variable.partition("=") for variable in container.get("Env") or ()]
     # An entry without "=" removes the image's variable.
     container["Env"] = {name: value if sign else {"Removed": True} for name, sign, value in variables}
@@ -105,10 +112,20 @@ def _comparable(spec: Json, network_names: Mapping[str, str]) -> Json:
         **spec,
         **updates,
         "Networks": None,
+        "Volumes": volumes,
         "Mode": mode,
         "EndpointSpec": endpoint,
         "TaskTemplate": {**template, "ContainerSpec": container, "Networks": networks, "RestartPolicy": restart},
     }
+
+
+def _labels(mount: Json) -> Mapping[str, str]:
+    return (mount.get("VolumeOptions") or {}).get("Labels") or {}
+
+
+def _without_settings(mount: Json) -> Json:
+    labels = {key: value for key, value in _labels(mount).items() if not key.startswith(PREFIX)}
+    return {**mount, "VolumeOptions": {**(mount.get("VolumeOptions") or {}), "Labels": labels}}
 
 
 def _fields(value: Json, path: str, parent: str = "", name: str = "") -> Iterator[tuple[str, Json]]:

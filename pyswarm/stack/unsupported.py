@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from core.volumes import own_labels
 from pyswarm.stack.document import StackError, Table
 from pyswarm.stack.load import Stack
 from pyswarm.stack.mounts import unknown_options
@@ -84,6 +85,13 @@ def check(stack: Stack) -> Iterator[str]:
 
 
 def _ignored_values(service: Table, path: str, stack: Stack) -> Iterator[str]:
+    for owner in (Section(service, path), Section(service, path).section("deploy")):
+        labels = owner.section("labels")
+        for key in own_labels(owner.mapping("labels")):
+            yield (
+                f"{labels.table.place_of(key)}: {labels.path}: {key} has no effect here: move it to the labels of the "
+                "volume in the section `volumes`\n"
+            )
     if "network_mode" in service and service["network_mode"] != HOST_MODE:
         yield (
             f"{service.places['network_mode']}: {path}.network_mode: ignored, because containers of a service are on "

@@ -47,3 +47,18 @@ def test_defaults_that_the_api_adds_are_no_change():
     current = spec(added, template, Mode={"Replicated": {"Replicas": 1}}, EndpointSpec={"Mode": "vip"}, DependsOn=[])
     wanted = spec(template={"Networks": [{"Target": "back"}]}, EndpointSpec={})
     assert changes(current, wanted, {"id1": "back"}) == []
+
+
+def with_volume(**labels):
+    return spec({"Mounts": [{"Type": "volume", "Source": "data", "Target": "/d", "VolumeOptions": {"Labels": labels}}]})
+
+
+def test_change_of_a_volume_setting_restarts_no_task():
+    (change,) = changes(with_volume(), with_volume(**{"pyswarm.volume.standby": "5m"}), {})
+    assert (change.field, change.values) == ("Volumes.data.Labels.pyswarm.volume.standby", '(none) -> "5m"')
+    assert not change.restarts_tasks
+
+
+def test_change_of_another_volume_label_restarts_tasks():
+    (change,) = changes(with_volume(), with_volume(team="shop"), {})
+    assert change.restarts_tasks

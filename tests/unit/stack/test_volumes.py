@@ -1,0 +1,79 @@
+"""Volumes in compose files: their settings, their names, and the order of the services that share them."""
+
+import pytest
+
+from pyswarm.stack.document import StackError
+from pyswarm.stack.load import load
+from pyswarm.stack.services import service_body
+from pyswarm.stack.start_order import independent_groups
+from pyswarm.stack.unsupported import check
+
+DATABASE = """services:
+  db: {image: x, volumes: ["data:/d"]}
+volumes:
+  data:
+"""
+
+
+def bodies(text: str) -> list[dict]:
+    stack = load(["-"], {}, text)
+    return [service_body(stack, "shop", key) for key in stack.services]
+
+
+def mount_of(text: str) -> dict:
+    return bodies(text)[0]["TaskTemplate"]["ContainerSpec"]["Mounts"][0]
+
+
+@pytest.mark.parametrize(
+    ("labels", "message"),
+    [
+        ("team: shop\n      pyswarm.volume.placement: stay", "invalid volume label .*: use pin, move, prefer or any"),
+        ("- team=shop\n      - pyswarm.volume.bakup=nas", "unknown volume label .*did you mean pyswarm.volume.backup"),
+    ],
+)
+def test_invalid_setting_is_refused_with_its_line(labels, message):
+    with pytest.raises(StackError, match=f"^standard input:7.*volumes.data.labels: {message}"):
+        bodies(f"{DATABASE}    labels:\n      {labels}\n")
+
+
+def test_setting_of_an_external_volume_is_refused_with_the_command_that_sets_it():
+    with pytest.raises(StackError, match="use `pyswarm volume update`"):
+        bodies(f"{DATABASE}    external: true\n    labels: {{pyswarm.volume.standby: 5m}}")
+
+
+@pytest.mark.parametrize(
+    "keys", ["labels: [pyswarm.volume.standby=5m]", "deploy: {labels: [pyswarm.volume.standby=5m]}"]
+)
+def test_setting_on_a_service_causes_a_warning(keys):
+    (warning,) = check(load(["-"], {}, f"services:\n  db: {{image: x, {keys}}}"))
+    assert "labels: pyswarm.volume.standby has no effect here" in warning
+
+
+def test_name_keeps_its_template():
+    assert mount_of(DATABASE + '    name: "data-{{.Task.Slot}}"')["Source"] == "data-{{.Task.Slot}}"
+
+
+def groups(**services: str) -> list[list[str]]:
+    lines = [f"  {name}: {{image: x, {keys}}}" for name, keys in services.items()]
+    found = bodies("\n".join(["services:", *lines, "volumes: {data: , other: }"]))
+    return [[body["Name"].removeprefix("shop_") for body in group] for group in independent_groups(found, 25)]
+
+
+ONE = "volumes: ['data:/d']"
+MANY = f"{ONE}, deploy: {{replicas: 3}}"
+
+
+def test_service_with_one_replica_is_created_before_others_that_share_its_volume():
+    assert groups(web=MANY, agent=f"{ONE}, deploy: {{mode: global}}", db=ONE) == [["db"], ["web", "agent"]]
+
+
+def test_services_with_different_volumes_are_created_together():
+    assert groups(web=MANY, db="volumes: ['other:/d']") == [["web", "db"]]
+
+
+def test_dependencies_of_the_service_with_one_replica_come_first_too():
+    assert groups(web=MANY, log="user: a", db=f"{ONE}, depends_on: [log]") == [["log"], ["db"], ["web"]]
+
+
+def test_depends_on_takes_precedence_over_a_shared_volume():
+    assert groups(web=MANY, api="depends_on: [web]", db=f"{ONE}, depends_on: [api]") == [["web"], ["api"], ["db"]]

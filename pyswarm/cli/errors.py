@@ -1,5 +1,8 @@
 """Errors of calls to the daemon."""
 
+from collections.abc import Callable
+from typing import TypeVar
+
 from core.errors import FailedPrecondition, OutOfSequence, PyswarmError
 from pyswarm.cli.words import with_own_commands
 
@@ -7,6 +10,8 @@ NOT_FOUND = 404
 UNAVAILABLE = 503
 
 DAEMON_PREFIX = "Error response from daemon: "
+
+T = TypeVar("T")
 
 
 class ApiError(PyswarmError):
@@ -27,3 +32,13 @@ class ApiError(PyswarmError):
 
 class CannotConnect(FailedPrecondition):
     """No daemon listens on the socket."""
+
+
+def unless_not_found(call: Callable[..., T], *arguments: object) -> T | None:
+    """Return the result of an API call, or None if the daemon answers that the object or path does not exist."""
+    try:
+        return call(*arguments)
+    except ApiError as error:
+        if error.status != NOT_FOUND:
+            raise
+        return None

@@ -47,6 +47,8 @@ def print_explanation(found: Json, shown_as: str = "table", planned: bool = Fals
         click.echo(dump_json(found, indent=4))
         return
     print_text(found["Message"])
+    for problem in () if planned else found.get("Volumes") or ():
+        print_text(f"WARNING: {problem}")
     if found["Nodes"]:
         click.echo()
         for line in aligned([("NODE", "TASKS", "VERDICT"), *_rows(found["Nodes"], planned)]):

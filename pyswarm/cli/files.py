@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from core.errors import InvalidArgument
+from core.text import decoded
 
 
 def read_text(path: Path, what: str = "", max_size: int = -1) -> str:
@@ -21,12 +22,12 @@ def read_text(path: Path, what: str = "", max_size: int = -1) -> str:
         raise InvalidArgument(f"cannot read {named}: {error.strerror or error}") from None
     if 0 <= max_size < len(data):
         raise InvalidArgument(f"cannot read {named}: it is longer than {max_size >> 20} MiB")
-    return _decoded(data, named)
+    return decoded(data, named)
 
 
 def read_all(stream: BinaryIO, what: str) -> str:
     """Return the whole text. Encodings and errors are the same as in `read_text`."""
-    return _decoded(stream.read(), f"{what} from standard input")
+    return decoded(stream.read(), f"{what} from standard input")
 
 
 def read_line(stream: BinaryIO, what: str) -> str:
@@ -38,16 +39,4 @@ def read_line(stream: BinaryIO, what: str) -> str:
     if data.startswith(codecs.BOM_UTF16_LE):
         # In UTF-16, a line feed has two bytes, but `readline` stops after the first byte.
         data += stream.read(1)
-    return _decoded(data, f"{what} from standard input").partition("\n")[0]
-
-
-def _decoded(data: bytes, named: str) -> str:
-    encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
-    try:
-        text = data.decode(encoding)
-    except UnicodeDecodeError:
-        text = "\0"
-    if "\0" in text:
-        raise InvalidArgument(f"cannot read {named}: it is not UTF-8 text")
-    # Some files have only carriage returns as line ends.
-    return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
+    return decoded(data, f"{what} from standard input").partition("\n")[0]

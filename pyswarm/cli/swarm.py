@@ -12,6 +12,7 @@ from click.core import ParameterSource
 
 from core.errors import PyswarmError
 from core.progress import JOINING
+from core.volumes import Policy
 from pyswarm.cli.arguments import comma_separated
 from pyswarm.cli.check import warn_about_machine
 from pyswarm.cli.client import Client, Json
@@ -66,8 +67,16 @@ _SETTINGS = (
     ),
     ("snapshot_interval", COUNT, "Raft", "SnapshotInterval", "Number of log entries between Raft snapshots."),
     ("max_snapshots", COUNT, "Raft", "KeepOldSnapshots", "Number of older Raft snapshots to keep (default 0)."),
+    (
+        "volume_placement",
+        Choice([*map(str, Policy)]),
+        "",
+        "VolumePlacement",
+        "What a task does if the node of its volume cannot run it, unless the volume has its own setting: see "
+        "`pyswarm volume update --help` (default pin).",
+    ),
 )
-"""The flags for the cluster's settings: name, type, section in the API, field in the section, help."""
+"""The flags for the cluster's settings: name, type, section in the API (if any), field in the section, help."""
 
 advertise_option = click.option(
     "--advertise-addr",
@@ -102,7 +111,7 @@ def _with_settings(spec: Json, given: dict[str, Any]) -> Json:
     """Write the settings that are not None into `spec`, and return it."""
     for name, _, section, field, _ in _SETTINGS:
         if given[name] is not None:
-            spec.setdefault(section, {})[field] = given[name]
+            (spec.setdefault(section, {}) if section else spec)[field] = given[name]
     return spec
 
 

@@ -14,6 +14,11 @@ from pyswarm.cli.options import inspect_format_option
 from pyswarm.cli.output import print_object, print_text
 from pyswarm.cli.words import duration_in_words, with_own_commands
 
+_UNSET_PLACEMENT = (
+    "prefer (a task may start with an empty volume on another node; to prevent this, run "
+    "`pyswarm update --volume-placement pin`)"
+)
+
 system = Group(
     "system",
     {
@@ -81,6 +86,7 @@ def _settings(spec: Json) -> Iterator[str]:
     yield f"  Expiry Duration: {_period(spec['CAConfig']['NodeCertExpiry'])}"
     yield f"  Force Rotate: {spec['CAConfig'].get('ForceRotate', 0)}"
     yield f" Autolock Managers: {str(spec['EncryptionConfig']['AutoLockManagers']).lower()}"
+    yield f" Volume Placement: {spec.get('VolumePlacement') or _UNSET_PLACEMENT}"
 
 
 def _period(nanoseconds: int) -> str:

@@ -303,6 +303,7 @@ async def test_info_and_version_print_one_json_object(pyswarm):
 async def test_info_has_dockers_wording_and_order(docker, pyswarm):
     await pyswarm("update", "--dispatcher-heartbeat", "2s", "--cert-expiry", "48h", "--task-history-limit", "3")
     ours, theirs = (await pyswarm("info")).lines, iter((await docker("info")).lines)
+    ours = [line for line in ours if not line.startswith("Volume Placement: ")]  # Docker has no such setting
     assert "Heartbeat Period: 2 seconds" in ours
     assert ours[1:] == [line for line in theirs if line in ours[1:]], "wording or order differs"
     await pyswarm("update", "--dispatcher-heartbeat", "1500ms")

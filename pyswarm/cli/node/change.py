@@ -4,13 +4,16 @@ from collections.abc import Callable
 
 import click
 
-from core.errors import OutOfSequence
+from core.volumes import MOVE_ON_DRAIN
 from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command, fail_if, for_each
 from pyswarm.cli.completion import complete_nodes
 from pyswarm.cli.errors import ApiError
 from pyswarm.cli.node.listing import nodes_argument, resolve
 from pyswarm.cli.options import LABEL, Choice, mapping
+from pyswarm.cli.output import print_warnings
+from pyswarm.cli.volume.notes import print_drain, volumes_on, without_home
+from pyswarm.cli.volume.waiting import wait_for_drain
 
 _ATTEMPTS = 10
 
@@ -21,6 +24,10 @@ _ATTEMPTS = 10
 @click.option("--role", type=Choice(["worker", "manager"]), help="Role of the node.")
 @click.option("--label-add", multiple=True, type=LABEL, help="Add or update a node label, like key=value.")
 @click.option("--label-rm", multiple=True, help="Remove a node label.")
+@click.option(
+    "--move-volumes", is_flag=True, help="With --availability drain: move the node's volumes to other nodes, and wait."
+)
+@click.option("-d", "--detach", is_flag=True, help="Exit immediately instead of waiting until the volumes have moved.")
 @click.pass_obj
 def update(
     client: Client,
@@ -29,16 +36,31 @@ def update(
     role: str | None,
     label_add: tuple[str, ...],
     label_rm: tuple[str, ...],
+    move_volumes: bool,
+    detach: bool,
 ) -> None:
+    if move_volumes and availability != "drain":
+        raise click.UsageError("--move-volumes needs --availability drain")
+
     def change(found: Json) -> bool:
         spec = found["Spec"]
         spec["Labels"] = change_labels(spec.get("Labels") or {}, label_add, label_rm, "node")
+        if move_volumes:
+            spec["Labels"][MOVE_ON_DRAIN] = "true"
+        elif availability and MOVE_ON_DRAIN not in mapping(label_add):
+            spec["Labels"].pop(MOVE_ON_DRAIN, None)
         spec["Availability"] = availability or spec["Availability"]
         spec["Role"] = role or spec["Role"]
         return True
 
+    node_id = _read(client, reference)["ID"] if availability == "drain" else ""
+    volumes = volumes_on(client, node_id) if move_volumes and not detach else []
     _update_node(client, reference, change)
     click.echo(reference)
+    if node_id:
+        print_drain(client, node_id)
+    if volumes:
+        wait_for_drain(client, volumes)
 
 
 def change_labels(labels: dict[str, str], add: tuple[str, ...], remove: tuple[str, ...], noun: str) -> dict[str, str]:
@@ -71,14 +93,20 @@ def demote(client: Client, references: tuple[str, ...]) -> None:
 
 @command("rm", "Remove one or more nodes from the cluster.")
 @nodes_argument
-@click.option("-f", "--force", is_flag=True, help="Remove a node even if it is up.")
+@click.option("-f", "--force", is_flag=True, help="Remove a node even if it is up or has volumes.")
 @click.pass_obj
 def remove(client: Client, references: tuple[str, ...], force: bool) -> None:
     def delete(reference: str) -> None:
+        volumes = volumes_on(client, _read(client, reference)["ID"]) if force else []
         client.delete(path_to("/nodes", resolve(client, reference)), {"force": force})
         click.echo(reference)
+        print_warnings(map(without_home, volumes))
 
     fail_if(for_each(references, delete))
+
+
+def _read(client: Client, reference: str) -> Json:
+    return client.get(path_to("/nodes", resolve(client, reference)))
 
 
 def _set_role(client: Client, reference: str, role: str) -> bool:
@@ -100,13 +128,13 @@ def _update_node(client: Client, reference: str, change: Callable[[Json], bool])
     If the cluster updates the node between reading and writing, the node is read again and `change` is applied again.
     """
     for attempts_left in reversed(range(_ATTEMPTS)):
-        found = client.get(path_to("/nodes", resolve(client, reference)))
+        found = _read(client, reference)
         if not change(found):
             return False
         try:
             client.post(f"/nodes/{found['ID']}/update", found["Spec"], {"version": found["Version"]["Index"]})
             break
         except ApiError as error:
-            if attempts_left == 0 or OutOfSequence().message not in error.message:
+            if attempts_left == 0 or not error.is_out_of_sequence:
                 raise
     return True

@@ -54,6 +54,8 @@ def pretty_node(found: Json) -> Iterator[str]:
         yield f" Raft Status:\t\t{capitalised(manager.get('Reachability', ''))}"
         yield f" Leader:\t\t{'Yes' if manager.get('Leader') else 'No'}"
     yield from _machine(description)
+    if version := description.get("PyswarmVersion"):
+        yield f"Pyswarm Version:\t{version}"
     yield from _engine(description.get("Engine") or {})
     if tls := description.get("TLSInfo"):
         yield f"TLS Info:\n TrustRoot:\n{tls['TrustRoot']}"

@@ -26,6 +26,7 @@ LISTING = Listing(
         "ManagerStatus": "MANAGER STATUS",
         "EngineVersion": "ENGINE VERSION",
         "TLSStatus": "TLS STATUS",
+        "PyswarmVersion": "PYSWARM VERSION",
     },
     raw={
         "node_id": "ID",
@@ -49,7 +50,7 @@ nodes_argument = click.argument(
 )
 
 
-@command("ls", "List nodes.")
+@command("ls", "List nodes. With --format, the field .PyswarmVersion shows each node's version.")
 @listing_flags
 @click.option("--usage", "shows_usage", is_flag=True, help="Also show the CPUs and memory in use and reserved.")
 @click.pass_obj
@@ -59,6 +60,9 @@ def list_nodes(
     nodes = client.get("/nodes", {"filters": filters_of(filters)})
     swarm = client.get("/info")["Swarm"] if nodes and not quiet else {}
     rows = [_row(found, swarm) for found in sorted(nodes, key=lambda found: natural_sort_key(_hostname(found)))]
+    if ".PyswarmVersion" in template:  # `--format json` has the same fields as in Docker
+        versions = {found["ID"]: (found.get("Description") or {}).get("PyswarmVersion", "") for found in nodes}
+        rows = [Row(row, PyswarmVersion=versions[row["ID"]]) for row in rows]
     if shows_usage and rows:
         usage = {node["ID"]: node for node in client.get("/pyswarm/stats", {"tasks": False})["Nodes"]}
         rows = [Row(row, **_usage(usage.get(row["ID"]))) for row in rows]

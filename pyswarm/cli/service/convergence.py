@@ -19,6 +19,7 @@ from pyswarm.cli.service.report import (
     RANK,
     STATE_WIDTH,
     STATES,
+    VERIFY,
     Line,
     Report,
     one_line,
@@ -63,7 +64,7 @@ class Convergence:
         if running != desired:
             self._failed = self._failed or self.converged
             self._converged_at = None
-            failure = [Line("verify", "Detected task failure")] if self._failed else []
+            failure = [Line(VERIFY, "Detected task failure")] if self._failed else []
             error = self._final_failure(slots, desired) or self._rejections.error(tasks)
             return Report([*lines, *failure], error=error)
         self._failed = False
@@ -71,8 +72,8 @@ class Convergence:
         remaining = _monitor(service) - (now - self._converged_at)
         if remaining > 0 or state in _IN_PROGRESS:
             wait = f"Waiting {max(math.ceil(remaining), 1)} seconds to verify that tasks are stable..."
-            return Report([*lines, Line("verify", wait)])
-        end = [Line("verify", f"Service {self.reference} converged")]
+            return Report([*lines, Line(VERIFY, wait)])
+        end = [Line(VERIFY, f"Service {self.reference} converged")]
         end += [Line("rollback", message)] if state == "rollback_completed" else []
         return Report([*lines, *end], done=True)
 

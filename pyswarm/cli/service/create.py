@@ -20,7 +20,8 @@ from pyswarm.cli.service.image import pin_image
 from pyswarm.cli.service.lists import by_key, create_lists, set_lists
 from pyswarm.cli.service.mode import MODES, new_mode
 from pyswarm.cli.service.networks import NETWORK, change_networks
-from pyswarm.cli.service.progress import wait_until_converged
+from pyswarm.cli.service.progress import follow_change
+from pyswarm.cli.volume.notes import print_plan
 from pyswarm.cli.words import tagged_image_name
 
 _ADJECTIVES = "brave calm clever eager fair gentle happy keen kind lively merry nimble proud quick sharp steady wise"
@@ -60,13 +61,13 @@ def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: A
     warning = "" if given["no_resolve_image"] else pin_image(client, template, headers)
     if given["dry_run"]:
         print_explanation(client.post("/pyswarm/services/dry-run", spec), planned=True)
+        print_plan(client, [spec])
         return
     created = client.post("/services/create", spec, headers=headers)
     for text in filter(None, (*(created.get("Warnings") or ()), warning)):
         print_text(text, err=True)
     click.echo(created["ID"])
-    if not given["detach"]:
-        wait_until_converged(client, created["ID"], quiet=given["quiet"])
+    follow_change(client, {**created, "Spec": spec}, created["ID"], given["detach"], given["quiet"])
 
 
 def service_spec(name: str, image: str, arguments: Sequence[str], given: dict[str, Any]) -> Json:

@@ -1,5 +1,6 @@
 """Progress display for services: Docker's bars on a terminal, plain lines elsewhere."""
 
+import math
 import shutil
 import sys
 import time
@@ -10,8 +11,10 @@ import click
 
 from core.text import printable
 from pyswarm.cli.client import Client, Json, path_to
+from pyswarm.cli.output import print_text, print_warnings
 from pyswarm.cli.retry import INTERVAL, ask_again
-from pyswarm.cli.service.report import Line, Report
+from pyswarm.cli.service.report import VERIFY, VOLUME, VOLUMES_NEED_ATTENTION, Line, Report
+from pyswarm.cli.volume.notes import print_problems_of, problems_of
 
 _BAR = 50
 _UP, _CLEAR_DOWN = "\x1b[{}A", "\x1b[J"
@@ -53,7 +56,8 @@ class Bars:
         self._drawn: list[str] = []
 
     def text_of(self, lines: Sequence[Line]) -> str:
-        rewind = _UP.format(len(self._drawn)) if self._drawn else ""
+        rows = sum(math.ceil(len(text) / self._width) or 1 for text in self._drawn)
+        rewind = _UP.format(rows) if rows else ""
         drawn = [self._draw(line) for line in lines]
         if drawn == self._drawn:
             return ""
@@ -66,7 +70,7 @@ class Bars:
             filled = _BAR * line.progress // line.total if line.total else _BAR
             bar = f"[{'=' * filled}>{' ' * (_BAR - filled)}]"
             text = f"{text} {bar}" if len(text) + len(bar) < self._width else text
-        return text[: self._width - 1]
+        return text if line.label == VOLUME else text[: self._width - 1]  # a problem ends with the commands that help
 
 
 def _text(line: Line) -> str:
@@ -80,6 +84,14 @@ class Wait(Protocol):
     def converged(self) -> bool: ...
 
     def report(self, service: Json, tasks: Sequence[Json], nodes: Sequence[Json], now: float) -> Report: ...
+
+
+def follow_change(client: Client, service: Json, reference: str, detach: bool, quiet: bool = False) -> None:
+    """Wait for a service that the user has changed. With `detach`, only print the problems of its volumes."""
+    if detach:
+        print_problems_of(client, [service])
+    else:
+        wait_until_converged(client, reference, quiet)
 
 
 def wait_until_converged(client: Client, reference: str, quiet: bool = False) -> None:
@@ -106,14 +118,15 @@ def wait_until_done(client: Client, reference: str, begin: Callable[[Json], Wait
     hint = f"The change was accepted and continues in the cluster. Check it with `pyswarm service ps {reference}`."
     try:
         while True:
-            service, tasks, nodes = ask_again(lambda: _read_state(client, reference), hint)
+            service, tasks, nodes, problems = ask_again(lambda: _read_state(client, reference), hint)
             wait = wait or begin(service)
             report = wait.report(service, tasks, nodes, time.monotonic())
-            click.echo(display.text_of([*_warnings(service), *report.lines]), nl=False)
-            if report.error:
-                raise click.ClickException(report.error)
-            if report.done:
-                return
+            has_ended = report.done or bool(report.error)
+            lines = [line for line in report.lines if not (problems and report.done and line.label == VERIFY)]
+            lines += [Line(VOLUME, problem) for problem in problems if not (has_ended or wait.converged)]
+            click.echo(display.text_of([*_warnings(service), *lines]), nl=False)
+            if has_ended:
+                return _conclude(reference, report, problems, quiet)
             time.sleep(INTERVAL)
     except KeyboardInterrupt:
         if not (quiet or (wait is not None and wait.converged)):
@@ -121,16 +134,25 @@ def wait_until_done(client: Client, reference: str, begin: Callable[[Json], Wait
             click.echo(f"Use `pyswarm service ps {reference}` to check progress.")
 
 
+def _conclude(reference: str, report: Report, problems: Sequence[str], quiet: bool) -> None:
+    """Print the problems of the service's volumes, and raise click.ClickException for the report's error."""
+    print_warnings(problems)
+    if report.error:
+        raise click.ClickException(report.error)
+    if problems and not quiet:
+        print_text(f"{VERIFY}: Service {reference} is up to date, {VOLUMES_NEED_ATTENTION}")
+
+
 def _warnings(service: Json) -> list[Line]:
     """Return the service's error, such as a port that a node cannot publish. The tasks may run despite the error."""
     return [Line("warning", service["Error"])] if service.get("Error") else []
 
 
-def _read_state(client: Client, reference: str) -> tuple[Json, Sequence[Json], Sequence[Json]]:
-    """Return the service, its tasks with the current spec, and the nodes."""
+def _read_state(client: Client, reference: str) -> tuple[Json, Sequence[Json], Sequence[Json], Sequence[str]]:
+    """Return the service, its tasks with the current spec, the nodes, and the problems of its volumes."""
     service = client.get(path_to("/services", reference), {"insertDefaults": False})
     filters = {"service": {service["ID"]: True}, "_up-to-date": {"true": True}}
-    return service, client.get("/tasks", {"filters": filters}), client.get("/nodes")
+    return service, client.get("/tasks", {"filters": filters}), client.get("/nodes"), problems_of(client, service)
 
 
 def display_for(quiet: bool) -> Display:

@@ -12,7 +12,7 @@ from pyswarm.cli.completion import complete_services
 from pyswarm.cli.options import COUNT, filters_of
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option
 from pyswarm.cli.service.progress import wait_until_done
-from pyswarm.cli.service.report import Line, Report
+from pyswarm.cli.service.report import VERIFY, Line, Report
 from pyswarm.cli.words import natural_sort_key
 
 
@@ -83,5 +83,5 @@ class RebalanceProgress:
             return Report([Line("overall progress", count)])
         self.converged = True
         return Report(
-            [Line("overall progress", count), Line("verify", f"Service {self.reference} is rebalanced")], done=True
+            [Line("overall progress", count), Line(VERIFY, f"Service {self.reference} is rebalanced")], done=True
         )

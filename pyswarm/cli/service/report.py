@@ -16,6 +16,10 @@ Managers may take some seconds to replace a failed task. Polls are counted, not 
 polls more slowly."""
 OVERALL, JOB = "overall progress", "job progress"
 """The labels of the lines that count a service's tasks."""
+VERIFY = "verify"
+VOLUME = "volume"
+"""The label of a line with a problem of a volume."""
+VOLUMES_NEED_ATTENTION = "but its volumes need attention"
 _ERROR_WIDTH = 75
 
 

@@ -10,7 +10,7 @@ from pyswarm.cli.completion import complete_scale
 from pyswarm.cli.errors import ApiError
 from pyswarm.cli.output import print_text, remove_each
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option, service_argument, services_argument
-from pyswarm.cli.service.progress import wait_until_converged
+from pyswarm.cli.service.progress import follow_change
 
 
 @command("scale", "Scale one or multiple replicated services.")
@@ -24,22 +24,20 @@ def scale(client: Client, targets: tuple[str, ...], detach: bool) -> None:
         name, _, count = target.partition("=")
         if not (name and count):
             raise click.UsageError(f"invalid scale specifier '{target}': write it like web=3")
-    scaled: list[str] = []
+    scaled: dict[str, Json] = {}
 
     def scale_one(target: str) -> None:
         name, _, count = target.partition("=")
-        _scale(client, name, count)
+        scaled[name] = _scale(client, name, count)
         click.echo(f"{name} scaled to {int(count)}")
-        scaled.append(name)
 
     errors = for_each(targets, scale_one)
-    if not detach:
-        errors += for_each(scaled, lambda name: wait_until_converged(client, name))
+    errors += for_each(list(scaled), lambda name: follow_change(client, scaled[name], name, detach))
     fail_if(errors)
 
 
-def _scale(client: Client, name: str, count: str) -> None:
-    """Set the number of replicas of the service `name`. Raises click.ClickException."""
+def _scale(client: Client, name: str, count: str) -> Json:
+    """Set the number of replicas of the service `name`, and return the service. Raises click.ClickException."""
     if not (count.isascii() and count.isdigit()):
         raise click.ClickException(f"{name}: invalid replicas value {count}: write it like {name}=3")
     try:
@@ -54,6 +52,7 @@ def _scale(client: Client, name: str, count: str) -> None:
         send_update(client, current)
     except ApiError as error:
         raise click.ClickException(f"{name}: {error.message}") from None
+    return current
 
 
 @command("rollback", "Revert changes to a service's configuration.")
@@ -68,8 +67,7 @@ def rollback(client: Client, service: str, detach: bool, quiet: bool, if_version
         current["Version"]["Index"] = if_version
     send_update(client, current, rollback=True)
     click.echo(service)
-    if not detach:
-        wait_until_converged(client, service, quiet=quiet)
+    follow_change(client, current, service, detach, quiet)
 
 
 @command("rm", "Remove one or more services.")

@@ -15,7 +15,7 @@ from pyswarm.cli.service.flags import service_argument, shared_flags
 from pyswarm.cli.service.image import pin_image
 from pyswarm.cli.service.lists import add_and_remove, update_lists
 from pyswarm.cli.service.networks import NETWORK, change_networks
-from pyswarm.cli.service.progress import wait_until_converged
+from pyswarm.cli.service.progress import follow_change
 from pyswarm.cli.service.simple import send_update
 
 _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
@@ -56,5 +56,4 @@ def update(client: Client, /, service: str, **given: Any) -> None:
     for warning in filter(None, warnings):
         print_text(warning, err=True)
     click.echo(service)
-    if not given["detach"]:
-        wait_until_converged(client, service, quiet=given["quiet"])
+    follow_change(client, current, service, given["detach"], given["quiet"])

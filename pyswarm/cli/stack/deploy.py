@@ -9,6 +9,7 @@ import click
 from core.errors import PyswarmError
 from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command, fail_if
+from pyswarm.cli.mounts import named_volumes
 from pyswarm.cli.options import Choice
 from pyswarm.cli.output import print_text
 from pyswarm.cli.stack.history import Specs, read_record, recorded_deployment, services_by_name, write_record
@@ -26,6 +27,7 @@ from pyswarm.cli.stack.wanted import (
     stack_argument,
     wanted_objects,
 )
+from pyswarm.cli.volume.notes import print_problems_of
 from pyswarm.stack.plan import changes, other_versions
 
 _IN_BACKGROUND = (
@@ -92,6 +94,8 @@ def deploy(client: Client, /, stack: str, files: tuple[str, ...], profiles: tupl
             write_record(client, stack, former)
         end = "its earlier state is back" if before else "all its new objects are removed"
         raise click.ClickException(f"{stack} was not deployed: {end}") from None
+    if not waits and any(map(named_volumes, wanted.services)):
+        print_problems_of(client, objects_of(client, "services", stack))
 
 
 def _way_back(stack: str, existed: bool) -> str:

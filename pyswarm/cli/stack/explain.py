@@ -11,6 +11,7 @@ from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command
 from pyswarm.cli.output import print_text
 from pyswarm.cli.service.logs import last_lines
+from pyswarm.cli.service.report import VOLUMES_NEED_ATTENTION
 from pyswarm.cli.stack.progress import ServiceProgress, report_of
 from pyswarm.cli.stack.reasons import reasons
 from pyswarm.cli.stack.wanted import filters_for, objects_of, services_of, stack_argument
@@ -48,8 +49,11 @@ def troubles(
         reason, *hints = reasons(
             name, progress.error, explanation, {task["Status"].get("Err", "") for task in own}
         ) or [""]
-        if reason or hints or not progress.is_up:
-            yield f"{name}: {reason or line.text}"
+        problems = explanation.get("Volumes") or ()
+        if reason or hints or problems or not progress.is_up:
+            state = f"its tasks run, {VOLUMES_NEED_ATTENTION}" if problems and progress.is_up else line.text
+            yield f"{name}: {reason or state}"
+            yield from (f"    {problem}" for problem in problems if problem not in reason)
             yield from hints
             if with_output and progress.failed_task:
                 yield from (f"    | {text}" for text in _last_output(client, progress.failed_task))

@@ -16,7 +16,9 @@ from pyswarm.cli.stack.wanted import (
     read_stack,
     stack_argument,
     wanted_objects,
+    with_placeholder_ids,
 )
+from pyswarm.cli.volume.notes import print_plan
 from pyswarm.stack.plan import FieldChange, changes, keep_pinned_image, other_versions
 
 CHANGES = 2
@@ -34,6 +36,8 @@ def plan(ctx: click.Context, stack: str, files: tuple[str, ...], profiles: tuple
     lines = [*_new_objects(client, wanted, stack), *_services(client, wanted, stack, prune)]
     for line in lines or ["No changes."]:
         print_text(line)
+    # Scripts compare standard output with `No changes.`
+    print_plan(client, with_placeholder_ids(wanted.services), err=not lines)
     if lines:
         ctx.exit(CHANGES)
 

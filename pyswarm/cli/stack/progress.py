@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pyswarm.cli.client import Json
 from pyswarm.cli.service.convergence import Convergence
 from pyswarm.cli.service.job import JobProgress
-from pyswarm.cli.service.report import MAX_IDLE_POLLS, Line, Report
+from pyswarm.cli.service.report import MAX_IDLE_POLLS, VOLUME, VOLUMES_NEED_ATTENTION, Line, Report
 from pyswarm.cli.words import seconds_of
 
 _ROLLBACK = "rollback_started"
@@ -30,6 +30,8 @@ class ServiceProgress:
     error: str = field(default="", init=False)
     failed_task: Json | None = field(default=None, init=False)
     """The newest task that has failed."""
+    volume_problems: Sequence[str] = field(default=(), init=False)
+    """The caller sets them before each poll."""
     _wait: Convergence | JobProgress | None = field(default=None, init=False)
     _cause: str = field(default="", init=False)
     """Why the service is being rolled back."""
@@ -59,6 +61,8 @@ class ServiceProgress:
     def _text(self, report: Report, obstacle: str, waits_for_health_check: bool) -> str:
         if self.error:
             return "failed"
+        if self.done and self.volume_problems:
+            return f"up to date, {VOLUMES_NEED_ATTENTION}"
         if self.done:
             return "complete" if isinstance(self._wait, JobProgress) else "converged"
         if obstacle:
@@ -116,3 +120,9 @@ def report_of(
             lines.append(Line(progress.name, progress.error))
     errors = [f"{progress.name}: {progress.error}" for progress in services if progress.error]
     return Report(lines, done=all(progress.done for progress in services), error="\n".join(errors))
+
+
+def waiting_for_volumes(services: Sequence[ServiceProgress]) -> list[Line]:
+    """Return lines with the volume problems of the services whose tasks do not all run."""
+    problems = (problem for progress in services if not progress.is_up for problem in progress.volume_problems)
+    return [Line(VOLUME, problem) for problem in dict.fromkeys(problems)]

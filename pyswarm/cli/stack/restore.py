@@ -7,7 +7,7 @@ import click
 
 from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import fail_if
-from pyswarm.cli.errors import NOT_FOUND, ApiError
+from pyswarm.cli.errors import unless_not_found
 from pyswarm.cli.service.convergence import PAUSED
 from pyswarm.cli.stack.history import Specs, services_by_name
 from pyswarm.cli.stack.planned import lines_for, network_names
@@ -109,15 +109,5 @@ def _missing(client: Client, specs: Iterable[Json], networks: Mapping[str, str])
         for noun in ("secret", "config"):
             kind = noun.capitalize()
             for item in template["ContainerSpec"].get(f"{kind}s") or ():
-                if not _exists(client, f"/{noun}s", item[f"{kind}ID"]):
+                if unless_not_found(client.get, path_to(f"/{noun}s", item[f"{kind}ID"])) is None:
                     yield f"the earlier data of {noun} {item[f'{kind}Name']}"
-
-
-def _exists(client: Client, collection: str, identifier: str) -> bool:
-    try:
-        client.get(path_to(collection, identifier))
-    except ApiError as error:
-        if error.status != NOT_FOUND:
-            raise
-        return False
-    return True

@@ -17,6 +17,7 @@ from pyswarm.cli.stack.history import (
 from pyswarm.cli.stack.restore import plan_restoration, restore, wait_until_restored
 from pyswarm.cli.stack.waiting import wait_options
 from pyswarm.cli.stack.wanted import services_of, stack_argument
+from pyswarm.cli.volume.notes import print_problems_of
 
 
 @command("rollback", "Return all services of the stack to their state before the last `stack deploy`.")
@@ -48,3 +49,5 @@ def rollback(
         wait_until_restored(client, stack, record.specs, before, quiet, timeout)
     if is_recorded:
         write_record(client, stack, Record(undone))
+    if detach:
+        print_problems_of(client, services_by_name(client, stack).values())

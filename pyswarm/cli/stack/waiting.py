@@ -10,9 +10,12 @@ from core.clock import SECOND
 from core.units import format_duration
 from pyswarm.cli.client import Client
 from pyswarm.cli.options import POSITIVE_DURATION
+from pyswarm.cli.output import print_text, print_warnings
 from pyswarm.cli.retry import INTERVAL, ask_again
 from pyswarm.cli.service.flags import quiet_progress_option
 from pyswarm.cli.service.progress import display_for
+from pyswarm.cli.service.report import VOLUMES_NEED_ATTENTION, Report
+from pyswarm.cli.volume.notes import problems_of
 
 if TYPE_CHECKING:
     from pyswarm.cli.stack.progress import ServiceProgress
@@ -44,17 +47,27 @@ def wait_for_services(
     """
     # These imports take a while, and commands that do not wait need none of them.
     from pyswarm.cli.stack.explain import read_state, troubles
-    from pyswarm.cli.stack.progress import report_of
+    from pyswarm.cli.stack.progress import report_of, waiting_for_volumes
 
     limit = DEFAULT_TIMEOUT if timeout is None else timeout
     display, begin = display_for(quiet), time.monotonic()
     hint = f"The change was accepted and continues in the cluster. Check it with `pyswarm stack ps {stack}`."
+
+    def poll() -> Report:
+        found, tasks, nodes = read_state(client, stack)
+        for service in services:
+            service.volume_problems = problems_of(client, found[service.name]) if service.name in found else ()
+        return report_of(services, found, tasks, nodes, time.monotonic())
+
     try:
         while True:
-            found, tasks, nodes = ask_again(lambda: read_state(client, stack), hint)
-            report = report_of(services, found, tasks, nodes, time.monotonic())
-            click.echo(display.text_of(report.lines), nl=False)
+            report = ask_again(poll, hint)
+            click.echo(display.text_of([*report.lines, *waiting_for_volumes(services)]), nl=False)
             if report.done:
+                problems = [problem for service in services for problem in service.volume_problems]
+                print_warnings(problems)
+                if problems and not quiet:
+                    print_text(f"Stack {stack} is up to date, {VOLUMES_NEED_ATTENTION}")
                 return True
             is_late = limit and time.monotonic() - begin > limit / SECOND
             if report.error or is_late:

@@ -83,7 +83,7 @@ def wanted_objects(client: Client, stack: Stack, name: str, prune: bool) -> Want
     _check_existing(stack, wanted, name, existing)
     _check_ports(stack, name, prune, existing)
     port_holders(wanted.services, {service["Spec"]["Name"]: service for service in existing})  # raises InvalidArgument
-    _check_specs(client, wanted.services)
+    client.post("/pyswarm/services/check", with_placeholder_ids(wanted.services))
     return wanted
 
 
@@ -96,6 +96,14 @@ def add_ids(service: Json, id_of: Callable[[str, str], str]) -> None:
         kind = noun.capitalize()
         for reference in service["TaskTemplate"]["ContainerSpec"].get(f"{kind}s") or ():
             reference[f"{kind}ID"] = id_of(noun, reference[f"{kind}Name"])
+
+
+def with_placeholder_ids(services: Sequence[Json]) -> Sequence[Json]:
+    """Return copies for API calls that change nothing. New secrets and configs have no ids yet, so use their names."""
+    copies = deepcopy(services)
+    for service in copies:
+        add_ids(service, lambda noun, item: item)
+    return copies
 
 
 def filters_for(stack: str) -> dict[str, dict[str, bool]]:
@@ -155,17 +163,6 @@ def _check_existing(stack: Stack, wanted: Wanted, name: str, existing: Sequence[
             section.fail("", f"service {body['Name']} exists already and does not belong to the stack {name}; {remove}")
         if spec["Mode"].keys() != body["Mode"].keys():
             section.fail("deploy", f"the mode of service {body['Name']} cannot be changed; {remove}")
-
-
-def _check_specs(client: Client, services: Sequence[Json]) -> None:
-    """Let the API check the services, and raise ApiError if it refuses one.
-
-    New secrets and configs have no ids yet, so their names are sent as ids.
-    """
-    copies = deepcopy(services)
-    for service in copies:
-        add_ids(service, lambda noun, item: item)
-    client.post("/pyswarm/services/check", copies)
 
 
 def _check_ports(stack: Stack, name: str, prune: bool, existing: Sequence[Json]) -> None:

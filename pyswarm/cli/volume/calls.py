@@ -6,7 +6,7 @@ import click
 
 from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.completion import complete_names
-from pyswarm.cli.errors import NOT_FOUND, ApiError
+from pyswarm.cli.errors import unless_not_found
 from pyswarm.cli.output import print_warnings
 
 VOLUMES, TARGETS = "/pyswarm/volumes", "/pyswarm/backup-targets"
@@ -31,18 +31,7 @@ def read_volume(client: Client, name: str) -> Json:
 
 def find_volume(client: Client, name: str) -> Json | None:
     """Return the volume, or None if the cluster has no volume of this name."""
-    try:
-        return read_volume(client, name)
-    except ApiError as error:
-        if error.status != NOT_FOUND:
-            raise
-        return None
-
-
-def volumes_of(client: Client, key: str, values: Iterable[str]) -> list[Json]:
-    """Return the volumes for which the filter `key` matches one of `values`."""
-    wanted = dict.fromkeys(values, True)
-    return client.get(VOLUMES, {"filters": {key: wanted}}) if wanted else []
+    return unless_not_found(read_volume, client, name)
 
 
 def send(client: Client, name: str, action: str, **fields: Json) -> Json:

@@ -1,25 +1,34 @@
 """Waits for the work that nodes do on volumes."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import click
 
 from pyswarm.cli.client import Client, Json
+from pyswarm.cli.output import print_text
 from pyswarm.cli.retry import INTERVAL, ask_again
 from pyswarm.cli.service.progress import display_for
 from pyswarm.cli.service.report import Report
-from pyswarm.cli.volume.calls import find_volume
+from pyswarm.cli.volume.calls import VOLUMES, find_volume
+from pyswarm.cli.volume.progress import DrainProgress
 
 _CONTINUES = "The operation continues in the cluster. Check it with `pyswarm volume ls`."
 
 
 def wait_for_volume(client: Client, name: str, report_on: Callable[[Json | None], Report]) -> None:
-    """Like `wait_for`, with reports on one volume. `report_on` gets None if the volume does not exist."""
-    wait_for(lambda: report_on(find_volume(client, name)))
+    """Wait for an operation on one volume. `report_on` gets None if the volume does not exist."""
+    _wait(lambda: report_on(find_volume(client, name)))
 
 
-def wait_for(poll: Callable[[], Report]) -> None:
+def wait_for_drain(client: Client, volumes: Sequence[Json]) -> None:
+    """Wait until the volumes of a drained node have moved. `volumes` were read before the drain."""
+    progress = DrainProgress(volumes)
+    _wait(lambda: progress.report({volume["Name"]: volume for volume in client.get(VOLUMES)}))
+    print_text(f"The old copies on {volumes[0]['Hostname']} are deleted after 24 hours.")
+
+
+def _wait(poll: Callable[[], Report]) -> None:
     """Show the reports that `poll` returns until one is `done`. Raise click.ClickException for one with an error.
 
     An interrupt ends the command, but not the operation. The exit code is then not 0, so that a script does not go on

@@ -1,0 +1,82 @@
+"""Tells what the commands for services, stacks and nodes mean for volumes.
+
+A daemon of an earlier version lacks these API calls. The functions then find nothing.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from core.words import shortened
+from pyswarm.cli.client import Client, Json, path_to
+from pyswarm.cli.errors import unless_not_found
+from pyswarm.cli.mounts import named_volumes
+from pyswarm.cli.output import print_text, print_warnings
+from pyswarm.cli.volume.calls import VOLUMES
+
+_LONGEST_LIST = 200
+"""The maximum length of a list of nodes, in bytes."""
+
+
+def problems_of(client: Client, service: Json) -> list[str]:
+    """Return what is wrong with the volumes of a service."""
+    if not named_volumes(service["Spec"]):
+        return []
+    return _texts(client, f"/pyswarm/services/{service['ID']}/volumes", "Problems")
+
+
+def print_problems_of(client: Client, services: Iterable[Json]) -> None:
+    print_warnings(problem for service in services for problem in problems_of(client, service))
+
+
+def print_plan(client: Client, specs: Iterable[Json], err: bool = False) -> None:
+    """Print where the volumes of services with these specs are or would be, and the warnings."""
+    answers = [
+        unless_not_found(client.post, "/pyswarm/services/volumes", spec) or {} for spec in specs if named_volumes(spec)
+    ]
+    if lines := dict.fromkeys(line for answer in answers for line in answer.get("Plan") or ()):
+        print_text("\n  ".join(["\nVolumes:", *lines]), err)
+    print_warnings(warning for answer in answers for warning in answer.get("Warnings") or ())
+
+
+def print_drain(client: Client, node_id: str) -> None:
+    """Print what the drain of a node means for its volumes."""
+    for text in _texts(client, path_to("/pyswarm/nodes", node_id) + "/volumes", "Drain"):
+        print_text(text, err=True)
+
+
+def volumes_on(client: Client, node_id: str) -> list[Json]:
+    """Return the volumes whose home is the node."""
+    found = unless_not_found(client.get, VOLUMES, {"filters": {"node": {node_id: True}}}) or ()
+    return [volume for volume in found if volume["NodeID"] == node_id]
+
+
+def volumes_used_by(client: Client, services: Sequence[Json]) -> list[Json]:
+    """Return the named volumes of the services, bound or not."""
+    names = {service["Spec"]["Name"]: True for service in services if named_volumes(service["Spec"])}
+    found = unless_not_found(client.get, VOLUMES, {"filters": {"service": names}, "all": True}) if names else None
+    return [volume for volume in found or () if names.keys() & volume["Services"]]
+
+
+def kept_volumes(volumes: Sequence[Json]) -> Iterator[str]:
+    """Yield a line for each volume that stays after the removal of its services."""
+    for name in sorted({volume["Name"] for volume in volumes}):
+        same = [volume for volume in volumes if volume["Name"] == name]
+        hosts = shortened(", ".join(sorted(volume["Hostname"] for volume in same)), _LONGEST_LIST)
+        how = (
+            f": pyswarm volume rm {name}" if any(item["Bound"] for item in same) else f" there: docker volume rm {name}"
+        )
+        if hosts:
+            yield f"Volume {name} stays on {hosts}. To delete its data{how}"
+
+
+def without_home(volume: Json) -> str:
+    """Return the warning for a volume whose node was removed."""
+    name = volume["Name"]
+    return (
+        f"the volume {name} has lost its node {volume['Hostname']}. If that machine joins again, run `pyswarm volume "
+        f"adopt --node NODE {name}`. Otherwise, run `pyswarm volume restore {name}`, or `pyswarm volume forget "
+        f"{name}` to start empty."
+    )
+
+
+def _texts(client: Client, path: str, field: str) -> list[str]:
+    return list((unless_not_found(client.get, path) or {}).get(field) or ())

@@ -25,7 +25,7 @@ class SteadyClock:
 
 
 class WallClock:
-    """The system's clock, which can be set back. Use it only for the validity of certificates."""
+    """The system's clock, which can be set back. Use it only for certificates and stored times."""
 
     def now(self) -> int:
         return time.time_ns()

@@ -23,6 +23,7 @@ from core.model import (
     Task,
     TaskState,
     TaskStatus,
+    VolumeOrders,
 )
 from core.port_table import PortTable
 from proto import dispatcher_pb2 as pb
@@ -43,6 +44,7 @@ from worker.session import DEFAULT_HEARTBEAT, Session
 from worker.standby import CHECK_SPREADS, Standbys
 from worker.streams import StreamServer
 from worker.task_manager import TaskManager
+from worker.volumes import Volumes
 from worker.worker import Worker
 
 _OUTDATED_PING_TIME = 4
@@ -77,6 +79,8 @@ class Agent:
         dependencies: Dependencies | None = None,
         networks: Networks | None = None,
         streams: StreamServer | None = None,
+        volumes: Volumes | None = None,
+        version: str = "",
         timeout_factor: int = 1,
         standby_spreads: float = CHECK_SPREADS,
     ) -> None:
@@ -95,7 +99,9 @@ class Agent:
         own_networks: Networks = networks or NoNetworks()
         self._networks = NetworksFollower(own_networks)
         self._streams = streams
-        self._node = NodeWatch(executor, own_networks, self.reconnect)
+        self._volumes = volumes
+        self._version = version
+        self._node = NodeWatch(executor, own_networks, volumes, self.reconnect)
         self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor)
         self._standbys = Standbys(connect, self._registration, self._keeper.switch_to, rng, standby_spreads)
         self._keeping: asyncio.Task[None] | None = None
@@ -136,6 +142,13 @@ class Agent:
     def managers(self) -> Sequence[str]:
         """While `connected`, the leader's address comes first."""
         return self._managers.addrs
+
+    def find_task(self, task_id: str) -> Task | None:
+        """Return the task with the later of its statuses on this node and on the managers; None if it is unknown."""
+        manager = self._worker.tasks.get(task_id)
+        if manager is None:
+            return None
+        return replace(manager.task, status=max(manager.status, manager.task.status, key=lambda status: status.state))
 
     async def run(self) -> None:
         """Run the node's tasks. If this call is cancelled, the containers keep running."""
@@ -211,6 +224,7 @@ class Agent:
             certificate_issuer=held.issuer,
             trust_root=held.trust_root,
             data_path_addr=self.data_path_addr,
+            version=self._version,
         )
         return pb.Register(
             description=codec.encode(description),
@@ -284,6 +298,11 @@ class Agent:
     def on_networks(self, update: NetworkUpdate) -> None:
         assert self._session is not None
         self._networks.offer(update, self._session.acknowledge_networks)
+
+    def on_volumes(self, orders: VolumeOrders) -> None:
+        assert self._session is not None
+        if self._volumes is not None:
+            self._volumes.offer(orders, self._session.report_volumes)
 
     def on_invitation(self, invitation: StreamInvitation) -> None:
         if self._streams is not None:

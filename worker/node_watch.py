@@ -8,6 +8,7 @@ from core.logs import logger
 from core.model import NodeDescription
 from worker.executor import Executor
 from worker.network import Networks
+from worker.volumes import Volumes
 
 PERIOD = 20.0
 """Seconds between two checks."""
@@ -23,10 +24,13 @@ log = logger("worker.node")
 class NodeWatch:
     """Keeps `description` up to date, and calls `on_change` after each change."""
 
-    def __init__(self, executor: Executor, networks: Networks, on_change: Callable[[], None]) -> None:
+    def __init__(
+        self, executor: Executor, networks: Networks, volumes: Volumes | None, on_change: Callable[[], None]
+    ) -> None:
         self.description = NodeDescription()
         self._executor = executor
         self._networks = networks
+        self._volumes = volumes
         self._on_change = on_change
         self._down_since: float | None = None
         self._wake = asyncio.Event()
@@ -53,6 +57,7 @@ class NodeWatch:
             network_features=self._networks.features,
             network_problems=self._networks.problems,
             host_subnets=self._networks.host_subnets,
+            volume_features=self._volumes.features if self._volumes is not None else (),
         )
 
     def _update(self, current: NodeDescription) -> None:

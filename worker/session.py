@@ -20,8 +20,10 @@ from core.model import (
     IngressState,
     NetworkAck,
     NetworkUpdate,
+    NodeVolumes,
     Secret,
     Task,
+    VolumeOrders,
 )
 from core.rpc import error_of
 from proto import dispatcher_pb2 as pb
@@ -86,6 +88,7 @@ class Handler(Protocol):
 
     def on_ingress_change(self, change: IngressChange) -> None: ...
     def on_networks(self, update: NetworkUpdate) -> None: ...
+    def on_volumes(self, orders: VolumeOrders) -> None: ...
     def on_invitation(self, invitation: StreamInvitation) -> None: ...
     async def controller(self, task_id: str) -> Controller | None: ...
 
@@ -106,6 +109,8 @@ class Session:
         self._ack: IngressAck | None = None
         self._network_ack: NetworkAck | None = None
         self._certificate: pb.HeldCertificate | None = None
+        self._volumes: NodeVolumes | None = None
+        self._sent_volumes: NodeVolumes | None = None
         self._report_age = 0.0
         self._report_patience = 1
         self._most_report_patience = 1
@@ -176,6 +181,11 @@ class Session:
         self._network_ack = ack
         self._wake.set()
 
+    def report_volumes(self, report: NodeVolumes) -> None:
+        """Send the report, unless it equals the last one of this session."""
+        self._volumes = report if report != self._sent_volumes else None
+        self._wake.set()
+
     def send_certificate(self, certificate: pb.HeldCertificate) -> None:
         self._certificate = certificate
         self._wake.set()
@@ -209,6 +219,8 @@ class Session:
                 self._handler.on_ingress_change(codec.decode(IngressChange, message.ingress_change))
             case "networks":
                 self._update_networks(codec.load(NetworkUpdate, message.networks))
+            case "volumes":
+                self._handler.on_volumes(codec.decode(VolumeOrders, message.volumes))
             case "logs":
                 assert self._logs is not None
                 self._logs.handle(message.logs)
@@ -286,6 +298,9 @@ class Session:
         if self._certificate is not None:
             certificate, self._certificate = self._certificate, None
             yield pb.AgentMessage(certificate=certificate)
+        while self._volumes is not None:  # the leader must learn of a missing volume before its task fails
+            self._sent_volumes, self._volumes = self._volumes, None
+            yield pb.AgentMessage(volumes=codec.encode(self._sent_volumes))
         if self._applied is not None and (report := self._reporter.take()) is not None:
             self._report_age = 0.0
             yield pb.AgentMessage(status=report)

@@ -212,6 +212,13 @@ class NodeApi(Protocol):
         """Return the calls that attach containers to networks, or None outside a cluster."""
         ...
 
+    def volume_removal(self, name: str) -> AbstractAsyncContextManager[None]:
+        """Return a block in which a user removes the engine's volume `name`, or prunes volumes if `name` is empty.
+
+        The cluster forgets the bound volumes that vanish during the block, so their next tasks start empty.
+        """
+        ...
+
     async def engine_info(self) -> Mapping[str, Any]:
         """Return the engine's response to GET /info; empty if the engine does not answer."""
         ...

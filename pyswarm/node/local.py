@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterable, Awaitable, Iterator, Mapping
+from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import TYPE_CHECKING, Any
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
@@ -249,6 +250,9 @@ class LocalNodeApi:
 
     def attachments(self) -> NodeAttachments | None:
         return self._member.attachments if self._member is not None else None
+
+    def volume_removal(self, name: str) -> AbstractAsyncContextManager[None]:
+        return self._member.volumes.user_removal(name) if self._member is not None else nullcontext()
 
     async def backup(self, passphrase: str) -> Iterator[bytes]:
         return await self._running_manager().backup(passphrase)

@@ -21,6 +21,7 @@ from proto import ca_pb2, dispatcher_pb2
 from proto.streams_pb2 import PortConnection
 from pyswarm.engineapi.engine import LocalEngine
 from pyswarm.engineapi.ports import ManagerPeer
+from pyswarm.engineapi.versions import PYSWARM_VERSION
 from pyswarm.node.addresses import data_path_address, listen_address, own_address
 from pyswarm.node.attachments import NodeAttachments
 from pyswarm.node.config import DaemonConfig
@@ -31,6 +32,7 @@ from pyswarm.node.locking import Locker
 from pyswarm.node.renewal import Renewer, Wanted, ask_managers
 from pyswarm.node.role import ManagerRole
 from pyswarm.node.state import Membership, StateDir
+from pyswarm.node.volumes import VolumeServices
 from pyswarm.remote.cleanup import Cleanup
 from pyswarm.remote.serving import EngineCalls
 from worker.agent import Agent
@@ -90,6 +92,7 @@ class Member:
             on_errors=lambda errors: self._agent.network_errors_changed(errors),
             on_ingress=self._ports.use_network,
         )
+        self.volumes = self._new_volumes()
         self._executor = DockerExecutor(
             self.identity.cluster_id,
             self.identity.node_id,
@@ -97,6 +100,7 @@ class Member:
             config.engine,
             generic_resources=config.generic_resources,
             networks=self._networks,
+            gate=self.volumes.gate,
         )
         engine = LocalEngine(config.engine)
         self.attachments = self._new_attachments(engine)
@@ -118,11 +122,16 @@ class Member:
             networks=self._networks,
             data_path_addr=data_path_address(membership),
             streams=self._stream_server(engine),
+            volumes=self.volumes,
+            version=PYSWARM_VERSION,
             timeout_factor=credentials.timeout_factor,
         )
         self._locker = Locker(keychain, Backoff(Random(), first=1.0, limit=30.0))
         self._role = self._new_role(founding)
         self._renewer = Renewer(credentials, keychain.save, self._ask, WallClock(), Random())
+
+    def _new_volumes(self) -> VolumeServices:
+        return VolumeServices(self._config.engine, lambda task_id: self._agent.find_task(task_id))
 
     def _new_attachments(self, engine: LocalEngine) -> NodeAttachments:
         return NodeAttachments(
@@ -234,6 +243,7 @@ class Member:
         await self._ports.start()
         self._spawn(self._agent.run())
         self._spawn(self._networks.run())
+        self._spawn(self.volumes.run())
         self._spawn(self.attachments.run())
         self._spawn(self._renewer.run())
         self._spawn(self._follow_certificate())
@@ -264,6 +274,7 @@ class Member:
         await self._connections.close()
         await self._cleanup.close()
         await self._networks.close()
+        await self.volumes.close()
         # The agent also closes the executor and the database, but only if it has run.
         await self._executor.close()
         await self._database.close()

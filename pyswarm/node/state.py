@@ -8,6 +8,7 @@ worker.db        the tasks assigned to this node
 mounts/          the tasks' secrets and configs, in memory file systems
 execs/           the ids of commands that users of other nodes run in containers here
 relay.sock       the control socket of the relay, which serves published ports
+bulk.sock        receives connections for bulk data from the relay
 lock             locked by the daemon that uses the folder
 """
 
@@ -34,6 +35,7 @@ _OURS = (
     "raft",
     "raft.new",
     "relay.sock",
+    "bulk.sock",
     "worker.db*",
     "mounts",
     "execs",

@@ -1,6 +1,7 @@
 """A fake node for tests of the API, with a cluster in memory."""
 
 from collections.abc import AsyncIterable, Iterator, Mapping
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from io import BytesIO
 from typing import Any
@@ -140,6 +141,9 @@ class FakeNode:
         if self.cluster is None:
             return None
         return DirectAttachments(self.cluster, self.local.node_id, self.engine_url)
+
+    def volume_removal(self, name: str) -> AbstractAsyncContextManager[None]:
+        return nullcontext()
 
     async def engine_info(self) -> Mapping[str, Any]:
         return self.engine

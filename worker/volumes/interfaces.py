@@ -35,6 +35,10 @@ class Storage(Protocol):
         """Return the folder of a complete copy, or None if there is none."""
         ...
 
+    async def copy_time(self, name: str, copy_id: str) -> int:
+        """Return the time (ns) of a complete copy's data."""
+        ...
+
     async def replace_copy(self, name: str, copy_id: str, by: str) -> None:
         """Give the complete copy `by` the id `copy_id`, and delete the copy that had this id. This is atomic."""
         ...

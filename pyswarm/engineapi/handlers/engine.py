@@ -20,6 +20,7 @@ from pyswarm.engineapi.engine import CREATES_CONTAINER
 from pyswarm.engineapi.hijack import hand_over, upgrade
 from pyswarm.engineapi.passing import pass_back, passed_headers
 from pyswarm.engineapi.request import ENGINE, NODE
+from pyswarm.engineapi.volume_removal import remove_volumes, removed_volume
 from pyswarm.remote.forwarding import CHANGED_BODY, forward, locate
 from pyswarm.remote.target import Remote
 
@@ -36,6 +37,8 @@ async def pass_on(request: web.Request) -> web.StreamResponse:
     if isinstance(path, Remote):
         return await forward(path)
     stream, headers = upgrade(request, path), passed_headers(request.headers.items())
+    if (volume := removed_volume(request.method, path)) is not None:
+        return await remove_volumes(request, path, headers, volume)
     if CREATES_CONTAINER.match(path):
         created = await create_container(request, path, headers)
         if created is not None:

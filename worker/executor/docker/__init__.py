@@ -13,6 +13,7 @@ from worker.executor.docker.engine import DEFAULT_URL, Engine
 from worker.executor.docker.files import TaskFiles
 from worker.executor.docker.images import Images
 from worker.network import Networks, NoNetworks
+from worker.volumes.engine import Gate, NoGate
 
 CONCURRENCY_PER_CPU = 4
 """How many containers per CPU are created, started or removed at the same time. With 2 CPUs, the engine started 8.9
@@ -35,6 +36,7 @@ class DockerExecutor:
         concurrency: int = 0,
         generic_resources: Sequence[GenericResource] = (),
         networks: Networks | None = None,
+        gate: Gate | None = None,
     ) -> None:
         self._engine = Engine(url)
         self._generic_resources = generic_resources
@@ -48,6 +50,7 @@ class DockerExecutor:
             slots=asyncio.Semaphore(concurrency or CONCURRENCY_PER_CPU * (os.cpu_count() or 1)),
             cluster_id=cluster_id,
             node_id=node_id,
+            gate=gate or NoGate(),
         )
 
     def resume(self, task_ids: Collection[str]) -> None:

@@ -29,7 +29,7 @@ COMPARE_PAUSE = 2.0
 LATE = 0.1
 """An event is late if it arrives more than this number of seconds after it happened. The engine drops events if a
 subscriber reads nothing for 0.1 s while 1,024 events wait."""
-_OVERLAP = 2
+OVERLAP = 2
 """The event stream begins this number of seconds in the past, so that no event is missed before the stream is open."""
 
 log = logger("worker.docker")
@@ -145,7 +145,7 @@ class Containers:
                 stop.cancel()
 
     async def _follow(self) -> None:
-        async with self._engine.events(self._labels, since=int(time.time()) - _OVERLAP) as events:
+        async with self._engine.events(self._labels, since=int(time.time()) - OVERLAP) as events:
             await self._compare(adopt=True)
             self._connected.set()
             self.on_change()
@@ -183,8 +183,7 @@ class Containers:
                 self.forget(task_id)
         if adopt:
             for entry in listed.values():
-                task_id = entry["Labels"].get(TASK_LABEL, "")
-                if _is_named_after(task_id, entry["Names"] or ()):
+                if task_id := task_of(entry):
                     self._by_task.setdefault(task_id, Container(entry["Id"]))
         for container in list(self._by_task.values()):
             if container.id in listed:
@@ -248,10 +247,11 @@ def _started_before_host(time: str) -> bool:
     return datetime.fromisoformat(time).timestamp() < psutil.Process(1).create_time()
 
 
-def _is_named_after(task_id: str, names: Collection[str]) -> bool:
-    """Return whether one of a container's `names` is the name that pyswarm gives to the task's container.
+def task_of(entry: Mapping[str, Any]) -> str:
+    """Return the id of the task of a container in the engine's list; empty if it lacks the task's label or name.
 
     The labels are not enough, because `docker commit` copies them to an image, and all containers of this image get
     them.
     """
-    return any(name.endswith(f".{task_id}") for name in names)
+    task_id: str = (entry["Labels"] or {}).get(TASK_LABEL, "")
+    return task_id if any(name.endswith(f".{task_id}") for name in entry["Names"] or ()) else ""

@@ -26,6 +26,7 @@ from worker.executor.docker.images import Images, ignore_error
 from worker.executor.docker.templates import Templates
 from worker.machine import Observed
 from worker.network import Attachment, Networks
+from worker.volumes.engine import Gate, NoGate
 
 _NOT_FOUND = 404
 _CONFLICT = 409
@@ -51,6 +52,7 @@ class Shared:
     """Limits how many containers are created, started or removed at the same time."""
     cluster_id: str
     node_id: str
+    gate: Gate = dataclasses.field(default_factory=NoGate)
 
 
 class DockerController:
@@ -74,11 +76,11 @@ class DockerController:
         self._attachments = await self._shared.networks.attachments(self._task)
         async with self._files():
             try:
-                await self._run_change(self._create)
+                await self._create_on_volumes()
             except _NoImage:
                 spec = self._task.spec.container
                 await self._shared.images.pull(spec.image, spec.registry_auth)
-                await self._run_change(self._create)
+                await self._create_on_volumes()
 
     async def start(self) -> None:
         container = await self._find()
@@ -86,7 +88,7 @@ class DockerController:
         if not started:
             self._attachments = await self._shared.networks.attachments(self._task)
         async with nullcontext() if started else self._files():
-            await self._run_change(self._start)
+            await (self._run_change(self._start) if started else self._start_on_volumes())
         container = await self._running()
         await asyncio.wait((container.healthy, container.unhealthy, container.ended), return_when=FIRST_COMPLETED)
         await self._check(container)
@@ -169,6 +171,24 @@ class DockerController:
     async def _wait_for_change(self) -> None:
         if self._change is not None and not self._change.done():
             await asyncio.wait([self._change])
+
+    async def _create_on_volumes(self) -> None:
+        if self._task.volumes:
+            await self._shared.gate.before_create(self._task)
+        await self._run_change(self._create)
+
+    async def _start_on_volumes(self) -> None:
+        if not self._task.volumes:
+            await self._run_change(self._start)
+            return
+        release = await self._shared.gate.before_start(self._task)
+        try:
+            await self._run_change(self._start)
+        finally:
+            if self._change is None or self._change.done():
+                release()
+            else:  # this call was cancelled, but the engine still starts the container
+                self._change.add_done_callback(lambda _: release())
 
     async def _create(self) -> None:
         shared, engine = self._shared, self._shared.engine

@@ -6,8 +6,9 @@ aiodocker's readers of events and logs do not detect a broken connection, so thi
 import asyncio
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any
+from urllib.parse import quote
 
 import aiohttp
 from aiodocker import Docker, DockerError
@@ -23,6 +24,8 @@ _NO_CONNECTION = 900
 _INFO_TIMEOUT = 5.0
 _NEGOTIATE = "auto"
 """Makes aiodocker use the engine's API version."""
+
+Events = AsyncIterator[Mapping[str, Any]]
 
 
 class EngineGone(TemporaryError):
@@ -102,10 +105,10 @@ class Engine:
         async with self._translated_errors():
             await self._docker.containers.container(container_id).stop()
 
-    async def remove(self, container_id: str) -> None:
-        """Remove the container and its unnamed volumes, even if it runs."""
+    async def remove(self, container_id: str, force: bool = True) -> None:
+        """Remove the container and its unnamed volumes; with `force`, even if it runs."""
         async with self._translated_errors():
-            await self._docker.containers.container(container_id).delete(force=True, v=True)
+            await self._docker.containers.container(container_id).delete(force=force, v=True)
 
     async def inspect(self, container: str) -> Mapping[str, Any]:
         """`container` is an id or a name."""
@@ -114,10 +117,33 @@ class Engine:
 
     async def list(self, labels: Mapping[str, str]) -> Sequence[Mapping[str, Any]]:
         """Return the containers with these labels, including stopped containers."""
+        return await self._containers(_filters(label=_pairs(labels)))
+
+    async def containers_of_volume(self, name: str) -> Sequence[Mapping[str, Any]]:
+        """Return the containers that mount the volume, including stopped containers."""
+        return await self._containers(_filters(volume=[name]))
+
+    async def volumes(self) -> Sequence[Mapping[str, Any]]:
         async with self._translated_errors():
-            params = {"all": "true", "filters": _filters(label=_pairs(labels))}
-            found: Sequence[Mapping[str, Any]] = await self._docker._query_json("containers/json", params=params)
+            return (await self._docker._query_json("volumes"))["Volumes"] or ()
+
+    async def volume(self, name: str) -> Mapping[str, Any]:
+        async with self._translated_errors():
+            found: Mapping[str, Any] = await self._docker._query_json(f"volumes/{quote(name, safe='')}")
             return found
+
+    async def create_volume(self, name: str, labels: Mapping[str, str]) -> None:
+        async with self._translated_errors():
+            body = {"Name": name, "Driver": "local", "Labels": dict(labels)}
+            await self._docker._query_json("volumes/create", method="POST", data=json.dumps(body))
+
+    async def remove_volume(self, name: str) -> None:
+        async with self._translated_errors(), self._docker._query(f"volumes/{quote(name, safe='')}", "DELETE"):
+            pass
+
+    async def inspect_image(self, image: str) -> Mapping[str, Any]:
+        async with self._translated_errors():
+            return await self._docker.images.inspect(image)
 
     async def pull(self, image: str, registry_auth: str) -> None:
         """The default tag is `latest`. `registry_auth` is the value of the header X-Registry-Auth, or empty."""
@@ -136,16 +162,24 @@ class Engine:
             finally:
                 response.close()
 
+    def events(self, labels: Mapping[str, str], since: int) -> AbstractAsyncContextManager[Events]:
+        """Yield the events of the containers with these labels. See `_events`."""
+        actions = ["start", "die", "destroy", "health_status"]
+        return self._events(_filters(type=["container"], event=actions, label=_pairs(labels)), since)
+
+    def volume_events(self, since: int) -> AbstractAsyncContextManager[Events]:
+        """Yield the creations and removals of volumes. See `_events`."""
+        return self._events(_filters(type=["volume"], event=["create", "destroy"]), since)
+
     @asynccontextmanager
-    async def events(self, labels: Mapping[str, str], since: int) -> AsyncIterator[AsyncIterator[Mapping[str, Any]]]:
-        """Yield the containers' events, but none before the time `since` (in seconds since the epoch).
+    async def _events(self, filters: str, since: int) -> AsyncIterator[Events]:
+        """Yield the engine's events, but none before the time `since` (in seconds since the epoch).
 
         No event is missed once the context manager is entered. This call also resets the cached API version and
         `container_root`, because the engine may have been upgraded since the last call.
         """
         self._docker.api_version = _NEGOTIATE
         self._container_root = None
-        filters = _filters(type=["container"], event=["start", "die", "destroy", "health_status"], label=_pairs(labels))
         async with (
             self._translated_errors(),
             self._docker._query("events", params={"since": since, "filters": filters}) as response,
@@ -166,6 +200,12 @@ class Engine:
                 yield response.content.iter_any()
             finally:
                 response.close()
+
+    async def _containers(self, filters: str) -> Sequence[Mapping[str, Any]]:
+        async with self._translated_errors():
+            params = {"all": "true", "filters": filters}
+            found: Sequence[Mapping[str, Any]] = await self._docker._query_json("containers/json", params=params)
+            return found
 
     async def _before_connection(self, *_: object) -> None:
         """Refuse the connection if it would start a stopped engine again (see the module `activation`)."""

@@ -1,0 +1,297 @@
+"""The marker files of volumes, and the folders of their copies.
+
+    volumes/NAME/_data/            the engine's volume
+    volumes/NAME/pyswarm.json      its marker file
+    pyswarm-copies/NAME/ID/data/   a copy, described by copy.json beside it
+    pyswarm-copies/.removed.json   the volumes that users have removed
+    pyswarm-copies/.trash/         folders that wait for their deletion
+
+Data is only renamed, never copied. After a crash between two steps, the next read completes or undoes the change.
+"""
+
+import json
+import os
+import secrets
+import time
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from core.clock import SECOND
+from core.files import make_private_folder, replace_private_file, sync_folder
+from core.model import CopyKind
+from core.volumes import is_name
+from worker.volumes.engine import VolumesFolder
+from worker.volumes.interfaces import VolumeError
+from worker.volumes.rules import Copy, Marker
+
+COPIES = "pyswarm-copies"
+COPIES_INSIDE = f".{COPIES}"
+"""The folder of copies if it must be inside the engine's folder of volumes. This is no valid name of a volume."""
+_DATA, _MARKER = "_data", "pyswarm.json"
+_COPY_DATA, _COPY_FILE = "data", "copy.json"
+_REPLACED = "~"
+"""The suffix of a copy's folder while another copy takes its place."""
+
+
+class Content(NamedTuple):
+    """What the folder of an engine's volume contains."""
+
+    marker: Marker = Marker()
+    exists: bool = False
+    """False if the data folder is missing, or is the empty folder that was left when the data was set aside."""
+
+
+class Disk:
+    """All methods block, and only one may run at a time. They raise OSError, and VolumeError for an invalid name."""
+
+    def __init__(self, folder: VolumesFolder) -> None:
+        self._volumes = folder.path.resolve(strict=True)
+        self._owner = folder.owner
+        inside = self._volumes / COPIES_INSIDE
+        is_mount = _mount_id(self._volumes) != _mount_id(self._volumes.parent)  # a rename cannot leave its mount
+        self._copies = inside if is_mount or inside.exists() else self._volumes.parent / COPIES
+        self._removed = self._copies / ".removed.json"
+        self._trash = self._copies / ".trash"
+
+    def data(self, name: str) -> Path:
+        return self._volumes / _checked(name) / _DATA
+
+    def content(self, name: str) -> Content:
+        data = self.data(name)
+        fields = _read(data.with_name(_MARKER))
+        if "inode" in fields:
+            fields = self._settle_install(name, fields)
+        if fields.get("set_aside"):
+            self._make_data(name)
+            return Content(exists=not _is_empty(data))
+        match fields:
+            case {"volume_id": str(volume_id), "generation": int(generation)}:
+                return Content(Marker(volume_id, generation), data.is_dir())
+        return Content(exists=data.is_dir())
+
+    def markers(self, name: str = "") -> dict[str, Marker]:
+        """Return the marker of the volume `name`, or of all volumes, by name. Leave out volumes without a marker."""
+        names = filter(is_name, [name] if name else os.listdir(self._volumes))
+        return {each: marker for each in names if (marker := self.content(each).marker).volume_id}
+
+    def mark(self, name: str, marker: Marker) -> None:
+        """Write the marker file, and create the data folder if it is missing."""
+        self._make_data(name)
+        self._write_marker(name, marker._asdict())
+
+    def unmark(self, name: str) -> None:
+        self.data(name).with_name(_MARKER).unlink(missing_ok=True)
+        sync_folder(self.data(name).parent)
+
+    def set_aside(self, name: str, now: int, expires_at: int = 0) -> None:
+        """Make the volume's data a copy, unless there is none. Leave an empty data folder."""
+        data = self.data(name)
+        if not _is_empty(data):
+            copy = Copy(name, self._new_id(name, now), at=now, expires_at=expires_at)
+            _rename(data, self._describe(copy) / _COPY_DATA)
+        self._write_marker(name, {"set_aside": True})
+        self._make_data(name)
+
+    def install(self, name: str, copy_id: str, marker: Marker, now: int) -> None:
+        """Set the volume's data aside, and put the complete copy in its place."""
+        folder = self.copy_folder(name, copy_id)
+        inode = (folder / _COPY_DATA).lstat().st_ino
+        self.set_aside(name, now)
+        # This marker counts only if `_data` has this inode. So the rename changes the data and the marker at once.
+        self._write_marker(name, marker._asdict() | {"inode": inode})
+        self.data(name).rmdir()
+        _rename(folder / _COPY_DATA, self.data(name))
+        self._write_marker(name, marker._asdict())
+        self.discard(name, copy_id)
+
+    def copy_folder(self, name: str, copy_id: str) -> Path:
+        return self._copies / _checked(name) / _checked(copy_id)
+
+    def copy_data(self, name: str, copy_id: str) -> Path:
+        return self.copy_folder(name, copy_id) / _COPY_DATA
+
+    def copies(self) -> list[Copy]:
+        return [copy for name in filter(is_name, _entries(self._copies)) for copy in self.copies_of(name)]
+
+    def copies_of(self, name: str) -> list[Copy]:
+        parent = self._copies / _checked(name)
+        for entry in _entries(parent):
+            if entry.endswith(_REPLACED):
+                self._settle_replacement(parent / entry)
+        found = (self._copy(name, copy_id) for copy_id in filter(is_name, _entries(parent)))
+        return [copy for copy in found if copy is not None]
+
+    def complete_copy(self, name: str, copy_id: str) -> Copy | None:
+        return next((copy for copy in self.copies_of(name) if copy.id == copy_id and copy.is_complete), None)
+
+    def begin(self, name: str, copy_id: str, kind: CopyKind, now: int) -> Path:
+        """Create the copy unless it exists, record that it is incomplete, and return its folder."""
+        folder = self._describe(Copy(name, copy_id, kind, is_complete=False, at=now))
+        (folder / _COPY_DATA).mkdir(exist_ok=True)
+        return folder
+
+    def complete(self, name: str, copy_id: str, at: int) -> None:
+        """Record that the copy is complete. Its data must be on disk."""
+        copy = self._copy(name, copy_id)
+        if copy is None or not self.copy_data(name, copy_id).is_dir():
+            raise VolumeError(f"the copy {copy_id} of volume {name} was deleted while it was written; try again")
+        self._describe(copy._replace(is_complete=True, at=at))
+
+    def replace(self, name: str, copy_id: str, by: str) -> None:
+        if self.complete_copy(name, by) is None:
+            raise VolumeError(f"this node has no complete copy {by} of volume {name}")
+        folder = self.copy_folder(name, copy_id)
+        replaced = folder.with_name(copy_id + _REPLACED)
+        if folder.exists():
+            _rename(folder, replaced)
+        _rename(self.copy_folder(name, by), folder)
+        self._discard(replaced)
+
+    def discard(self, name: str, copy_id: str) -> None:
+        """Move the copy to the trash, if it exists."""
+        self._discard(self.copy_folder(name, copy_id))
+
+    def trash(self) -> list[Path]:
+        return [self._trash / entry for entry in _entries(self._trash)]
+
+    def removed(self) -> dict[str, Marker]:
+        """Return the markers of the volumes that users have removed, by name."""
+        return {name: Marker(*marker) for name, marker in _read(self._removed).items()}
+
+    def note_removed(self, markers: Mapping[str, Marker]) -> None:
+        """Record those of the volumes that no longer exist."""
+        if gone := {name: marker for name, marker in markers.items() if not self.data(name).parent.exists()}:
+            self._make_copies_folder()
+            _write(self._removed, self.removed() | gone)
+
+    def forget_removed(self, names: Iterable[str]) -> None:
+        removed = self.removed()
+        _write(self._removed, {name: removed[name] for name in removed.keys() - set(names)})
+
+    def _settle_install(self, name: str, fields: dict[str, Any]) -> dict[str, Any]:
+        data, inode = self.data(name), fields.pop("inode")
+        if not (os.path.lexists(data) and data.lstat().st_ino == inode):
+            fields = {"set_aside": True}
+        sync_folder(data.parent)
+        self._write_marker(name, fields)
+        return fields
+
+    def _settle_replacement(self, replaced: Path) -> None:
+        folder = replaced.with_name(replaced.name.removesuffix(_REPLACED))
+        if folder.exists():
+            self._discard(replaced)
+        else:
+            _rename(replaced, folder)
+
+    def _copy(self, name: str, copy_id: str) -> Copy | None:
+        """Return the copy. Discard a folder whose data has not arrived, or has been installed."""
+        folder = self.copy_folder(name, copy_id)
+        match _read(folder / _COPY_FILE):
+            case {"kind": int(kind), "is_complete": bool(is_complete), "at": int(at), "expires_at": int(expires_at)}:
+                known_kind = next((each for each in CopyKind if each == kind), CopyKind.SET_ASIDE)
+                copy = Copy(name, copy_id, known_kind, is_complete, at, expires_at)
+            case _:
+                copy = Copy(name, copy_id)  # data of unknown origin never expires
+        if copy.is_complete and not os.path.lexists(folder / _COPY_DATA):
+            self._discard(folder)
+            return None
+        return copy
+
+    def _describe(self, copy: Copy) -> Path:
+        """Create the copy's folder unless it exists, write its description, and return the folder."""
+        folder = self.copy_folder(copy.name, copy.id)
+        self._make_copies_folder()
+        _make_folder(folder.parent)
+        _make_folder(folder)
+        _write(folder / _COPY_FILE, copy._asdict())
+        return folder
+
+    def _discard(self, folder: Path) -> None:
+        if folder.exists():
+            _make_folder(self._trash)
+            _rename(folder, self._trash / secrets.token_hex(8))
+            if not _entries(folder.parent):
+                folder.parent.rmdir()
+
+    def _new_id(self, name: str, now: int) -> str:
+        seconds = now // SECOND
+        while self.copy_folder(name, copy_id := time.strftime("%Y%m%d-%H%M%S", time.gmtime(seconds))).exists():
+            seconds += 1
+        return copy_id
+
+    def _make_copies_folder(self) -> None:
+        _make_folder(self._copies)
+        if self._copies.name == COPIES_INSIDE:
+            # After its next start, the engine lists this folder as a volume. It refuses to remove or prune a volume
+            # whose data is elsewhere.
+            with suppress(FileExistsError):
+                (self._copies / _DATA).symlink_to(os.devnull)
+
+    def _make_data(self, name: str) -> None:
+        data = self.data(name)
+        if not data.is_dir():
+            data.mkdir(parents=True)
+            data.chmod(0o755)
+            os.chown(data, *self._owner)
+            sync_folder(data.parent)
+
+    def _write_marker(self, name: str, fields: Mapping[str, Any]) -> None:
+        folder = self.data(name).parent
+        folder.mkdir(exist_ok=True)
+        _write(folder / _MARKER, fields)
+        sync_folder(self._volumes)  # the engine does not sync the folder that it has created
+
+
+def _checked(name: str) -> str:
+    if not is_name(name):
+        raise VolumeError(f"invalid name {name!r}: use letters, digits, and after the first character also _ . -")
+    return name
+
+
+def _read(path: Path) -> dict[str, Any]:
+    """Return the JSON object in the file; empty if the file is missing or damaged."""
+    try:
+        fields = json.loads(path.read_bytes())
+    except (FileNotFoundError, NotADirectoryError, ValueError):
+        return {}
+    return fields if isinstance(fields, dict) else {}
+
+
+def _write(path: Path, fields: Mapping[str, Any]) -> None:
+    replace_private_file(path, json.dumps(fields).encode())
+
+
+def _entries(folder: Path) -> list[str]:
+    try:
+        return sorted(os.listdir(folder))
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+
+
+def _is_empty(folder: Path) -> bool:
+    try:
+        with os.scandir(folder) as entries:
+            return next(entries, None) is None
+    except FileNotFoundError:
+        return True
+
+
+def _make_folder(path: Path) -> None:
+    make_private_folder(path)
+    sync_folder(path.parent)
+
+
+def _rename(source: Path, target: Path) -> None:
+    os.rename(source, target)
+    sync_folder(target.parent)
+    sync_folder(source.parent)
+
+
+def _mount_id(folder: Path) -> str:
+    descriptor = os.open(folder, os.O_PATH | os.O_CLOEXEC)
+    try:
+        return Path(f"/proc/self/fdinfo/{descriptor}").read_text().partition("mnt_id:")[2].split()[0]
+    finally:
+        os.close(descriptor)

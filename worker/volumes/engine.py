@@ -1,0 +1,94 @@
+"""What the node needs from a container engine to keep volumes, and what an executor needs from the node."""
+
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple, Protocol
+
+from core.model import Task, VolumeImage
+from worker.volumes.interfaces import VolumeError
+
+
+class EngineUnavailable(VolumeError):
+    """The engine does not answer. The same call may succeed later."""
+
+
+class VolumesFolder(NamedTuple):
+    path: Path
+    """Contains the folder `NAME/_data` for each volume."""
+    owner: tuple[int, int] = (0, 0)
+    """The user id and group id of a new `_data` folder."""
+
+
+class EngineVolume(NamedTuple):
+    name: str
+    options: str = ""
+    """The result of `core.volumes.options_digest`."""
+    is_local: bool = True
+    """Whether the volume has a folder in the `VolumesFolder`. Volumes of plugins have none."""
+
+
+class User(NamedTuple):
+    """A container that mounts a volume."""
+
+    id: str
+    name: str
+    task_id: str
+    """Empty if the container belongs to no task."""
+    is_running: bool
+    """Also true for a paused container."""
+
+
+class VolumeEngine(Protocol):
+    """Each method may raise VolumeError."""
+
+    async def folder(self) -> VolumesFolder: ...
+
+    async def volumes(self) -> Sequence[EngineVolume]:
+        """Return the named volumes."""
+        ...
+
+    async def volume(self, name: str) -> EngineVolume | None: ...
+
+    def changes(self) -> AsyncIterator[None]:
+        """Yield once at the start, and after each creation or removal of a named volume, until the engine stops."""
+        ...
+
+    async def create(self, name: str, labels: Mapping[str, str]) -> None: ...
+
+    async def remove(self, name: str) -> None:
+        """Remove the volume if it exists. Fails if any container refers to it, even a stopped one."""
+        ...
+
+    async def users(self, name: str) -> Sequence[User]:
+        """Return the containers that mount the volume, also stopped ones."""
+        ...
+
+    async def remove_container(self, container_id: str) -> None:
+        """Remove the container if it exists. Fails if it runs."""
+        ...
+
+    async def pull(self, image: VolumeImage) -> None:
+        """Pull the image unless the node has it."""
+        ...
+
+    async def close(self) -> None: ...
+
+
+class Gate(Protocol):
+    """Keeps tasks with claims from the wrong data, and from volumes in use. Raises TaskError and TemporaryError."""
+
+    async def before_create(self, task: Task) -> None:
+        """Wait until the task's volumes are in place. Otherwise, the engine would create empty ones."""
+        ...
+
+    async def before_start(self, task: Task) -> Callable[[], None]:
+        """Wait until the task's container may start. Call the result when the engine has answered the start request."""
+        ...
+
+
+class NoGate:
+    async def before_create(self, task: Task) -> None:
+        """Return at once."""
+
+    async def before_start(self, task: Task) -> Callable[[], None]:
+        return lambda: None

@@ -1,0 +1,92 @@
+"""Decides what a node does with its volumes and their copies, and when a task may use a volume."""
+
+from collections.abc import Collection
+from enum import Enum
+from typing import NamedTuple
+
+from core.clock import SECOND
+from core.model import CopyKind, Task, TaskState, VolumeClaim, VolumeHome
+
+KEEP_TIME = 24 * 3600 * SECOND
+"""How long a node keeps the source of a completed move, and an incomplete copy that no job uses."""
+
+
+class Marker(NamedTuple):
+    """The content of a marker file: which data the engine's volume has."""
+
+    volume_id: str = ""
+    generation: int = 0
+
+    @classmethod
+    def of(cls, item: VolumeHome | VolumeClaim) -> "Marker":
+        return cls(item.volume_id, item.generation)
+
+
+class Copy(NamedTuple):
+    name: str
+    id: str
+    kind: CopyKind = CopyKind.SET_ASIDE
+    is_complete: bool = True
+    at: int = 0
+    """The time of the data; for an incomplete copy, when a job last began to write to it."""
+    expires_at: int = 0
+
+
+class Step(Enum):
+    NONE = "none"
+    MISSING = "report that the data is missing"
+    INSTALL = "set the engine's volume aside, and put the copy `origin` in its place"
+    ADOPT = "write the marker file"
+    CREATE = "create the engine's volume unless it exists, and write the marker file"
+    RENEW = "set the engine's volume aside, and start with an empty one"
+    SET_ASIDE = "set the engine's volume aside"
+
+
+def next_step(home: VolumeHome, marker: Marker, exists: bool, copies: Collection[str]) -> Step:
+    """Return what the node must do with a volume.
+
+    `exists` is whether the engine's volume has a data folder. `copies` has the ids of the volume's complete copies.
+    """
+    is_outdated = marker.volume_id == home.volume_id and marker.generation < home.generation
+    if not home.is_home:
+        return Step.SET_ASIDE if is_outdated else Step.NONE
+    if exists and marker == Marker.of(home):
+        return Step.NONE
+    if home.is_installed and home.has_data:
+        return Step.MISSING
+    if home.origin:
+        return Step.INSTALL if home.origin in copies else Step.MISSING
+    if home.has_data:
+        return Step.ADOPT if exists else Step.MISSING
+    return Step.RENEW if is_outdated else Step.CREATE
+
+
+def is_obsolete(copy: Copy, home: VolumeHome | None, used_at: int, now: int) -> bool:
+    """Return whether to delete a copy of a volume that has no job now. `used_at` is when its last job ended."""
+    if home is not None and home.is_home and home.origin == copy.id and not home.is_installed:
+        return False
+    if copy.kind is CopyKind.MIRROR:
+        return not (home is not None and home.is_home and home.keeps_mirror)
+    if not copy.is_complete:
+        return now >= max(copy.at, used_at) + KEEP_TIME
+    return 0 < copy.expires_at <= now
+
+
+def is_wanted(task: Task | None) -> bool:
+    """Return whether the managers want the task to run. None stands for a task that the node does not know."""
+    return task is not None and task.desired_state < TaskState.SHUTDOWN and task.status.state <= TaskState.RUNNING
+
+
+def must_wait(task: Task, claim: VolumeClaim, other: Task | None) -> bool:
+    """Return whether `task` must not start while the container of the task `other` runs on the claimed volume.
+
+    `other` is None if the node does not know that task.
+    """
+    if claim.is_shared:
+        return False
+    return other is None or not is_wanted(other) or (other.service_name, other.slot) == (task.service_name, task.slot)
+
+
+def is_notable(reported: int, measured: int) -> bool:
+    """Return whether a size has changed enough to report it. Each report is a write to the managers' Raft log."""
+    return abs(measured - reported) > max(reported // 10, 64 << 10)

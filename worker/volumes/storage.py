@@ -1,0 +1,206 @@
+"""The node's volumes and their copies. Implements `worker.volumes.interfaces.Storage`."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple, TypeVar
+from weakref import WeakValueDictionary
+
+from core.clock import Clock
+from core.model import CopyKind, VolumeHome, VolumeImage, VolumeJob
+from core.volumes import is_name
+from worker.volumes import trees
+from worker.volumes.disk import Content, Disk
+from worker.volumes.engine import EngineVolume, VolumeEngine, VolumesFolder
+from worker.volumes.interfaces import VolumeError
+from worker.volumes.rules import KEEP_TIME, Copy, Marker, Step
+
+T = TypeVar("T")
+
+
+class Found(NamedTuple):
+    volume: EngineVolume
+    content: Content
+
+
+class Inventory(NamedTuple):
+    volumes: Mapping[str, Found]
+    copies: Sequence[Copy]
+    removed: Mapping[str, Marker]
+    """The volumes that users have removed through pyswarm's socket."""
+    has_trash: bool
+    disk: Disk
+
+
+class LocalStorage:
+    """`clock` must be the system's clock, because its times are stored. Each method may raise VolumeError."""
+
+    def __init__(self, engine: VolumeEngine, clock: Clock) -> None:
+        self.engine = engine
+        self.on_change: Callable[[], None] = lambda: None
+        """Called after a job has changed a copy."""
+        self._clock = clock
+        self._disks: dict[VolumesFolder, Disk] = {}
+        # With one thread, a change finishes before the next one begins, even if its caller is cancelled.
+        self._thread = ThreadPoolExecutor(1, "volumes")
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._holds: Counter[str] = Counter()
+        self._emptying = asyncio.Lock()
+
+    async def close(self) -> None:
+        await asyncio.to_thread(self._thread.shutdown)
+        await self.engine.close()
+
+    # The methods of `Storage`
+
+    async def folder(self, job: VolumeJob) -> Path:
+        _check_plain(await self.engine.volume(job.name))
+        if not await self.has(job.name, Marker(job.volume_id, job.generation)):
+            raise VolumeError(
+                f"this node lacks the current data of volume {job.name}; see `pyswarm volume inspect {job.name}`"
+            )
+        return await self.on_disk(lambda disk: disk.data(job.name))
+
+    async def work_folder(self, name: str, copy_id: str, kind: CopyKind) -> Path:
+        return await self._change(lambda disk: disk.begin(name, copy_id, kind, self._clock.now()))
+
+    async def complete(self, name: str, copy_id: str, at: int) -> None:
+        await trees.sync_filesystem(await self.on_disk(lambda disk: disk.copy_folder(name, copy_id)))
+        await self._change(lambda disk: disk.complete(name, copy_id, at))
+
+    async def complete_folder(self, name: str, copy_id: str) -> Path | None:
+        return await self.on_disk(
+            lambda disk: disk.copy_folder(name, copy_id) if disk.complete_copy(name, copy_id) else None
+        )
+
+    async def copy_time(self, name: str, copy_id: str) -> int:
+        copy = await self.on_disk(lambda disk: disk.complete_copy(name, copy_id))
+        if copy is None:
+            raise VolumeError(f"this node has no complete copy {copy_id} of volume {name}")
+        return copy.at
+
+    async def replace_copy(self, name: str, copy_id: str, by: str) -> None:
+        await self._change(lambda disk: disk.replace(name, copy_id, by))
+
+    async def delete_copy(self, name: str, copy_id: str) -> None:
+        await self._change(lambda disk: disk.discard(name, copy_id))
+        await self.empty_trash()
+
+    async def containers(self, name: str) -> Sequence[str]:
+        async with self.lock(name):  # so that the result includes a container that is being started
+            return [user.id for user in await self.engine.users(name) if user.is_running]
+
+    async def pull(self, images: Sequence[VolumeImage]) -> None:
+        for image in images:
+            await self.engine.pull(image)
+
+    @contextmanager
+    def hold(self, name: str) -> Iterator[None]:
+        self._holds += Counter([name])
+        try:
+            yield
+        finally:
+            self._holds -= Counter([name])
+
+    # For the keeper and the gate
+
+    def is_held(self, name: str) -> bool:
+        return name in self._holds
+
+    def lock(self, name: str) -> asyncio.Lock:
+        """Return the lock that is held while a task starts on the volume, and while its data is replaced."""
+        return self._locks.setdefault(name, asyncio.Lock())
+
+    async def has(self, name: str, marker: Marker) -> bool:
+        return await self.on_disk(lambda disk: disk.content(name)) == Content(marker, exists=True)
+
+    async def inventory(self) -> Inventory:
+        listed = [volume for volume in await self.engine.volumes() if is_name(volume.name)]
+
+        def read(disk: Disk) -> Inventory:
+            volumes = {
+                volume.name: Found(volume, disk.content(volume.name) if volume.is_local else Content(exists=True))
+                for volume in listed
+            }
+            return Inventory(volumes, disk.copies(), disk.removed(), bool(disk.trash()), disk)
+
+        return await self.on_disk(read)
+
+    async def take(self, step: Step, home: VolumeHome) -> bool:
+        """Take a step that changes the volume. Return False if it must wait for the end of a task's container."""
+        name = home.name
+        await self.on_disk(lambda disk: disk.data(name))  # check the name before the engine gets it
+        async with self.lock(name):
+            volume = await self.engine.volume(name)
+            if step not in (Step.ADOPT, Step.CREATE) and await self._is_in_use(name):
+                return False
+            if step is Step.SET_ASIDE:
+                await self._set_aside(home, volume)
+                return True
+            if step in (Step.INSTALL, Step.RENEW) or (volume is not None and not volume.is_local):
+                _check_plain(volume)
+            if volume is None:
+                if step is Step.ADOPT:
+                    return False  # it has just been removed
+                await self.engine.create(name, home.labels)
+            await self.on_disk(lambda disk: self._put_in_place(disk, step, home))
+        return True
+
+    async def empty_trash(self) -> None:
+        async with self._emptying:
+            for folder in await self.on_disk(Disk.trash):
+                await trees.delete(folder)
+
+    async def on_disk(self, work: Callable[[Disk], T]) -> T:
+        """Return the result of `work`, which runs in a thread."""
+        folder = await self.engine.folder()
+
+        def run() -> T:
+            if folder not in self._disks:
+                self._disks[folder] = Disk(folder)
+            return work(self._disks[folder])
+
+        try:
+            return await asyncio.get_running_loop().run_in_executor(self._thread, run)
+        except OSError as error:
+            raise VolumeError(f"{error}; check the free space and the permissions of {folder.path}") from error
+
+    async def _change(self, work: Callable[[Disk], T]) -> T:
+        try:
+            return await self.on_disk(work)
+        finally:
+            self.on_change()
+
+    async def _is_in_use(self, name: str) -> bool:
+        running = [user for user in await self.engine.users(name) if user.is_running]
+        if other := next((user for user in running if not user.task_id), None):
+            raise VolumeError(f"the container {other.name} uses outdated data of volume {name}; stop the container")
+        return bool(running)
+
+    async def _set_aside(self, home: VolumeHome, volume: EngineVolume | None) -> None:
+        if volume is not None and volume.options:  # its data is on another device or server
+            await self.on_disk(lambda disk: disk.unmark(home.name))
+            return
+        now = self._clock.now()
+        await self.on_disk(lambda disk: disk.set_aside(home.name, now, now + KEEP_TIME if home.was_moved else 0))
+        with suppress(VolumeError):  # stopped containers refer to the volume, which is empty now
+            await self.engine.remove(home.name)
+
+    def _put_in_place(self, disk: Disk, step: Step, home: VolumeHome) -> None:
+        if step is Step.INSTALL:
+            disk.install(home.name, home.origin, Marker.of(home), self._clock.now())
+            return
+        if step is Step.RENEW:
+            disk.set_aside(home.name, self._clock.now())
+        disk.mark(home.name, Marker.of(home))
+
+
+def _check_plain(volume: EngineVolume | None) -> None:
+    if volume is not None and volume.options:
+        raise VolumeError(
+            f"volume {volume.name} has a driver or driver options on this node, so pyswarm cannot manage its data; "
+            "remove it there with `docker volume rm`, or give it the label pyswarm.volume.placement=any"
+        )

@@ -43,7 +43,7 @@ def _bar(job: Json) -> list[Line]:
     if not total:
         return []
     copied = min(job["Copied"], total)
-    text = f"{format_size(copied)} of {format_size(total)}"
+    text = f"{format_size(copied)}/{format_size(total)}"
     return [Line("copied", text, copied, total, logged=f"{copied * 10 // total * 10}%")]
 
 

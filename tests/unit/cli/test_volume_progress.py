@@ -37,7 +37,7 @@ def test_log_of_a_move_has_each_step_and_each_tenth_once():
 def test_bar_of_a_move_fits_on_80_columns():
     state = moving("copying", Copied=1001 * MIB // 2, Total=1001 * MIB)
     shown = Bars(80).text_of(transfer_report(state, state).lines)
-    assert f"copied: 500.5MiB of 1001MiB [{'=' * 25}>" in shown
+    assert f"copied: 500.5MiB/1001MiB [{'=' * 25}>" in shown
 
 
 @pytest.mark.parametrize(

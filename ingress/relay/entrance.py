@@ -11,6 +11,7 @@ from functools import partial
 from core.errors import PermissionDenied
 from core.sources import source_of_address
 from ingress.plan import UDP_SUFFIX, ExportKey
+from ingress.relay.arrival import Arrival
 from ingress.relay.capacity import SourceCapacity
 from ingress.relay.datagrams import DatagramLeg
 from ingress.relay.leg import join
@@ -32,7 +33,9 @@ MAX_HANDSHAKES_PER_SOURCE = 32
 class Entrance:
     """Only nodes of the cluster may connect, and only to containers with published ports."""
 
-    def __init__(self, resources: Resources, budget: Budget, report: Callable[..., None]) -> None:
+    def __init__(self, resources: Resources, budget: Budget, report: Callable[..., None], bulk_socket: str) -> None:
+        """Connections for bulk data are passed to the daemon through the Unix socket `bulk_socket`."""
+        self._bulk_socket = bulk_socket
         self._resources = resources
         self._budget = budget
         self._report = report
@@ -95,15 +98,25 @@ class Entrance:
         except OSError:  # the peer has disconnected
             sock.close()
             return
-        tls = self._tls
-        if tls is None or not self._handshakes.admit(source):
+        if self._tls is None or not self._handshakes.admit(source):
             sock.close()
+            return
+        Arrival(self._resources.loop, sock, self._bulk_socket, partial(self._arrived, source))
+
+    def _arrived(self, source: str, sock: socket.socket | None, is_refused: bool) -> None:
+        tls = self._tls
+        assert tls is not None
+        if sock is None:
+            self._handshakes.release(source)
+            self._resources.counters.refused_peers += is_refused
             return
         tune_for_relays(sock)
         identify, ended = partial(self._identify, tls, source), partial(self._ended, source)
         mux = Mux(self._resources.loop, self._budget, identify, ended, self._serve)
         mux.attach(SecureSocket(self._resources.loop, sock, tls.server(), mux))
         self._connections.add(mux)
+        if self._listener is None:  # the relay has begun to stop since the peer connected
+            mux.retire()
 
     def _identify(self, tls: Tls, source: str, connection: ssl.SSLObject) -> Peer:
         peer = tls.peer(connection)

@@ -9,6 +9,7 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
+from core import bulk
 from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument
 from core.model import Protocol as Transport
@@ -52,7 +53,7 @@ class Relay:
         self._peers = Peers(self.loop, settings.relay_port, budget, self._log)
         self._inherited = inherited_sockets(sockets)
         self._resources = Resources(self.loop, self._peers, capacity, self._counters, self._inherited)
-        self._entrance = Entrance(self._resources, budget, self._log)
+        self._entrance = Entrance(self._resources, budget, self._log, bulk.socket_path(path))
         self._services: dict[int, Service] = {}
         self._udp_ports: dict[int, UdpPort] = {}
         self._names = NameServer(self.loop, self._send_name_errors, settings.names_port)

@@ -4,13 +4,14 @@ import hashlib
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from enum import StrEnum
 from typing import TypeVar
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
+from core.model import Mount, TaskSpec
 from core.units import parse_duration
 
 SINCE = 5
@@ -106,6 +107,18 @@ def is_name(text: str) -> bool:
 def own_labels(labels: Mapping[str, str]) -> dict[str, str]:
     """Return the labels that are settings."""
     return {key: value for key, value in labels.items() if key.startswith(PREFIX)}
+
+
+def without_volume_settings(spec: TaskSpec) -> TaskSpec:
+    """Return `spec` without the labels that are settings of volumes. A change of these labels restarts no task."""
+
+    def plain(mount: Mount) -> Mount:
+        if mount.volume is None:
+            return mount
+        labels = {key: value for key, value in mount.volume.labels.items() if not key.startswith(PREFIX)}
+        return replace(mount, volume=replace(mount.volume, labels=labels))
+
+    return replace(spec, container=replace(spec.container, mounts=tuple(map(plain, spec.container.mounts))))
 
 
 def check_labels(labels: Mapping[str, str]) -> None:

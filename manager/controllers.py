@@ -20,6 +20,8 @@ from manager.orchestrator import (
     VersionReaper,
 )
 from manager.scheduler import Scheduler
+from manager.volumes.keeper import VolumeKeeper
+from manager.volumes.placement import VolumePlacement
 
 
 def new_controllers(ids: IdSource, is_suspect: Callable[[str], bool]) -> Sequence[Controller]:
@@ -28,6 +30,7 @@ def new_controllers(ids: IdSource, is_suspect: Callable[[str], bool]) -> Sequenc
         Orphans(),
         RootRotator(),
         ConstraintEnforcer(),
+        VolumeKeeper(ids),
         ReplicatedOrchestrator(ids),
         GlobalOrchestrator(ids),
         JobOrchestrator(ids),
@@ -36,7 +39,7 @@ def new_controllers(ids: IdSource, is_suspect: Callable[[str], bool]) -> Sequenc
         Starter(),
         StartOrder(),
         Allocator(),
-        Scheduler(is_suspect),
+        Scheduler(is_suspect, homes=VolumePlacement(ids)),
         Reaper(),
         VersionReaper(),
     )

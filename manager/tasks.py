@@ -9,12 +9,15 @@ from functools import lru_cache
 from core.defaults import without_defaults
 from core.ids import IdSource
 from core.model import Availability, Node, NodeState, Placement, Service, Task, TaskSpec, TaskState, TaskStatus
+from core.volumes import without_volume_settings
 from manager.scheduler.constraint import matches, parse_constraints
 from manager.scheduler.scheduler import NEVER_PLACED
 from manager.store import Event, EventKind, Transaction, View, slot_of
 
 _LATER = 2**63
 """Stands for the creation time of a task that is not stored yet."""
+UNMET_CONSTRAINTS = "assigned node no longer meets constraints"
+LOST_RESOURCES = "assigned node no longer has the reserved resources"
 _BY_ITSELF = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
@@ -33,6 +36,11 @@ def is_live(task: Task) -> bool:
 def ended_by_itself(task: Task) -> bool:
     """Return false if a manager stopped the task, or if its node was lost."""
     return task.status.state in _BY_ITSELF
+
+
+def was_evicted(task: Task) -> bool:
+    """Return whether a manager has rejected the task. Its container may still run."""
+    return task.status.state is TaskState.REJECTED and task.status.message in (UNMET_CONSTRAINTS, LOST_RESOURCES)
 
 
 def was_placed(task: Task) -> bool:
@@ -75,8 +83,8 @@ def satisfies(node: Node, spec: TaskSpec) -> bool:
 def is_dirty(view: View, task: Task, service: Service) -> bool:
     """Return whether `task` must be replaced to match the current spec of `service`.
 
-    A task is kept if the specs differ only in registry credentials, in explicit default values, or in constraints that
-    the task's node satisfies.
+    A task is kept if the specs differ only in registry credentials, in explicit default values, in the settings of
+    volumes, or in constraints that the task's node satisfies.
     """
     if task.spec_version == service.spec_version:
         return False
@@ -114,7 +122,9 @@ class _Pair:
 
 @lru_cache(maxsize=256)
 def _compare(pair: _Pair) -> _Difference:
-    one, other = (_without_credentials(without_defaults(spec)) for spec in (pair.one, pair.other))
+    one, other = (
+        without_defaults(_without_credentials(without_volume_settings(spec))) for spec in (pair.one, pair.other)
+    )
     if one == other:
         return _Difference.NONE
     return _Difference.CONSTRAINTS if _without_constraints(one) == _without_constraints(other) else _Difference.MORE
@@ -187,6 +197,18 @@ def new_task(service: Service, slot: int, node_id: str, ids: IdSource, now: int,
         status=TaskStatus(now, TaskState.NEW, "created"),
         desired_state=desired,
         job_iteration=iteration_of(service),
+    )
+
+
+def example_task(service: Service) -> Task:
+    """Return an example of the service's next task, which has no node yet."""
+    endpoint = service.spec.endpoint
+    return Task(
+        service_id=service.id,
+        service_name=service.spec.name,
+        spec=service.spec.task,
+        ports=endpoint.ports if endpoint else (),
+        status=TaskStatus(state=TaskState.PENDING),
     )
 
 

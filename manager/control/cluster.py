@@ -37,6 +37,7 @@ def update_cluster(tx: Transaction, version: int, spec: ClusterSpec, rotations: 
     cluster = read_cluster(tx)
     if cluster.meta.version != version:
         raise OutOfSequence
+    spec = replace(spec, volume_placement=spec.volume_placement or cluster.spec.volume_placement)  # Docker omits it
     forced = spec.force_rotate != cluster.spec.force_rotate
     cluster = rotate_tokens(replace(cluster, spec=spec), worker=rotations.worker_token, manager=rotations.manager_token)
     tx.update(_with_root(with_unlock_key(cluster, rotate=rotations.unlock_key), rotations, forced, now))

@@ -2,7 +2,8 @@
 
 from typing import NamedTuple
 
-from core.model import Service, ServiceMode, Task, TaskState
+from core.model import Node, Service, ServiceMode, Task, TaskState
+from manager.orchestrator.restart import may_still_run
 from manager.store import Commit, Store, View
 from manager.tasks import is_wanted, iteration_of, replicas_of
 
@@ -19,25 +20,27 @@ class TaskCounts(NamedTuple):
 def count_tasks(view: View, service: Service) -> TaskCounts:
     tasks = view.tasks_of_service(service.id)
     if service.spec.mode.is_job:
-        return _count_job(service, [task for task in tasks if task.job_iteration == iteration_of(service)])
+        return _count_job(view, service, [task for task in tasks if task.job_iteration == iteration_of(service)])
     wanted = [task for task in tasks if is_wanted(task)]
     desired = len(wanted) if service.spec.mode is ServiceMode.GLOBAL else replicas_of(service)
-    return TaskCounts(_running(wanted), desired)
+    return TaskCounts(_running(view, wanted), desired)
 
 
-def _count_job(service: Service, tasks: list[Task]) -> TaskCounts:
+def _count_job(view: View, service: Service, tasks: list[Task]) -> TaskCounts:
     completed = sum(task.status.state is TaskState.COMPLETE for task in tasks)
     unfinished = [task for task in tasks if is_wanted(task) and task.status.state is not TaskState.COMPLETE]
     desired = len(unfinished) if service.spec.mode is ServiceMode.GLOBAL_JOB else service.spec.concurrency
-    return TaskCounts(_running(unfinished), desired, completed)
+    return TaskCounts(_running(view, unfinished), desired, completed)
 
 
-def _running(tasks: list[Task]) -> int:
-    return sum(task.status.state is TaskState.RUNNING for task in tasks)
+def _running(view: View, tasks: list[Task]) -> int:
+    """Count the running tasks. A pinned task keeps its state while its node is down, but does not count."""
+    running = (task for task in tasks if task.status.state is TaskState.RUNNING)
+    return sum(not task.volumes or may_still_run(view, task) for task in running)
 
 
 class KnownCounts:
-    """A cache of the counts. A change of a service or its tasks invalidates the service's counts."""
+    """A cache of the counts. A change of a service, its tasks or their nodes invalidates the service's counts."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -58,3 +61,7 @@ class KnownCounts:
                 self._known.pop(event.object.service_id, None)
             elif isinstance(event.object, Service):
                 self._known.pop(event.object.id, None)
+            elif isinstance(event.object, Node):
+                for task in self._store.tasks_of_node(event.object.id):
+                    if task.volumes:
+                        self._known.pop(task.service_id, None)

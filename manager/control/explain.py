@@ -16,7 +16,6 @@ from core.model import (
     ServiceSpec,
     Task,
     TaskState,
-    TaskStatus,
 )
 from core.records import dataclass
 from core.words import agreeing
@@ -34,8 +33,9 @@ from manager.control.remedies import (
 from manager.controllers import new_controllers
 from manager.scheduler.verdicts import could_replace, verdicts
 from manager.store import Transaction
-from manager.tasks import is_dead, is_live, neighbours
+from manager.tasks import example_task, is_dead, is_live, neighbours
 from manager.turns import Turns
+from manager.volumes import problems
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +64,7 @@ def explain_service(scratch: Scratch, service: Service) -> Explanation:
             describe(failed, scratch.now) if failed else "",
             not_restarted(scratch.tx, service, scratch.now),
             _unserved(service, len(unserved)),
+            *problems.progress_in(scratch.tx, service),
         )
         if part
     )
@@ -79,8 +80,9 @@ def explain_service(scratch: Scratch, service: Service) -> Explanation:
                 (unserved.get(verdict.node_id, ""), unconnected.get(verdict.node_id, "")),
                 scratch.now,
             )
-            for verdict in _verdicts(scratch, waiting[0] if waiting else _next_task(service))
+            for verdict in _verdicts(scratch, waiting[0] if waiting else example_task(service))
         ),
+        volumes=tuple(problems.of_service(scratch.tx, service, scratch.now)),
     )
 
 
@@ -112,6 +114,7 @@ def explain_task(scratch: Scratch, task: Task) -> Explanation:
         waiting=int(is_waiting),
         message=message,
         nodes=tuple(verdict for verdict in found if task.node_id in ("", verdict.node_id)),
+        volumes=tuple(problems.of_task(scratch.tx, task, scratch.now)) if is_live(task) else (),
     )
 
 
@@ -132,7 +135,7 @@ def dry_run(scratch: Scratch, service_id: str, spec: ServiceSpec, ids: IdSource)
     tasks = list(tx.tasks_of_service(service_id))
     waiting = [task for task in tasks if _is_waiting(task)]
     planned = Counter(task.node_id for task in tasks if not _is_waiting(task))
-    found = _verdicts(scratch, waiting[0] if waiting else _next_task(service))
+    found = _verdicts(scratch, waiting[0] if waiting else example_task(service))
     return Explanation(
         service_name=spec.name,
         waiting=len(waiting),
@@ -206,18 +209,6 @@ def _unserved(service: Service, nodes: int) -> str:
 
 def _is_waiting(task: Task) -> bool:
     return task.status.state < TaskState.ASSIGNED
-
-
-def _next_task(service: Service) -> Task:
-    """Return an example of the service's next task, which has no node yet."""
-    endpoint = service.spec.endpoint
-    return Task(
-        service_id=service.id,
-        service_name=service.spec.name,
-        spec=service.spec.task,
-        ports=endpoint.ports if endpoint else (),
-        status=TaskStatus(state=TaskState.PENDING),
-    )
 
 
 def _summary(service: Service, waiting: Collection[Task], total: int, planned: bool = False) -> str:

@@ -5,10 +5,15 @@ from dataclasses import replace
 
 from core.errors import FailedPrecondition, NotFound, OutOfSequence
 from core.model import ManagerStatus, Node, NodeSpec, NodeState, Reachability, Role, TaskState, TaskStatus
+from core.words import shortened
 from manager.ca.cluster import with_removed_node
 from manager.control.lookup import find_node
 from manager.store import Transaction, View
+from manager.volumes.problems import homed_on
 from raft import Member
+
+_LONGEST_LIST = 300
+"""In bytes."""
 
 
 def with_manager_status(node: Node, member: Member | None) -> Node:
@@ -60,8 +65,8 @@ def check_demotion(view: View, node_id: str, members: Sequence[Member]) -> None:
 def remove_node(tx: Transaction, ref: str, force: bool, members: Sequence[Member], now: int) -> None:
     """Remove a node. Its certificates are refused from now on, and its running tasks become orphaned.
 
-    Raise FailedPrecondition for a manager, and for a ready node unless `force` is set. A manager that failed to join
-    has no description, and can be removed.
+    Raise FailedPrecondition for a manager, and unless `force` is set, for a ready node and the home of a volume. A
+    manager that failed to join has no description, and can be removed.
     """
     node = find_node(tx, ref)
     is_member = any(member.node_id == node.id for member in members)
@@ -72,6 +77,11 @@ def remove_node(tx: Transaction, ref: str, force: bool, members: Sequence[Member
         )
     if node.status.state is NodeState.READY and not force:
         raise FailedPrecondition(f"node {node.id} is not down and can't be removed")
+    if (volumes := homed_on(tx, node.id)) and not force:
+        names = shortened(", ".join(sorted(volume.spec.name for volume in volumes)), _LONGEST_LIST)
+        raise FailedPrecondition(
+            f"node {ref} has the data of these volumes: {names}. Move, restore or forget them first, or add --force"
+        )
     forget_node(tx, node, now)
 
 

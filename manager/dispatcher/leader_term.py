@@ -21,7 +21,9 @@ from core.model import (
     Role,
     Task,
     TaskState,
+    VolumeOrders,
 )
+from core.volumes import HOMES, SINCE
 from identity.model import NodeIdentity
 from manager.dispatcher import nodes
 from manager.dispatcher.acks import GRACE, AckTimer
@@ -34,11 +36,15 @@ from manager.dispatcher.network_sync import NetworkSync
 from manager.dispatcher.nodes import RegistrationLimit
 from manager.dispatcher.reports import read_report
 from manager.dispatcher.session import AgentSession
+from manager.dispatcher.volumes import concerned_nodes, read_volumes, with_volumes
 from manager.dispatcher.wake_queue import WakeQueue
 from manager.dispatcher.writes import OBJECT_SIZE, NodeWriter, ReportWriter, WriteQueue
 from manager.outdated import unsupported_ports
 from manager.replicator import Replicator
 from manager.store import Commit, Event, EventKind, Store
+from manager.store.level import level_of
+from manager.volumes.homes import has_feature
+from manager.volumes.orders import orders_for
 from proto import dispatcher_pb2 as pb
 from raft import Member
 
@@ -81,6 +87,7 @@ class LeaderTerm:
         self._certificates = NodeWriter(store, self._writes)
         self._port_errors = NodeWriter(store, self._writes)
         self._network_errors = NodeWriter(store, self._writes)
+        self._volumes = NodeWriter(store, self._writes)
         self._states = NodeWriter(store, self._writes)
         self._cluster = cluster_info(store, members(), timeout_factor)
         self.liveness = Liveness(self._cluster.heartbeat_period)
@@ -180,6 +187,8 @@ class LeaderTerm:
                 self._receive_network_ack(session.node_id, decode(NetworkAck, message.network_ack))
             case "certificate":
                 self._receive_certificate(session.node_id, message.certificate)
+            case "volumes":
+                self._volumes.update(session.node_id, partial(with_volumes, report=read_volumes(message.volumes)))
             case "register":
                 raise InvalidArgument("this session is already registered: open a new session")
 
@@ -188,6 +197,13 @@ class LeaderTerm:
             self._hold.add(session.node_id)
             return []
         return session.assignments.next(self._store, self._is_released, self.networks.is_connected)
+
+    def next_volumes(self, session: AgentSession) -> VolumeOrders | None:
+        """Return None if the node or the cluster is too old for volumes."""
+        node = self._store.node(session.node_id)
+        if node is None or not has_feature(node, HOMES) or level_of(self._store) < SINCE:
+            return None
+        return orders_for(self._store, node.id)
 
     def next_ports(self, session: AgentSession) -> pb.DispatcherMessage | None:
         """Return the changes of the published ports since the last call."""
@@ -253,7 +269,11 @@ class LeaderTerm:
             if isinstance(item, Task):
                 if item.node_id in self._sessions:
                     self._sessions[item.node_id].touch(item.id)
-            elif isinstance(item, Node):
+                continue
+            for node_id in concerned_nodes(self._store, event):
+                if node_id in self._sessions:
+                    self._sessions[node_id].send_volumes()
+            if isinstance(item, Node):
                 self._node_changed(event, item)
                 cluster_changed = cluster_changed or event.kind is not EventKind.UPDATE
             else:

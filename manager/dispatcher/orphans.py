@@ -6,6 +6,7 @@ from dataclasses import replace
 from core.clock import SECOND
 from core.model import AttachedContainer, Node, NodeState, Task, TaskState
 from manager.store import Event, EventKind, Transaction
+from manager.volumes.binding import must_be_replaced
 from manager.worklist import Alarms
 
 LIMIT = 24 * 3600 * SECOND
@@ -17,7 +18,8 @@ MAX_WRITES = 200
 class Orphans:
     """Implements `manager.orchestrator.Controller`.
 
-    After a change of leader, `LIMIT` is counted from the last change of the node object.
+    A task that waits for the node because of its volume is not marked. After a change of leader,
+    `LIMIT` is counted from the last change of the node object.
     """
 
     def __init__(self) -> None:
@@ -41,7 +43,7 @@ class Orphans:
             if left < 0:
                 self._down.set(node_id, now)
                 continue
-            tasks = [task for task in tx.tasks_of_node(node_id) if _may_still_run(task)]
+            tasks = [task for task in tx.tasks_of_node(node_id) if _may_still_run(task) and must_be_replaced(tx, task)]
             _orphan(tx, tasks[:left], now)
             left -= len(tasks)
             _forget_containers(tx, node_id)

@@ -5,9 +5,10 @@ from collections.abc import AsyncIterator, Iterator
 from hashlib import sha256
 from typing import Protocol
 
+from core.codec import encode
 from core.errors import PyswarmError
 from core.following import combined
-from core.model import Role
+from core.model import Role, VolumeOrders
 from manager.dispatcher.assignments import NodeAssignments
 from manager.dispatcher.inbox import StatusInbox
 from manager.dispatcher.ingress_state import NodePorts
@@ -21,6 +22,7 @@ class Source(Protocol):
     """Provides the content of messages at the moment when they are sent."""
 
     def next_networks(self, session: "AgentSession") -> list[bytes]: ...
+    def next_volumes(self, session: "AgentSession") -> VolumeOrders | None: ...
     def next_assignments(self, session: "AgentSession") -> list[pb.Assignments]: ...
     def next_ports(self, session: "AgentSession") -> pb.DispatcherMessage | None: ...
 
@@ -51,6 +53,8 @@ class AgentSession:
         self._ack: int | None = None
         self._assignments_due = True
         self._networks_due = True
+        self._volumes_due = True
+        self._sent_volumes: VolumeOrders | None = None
         self.ports = NodePorts()
         self._ports_due = True
         self.accepts_streams = False
@@ -79,6 +83,11 @@ class AgentSession:
         """Send what has changed in the node's networks. Set `is_broadcast` for changes of the ingress network."""
         self._networks_due = True
         self._wake(is_broadcast)
+
+    def send_volumes(self) -> None:
+        """Send the orders about volumes if they have changed."""
+        self._volumes_due = True
+        self._wake()
 
     def send_ports(self) -> None:
         """Send what has changed in the published ports.
@@ -153,6 +162,12 @@ class AgentSession:
             self._networks_due = False
             for update in source.next_networks(self):
                 yield pb.DispatcherMessage(networks=update)
+        while self._volumes_due:  # orders that change meanwhile must also arrive before the tasks that need them
+            self._volumes_due = False
+            orders = source.next_volumes(self)
+            if orders is not None and orders != self._sent_volumes:
+                self._sent_volumes = orders
+                yield pb.DispatcherMessage(volumes=encode(orders))
         if self._assignments_due:
             self._assignments_due = False
             for assignments in source.next_assignments(self):

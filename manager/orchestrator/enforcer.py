@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from core.model import Node, Resources, Task, TaskState
 from manager.store import Event, EventKind, Transaction
-from manager.tasks import in_order, is_live, is_usable, satisfies
+from manager.tasks import LOST_RESOURCES, UNMET_CONSTRAINTS, in_order, is_live, is_usable, satisfies
 from manager.worklist import Worklist
 
 MAX_CHECKS = 1_000
@@ -49,9 +49,9 @@ class ConstraintEnforcer:
             if task.status.state < TaskState.ASSIGNED:
                 continue
             if not _is_allowed(tx, node, task):
-                _reject(tx, task, "assigned node no longer meets constraints", now)
+                _reject(tx, task, UNMET_CONSTRAINTS, now)
             elif not free.reserve(task):
-                _reject(tx, task, "assigned node no longer has the reserved resources", now)
+                _reject(tx, task, LOST_RESOURCES, now)
         return len(tasks)
 
 

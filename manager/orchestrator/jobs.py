@@ -24,6 +24,7 @@ from manager.tasks import (
     spec_changed,
     want,
 )
+from manager.volumes.binding import must_be_replaced
 from manager.worklist import Alarms, Worklist
 
 MAX_WRITES = 200
@@ -154,7 +155,7 @@ class JobOrchestrator:
         elif is_global:
             if must_leave(node) or node is None or not satisfies(node, service.spec.task):
                 want(tx, task, TaskState.SHUTDOWN)
-        elif task.node_id and must_leave(node):
+        elif must_be_replaced(tx, task):
             replace_task(tx, service, task, self._ids, now)
 
     def _begin(self, tx: Transaction, service_id: str, limit: int, now: int) -> None:

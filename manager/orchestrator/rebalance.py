@@ -17,6 +17,7 @@ from manager.orchestrator.layout import Layout, Loads
 from manager.orchestrator.update_status import is_unfinished
 from manager.store import Event, EventKind, Slot, Transaction, slot_of
 from manager.tasks import ended_by_itself, in_order, is_live, new_task, node_changed, want
+from manager.volumes.binding import bindings_of
 from manager.worklist import Alarms, Worklist
 
 PROGRESS_LIMIT = 600 * SECOND
@@ -30,7 +31,7 @@ class _Run:
         self.moves: dict[Slot, tuple[Task, Task]] = {}
         """The old and the new task of each slot that is being moved."""
         self.unsettled: set[Slot] = set()
-        """Slots whose only live task does not run yet."""
+        """Slots without bound volumes whose only live task does not run yet."""
         self.touched: Worklist[Slot] = Worklist(tx.slots(service.id))
 
     def update_slot(self, tx: Transaction, service: Service, slot: Slot) -> None:
@@ -46,8 +47,8 @@ class _Run:
             self.layout.put(slot, live[-1].node_id, former=live[0].node_id)
         else:
             runs = live[0].status.state is TaskState.RUNNING
-            self.layout.put(slot, live[0].node_id, movable=runs)
-            if not runs:
+            self.layout.put(slot, live[0].node_id, movable=runs and not live[0].volumes)
+            if not runs and not bindings_of(tx, service, slot):
                 self.unsettled.add(slot)
 
 

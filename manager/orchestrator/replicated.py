@@ -4,13 +4,13 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import field
 from heapq import heapify, heappop, heapreplace
-from itertools import count, islice
+from itertools import chain, count, islice
 
 from core.ids import IdSource
 from core.model import Node, Service, ServiceMode, Task, TaskState
 from core.records import dataclass
 from manager.orchestrator.restart import is_filled, replace_task, restart
-from manager.store import Event, EventKind, Transaction
+from manager.store import Event, EventKind, Transaction, View
 from manager.tasks import (
     is_dead,
     is_live,
@@ -21,6 +21,7 @@ from manager.tasks import (
     spec_changed,
     want,
 )
+from manager.volumes.binding import can_bind, has_slot_volumes, must_be_replaced, own_slots
 from manager.worklist import Alarms, Worklist
 
 MAX_WRITES = 200
@@ -101,7 +102,7 @@ class ReplicatedOrchestrator:
             time = restart(tx, service, task, self._ids, now)
             if time is not None:
                 self._alarms.set(task.id, time)
-        elif task.node_id and must_leave(tx.node(task.node_id)):
+        elif must_be_replaced(tx, task):
             replace_task(tx, service, task, self._ids, now)
 
     def _make_plan(self, tx: Transaction, service_id: str, now: int) -> int:
@@ -116,7 +117,7 @@ class ReplicatedOrchestrator:
         filled = {slot for slot, tasks in slots.items() if is_filled(tx, service, tasks, now)}
         replicas = replicas_of(service)
         if len(filled) > replicas:
-            surplus = islice(_scale_down_order(filled, slots), len(filled) - replicas)
+            surplus = islice(_removal_order(tx, service, filled, slots), len(filled) - replicas)
             self._plans[service_id] = _Plan(surplus=deque(surplus))
         elif len(filled) < replicas:
             free = (slot for slot in count(1) if slot not in filled)
@@ -144,8 +145,20 @@ class ReplicatedOrchestrator:
             del self._plans[service_id]
 
 
+def _removal_order(view: View, service: Service, filled: set[int], slots: dict[int, Sequence[Task]]) -> Iterator[int]:
+    """Yield slots in the order in which scaling down removes them.
+
+    If each slot has a volume, the highest slots come first, because scaling up fills the lowest free slots. A slot that
+    keeps the volume of the former single replica comes last.
+    """
+    if has_slot_volumes(view, service):
+        return iter(sorted(filled, reverse=True))
+    kept = own_slots(view, service) & filled if can_bind(view, service) else set()
+    return chain(_scale_down_order(filled - kept, slots), sorted(kept, reverse=True))
+
+
 def _scale_down_order(filled: set[int], slots: dict[int, Sequence[Task]]) -> Iterator[int]:
-    """Yield slots in the order in which scaling down removes them. This order keeps the service evenly spread.
+    """Yield slots to remove, in an order that keeps the service evenly spread.
 
     Slots without a node come first. Then each slot is taken from the node with the most replicas. On a node, slots
     whose task does not run come first, then those with the highest numbers.

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from core.model import Node, NodeState, Task, TaskState
-from manager.orchestrator.restart import start_time
+from manager.orchestrator.restart import may_still_run, start_time
 from manager.store import Event, EventKind, Transaction
 from manager.tasks import goal_of, is_dead, is_live, is_wanted, neighbours
 from manager.worklist import Alarms, Worklist
@@ -66,8 +66,15 @@ class Starter:
 
 
 def _has_predecessor(tx: Transaction, task: Task) -> bool:
-    """Return whether another task of the slot should still run."""
-    return any(is_live(other) and other.desired_state > TaskState.READY for other in neighbours(tx, task))
+    """Return whether another task of the slot should still run, or may still write to a bound volume."""
+    return any(
+        other.desired_state > TaskState.READY if is_live(other) else _may_write(tx, other)
+        for other in neighbours(tx, task)
+    )
+
+
+def _may_write(tx: Transaction, task: Task) -> bool:
+    return any(not claim.is_shared for claim in task.volumes) and may_still_run(tx, task)
 
 
 def _is_held(task: Task) -> bool:

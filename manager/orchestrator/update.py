@@ -127,7 +127,7 @@ class UpdateSupervisor:
     def _update_slot(self, tx: Transaction, service_id: str, slot: Slot, now: int) -> None:
         rollout, service = self._rollouts.get(service_id), tx.service(service_id)
         if rollout is not None and service is not None and rollout.version == service.spec_version:
-            rollout.update(tx, service, slot, config_of(service), now)
+            rollout.update(tx, service, slot, config_of(tx, service), now)
             self._changed.add(service_id)
 
     def _scan(self, tx: Transaction, now: int) -> None:
@@ -155,7 +155,7 @@ class UpdateSupervisor:
         rollout, service = self._rollouts.get(service_id), tx.service(service_id)
         if rollout is None or service is None:
             return
-        state, config = state_of(service), config_of(service)
+        state, config = state_of(service), config_of(tx, service)
         rolling = state in ROLLING
         failed = rollout.failure(config) if rolling and config.failure_action is not FailureAction.CONTINUE else None
         if state in HALTED and rollout.overlapping:
@@ -174,7 +174,7 @@ class UpdateSupervisor:
             del self._rollouts[service_id]
 
     def _replace_dirty(self, tx: Transaction, service: Service, rollout: Rollout, limit: int, now: int) -> None:
-        config = config_of(service)
+        config = config_of(tx, service)
         capacity = rollout.capacity(config)
         while rollout.dirty:
             slot = rollout.next_dirty() if capacity > 0 else rollout.next_exchange(tx, service, config)

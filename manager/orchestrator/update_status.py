@@ -2,10 +2,11 @@
 
 from dataclasses import replace
 
-from core.model import FailureAction, Service, ServiceSpec, UpdateConfig, UpdateState, UpdateStatus
+from core.model import FailureAction, Service, ServiceSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus
 from core.model.dependencies import key_of, name_of, noun_of, references_of
 from manager.store import Transaction, View
 from manager.tasks import is_dirty, is_wanted
+from manager.volumes.binding import exclusive_volumes
 
 ROLLING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 HALTED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
@@ -32,8 +33,12 @@ def is_under_way(view: View, service: Service) -> bool:
     return any(is_wanted(task) and is_dirty(view, task, service) for task in view.tasks_of_service(service.id))
 
 
-def config_of(service: Service) -> UpdateConfig:
-    return (service.spec.rollback if state_of(service) in _ROLLBACK else service.spec.update) or UpdateConfig()
+def config_of(view: View, service: Service) -> UpdateConfig:
+    """Return the settings of the update or rollback. With a volume for one writer, the order is always stop-first."""
+    config = (service.spec.rollback if state_of(service) in _ROLLBACK else service.spec.update) or UpdateConfig()
+    if config.order is UpdateOrder.START_FIRST and exclusive_volumes(view, service):
+        return replace(config, order=UpdateOrder.STOP_FIRST)
+    return config
 
 
 def begin(tx: Transaction, service: Service, now: int) -> Service:
@@ -62,7 +67,7 @@ def fail(tx: Transaction, service: Service, failure: str, now: int) -> None:
     `due to failure or early termination of task ID`."""
     if state_of(service) in _ROLLBACK:
         _pause(tx, service, UpdateState.ROLLBACK_PAUSED, f"rollback paused {failure}")
-    elif config_of(service).failure_action is FailureAction.ROLLBACK and service.previous_spec is not None:
+    elif config_of(tx, service).failure_action is FailureAction.ROLLBACK and service.previous_spec is not None:
         if missing := _missing_dependencies(tx, service.previous_spec):
             reason = f"; not rolled back, because the previous spec uses objects that no longer exist: {missing}"
             _pause(tx, service, UpdateState.PAUSED, f"update paused {failure}{reason}")

@@ -82,14 +82,15 @@ def _covers(wanted: Platform, found: Platform) -> bool:
     return wanted.os in ("", found.os) and wanted.architecture in ("", found.architecture)
 
 
+READY = Filter(
+    name="ready",
+    concerns=lambda wanted: True,
+    accepts=lambda wanted, node: node.usable and not node.suspect,
+    objection="{nodes} not available for new tasks",
+    advise=advice.on_readiness,
+)
 FILTERS = (
-    Filter(
-        name="ready",
-        concerns=lambda wanted: True,
-        accepts=lambda wanted, node: node.usable and not node.suspect,
-        objection="{nodes} not available for new tasks",
-        advise=advice.on_readiness,
-    ),
+    READY,
     Filter(
         name="resources",
         concerns=lambda wanted: bool(wanted.nano_cpus or wanted.memory_bytes or wanted.generic),

@@ -127,9 +127,13 @@ class Queue:
         key = key_of(task)
         group = self._groups.get(key)
         if group is None:
-            group = self._groups[key] = Group(key, self._cache.of(task), _preferences_of(task))
+            group = self._groups[key] = self.group_for(task)
         if group.add(task.id):
             self._activate(group)
+
+    def group_for(self, task: Task) -> Group:
+        """Return an empty group for tasks like `task`. It is not in the queue."""
+        return Group(key_of(task), self._cache.of(task), _preferences_of(task))
 
     def discard(self, task: Task) -> None:
         group = self._groups.get(key_of(task))

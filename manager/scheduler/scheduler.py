@@ -6,8 +6,10 @@ from functools import partial
 from itertools import islice
 
 from core.clock import SECOND
-from core.model import Network, Node, Service, Task, TaskState, TaskStatus
+from core.model import Cluster, Network, Node, Service, Task, TaskState, TaskStatus, Volume, VolumeClaim
+from manager.scheduler.bound import BoundTasks, Homes, Route
 from manager.scheduler.failures import Failures
+from manager.scheduler.filters import READY, filters_for, objection_of
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.nodes import Nodes
 from manager.scheduler.pool import Pool
@@ -29,10 +31,13 @@ _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 class Scheduler:
     """Implements `manager.orchestrator.Controller`.
 
-    `is_suspect` returns whether the connection to a node is broken.
+    `is_suspect` returns whether the connection to a node is broken. Without `homes`, volumes are ignored.
     """
 
-    def __init__(self, is_suspect: Callable[[str], bool], max_tasks: int = MAX_TASKS) -> None:
+    def __init__(
+        self, is_suspect: Callable[[str], bool], max_tasks: int = MAX_TASKS, homes: Homes | None = None
+    ) -> None:
+        self._homes = homes
         self._is_suspect = is_suspect
         self._max_tasks = max_tasks
         self._unread: Iterator[str] = iter(())
@@ -58,8 +63,12 @@ class Scheduler:
         left = self._max_tasks - self._shut_down_unplaced(tx, now)
         if left <= 0:
             return now
-        for group in self._due():
-            left -= max(1, self._schedule(group, tx, now, left))
+        for item in self._due():
+            if isinstance(item, Group):
+                left -= max(1, self._schedule(item, tx, now, left))
+            else:
+                self._schedule_bound(item, tx, now)
+                left -= 1
             if left <= 0:
                 return now
         return self._next_wake_up(now)
@@ -70,6 +79,7 @@ class Scheduler:
         cache = RequirementsCache(self._features)
         self._nodes = Nodes(cache, self._is_suspect)
         self._queue = Queue(cache)
+        self._bound = BoundTasks()
         self._failures = Failures()
         self._unwanted: set[str] = set()
 
@@ -110,6 +120,8 @@ class Scheduler:
                 self._note_failure(item, now)
         elif isinstance(item, Service) and deleted:
             self._failures.forget(item.id)
+        elif isinstance(item, Volume | Service | Cluster):
+            self._bound.wake()
         elif isinstance(item, Network) and not deleted and (features := features_of(item.spec)):
             self._features[item.id] = features
 
@@ -122,7 +134,10 @@ class Scheduler:
             if task.desired_state is TaskState.SHUTDOWN:
                 self._unwanted.add(task.id)
         elif task.status.state is TaskState.PENDING:
-            self._queue.add(task)
+            if task.spec.container.mounts and self._homes is not None:
+                self._bound.due.add(task.id)
+            else:
+                self._queue.add(task)
 
     def _note_failure(self, task: Task, time: int) -> None:
         if task.slot:  # the scheduler does not choose the nodes of global services
@@ -138,16 +153,26 @@ class Scheduler:
                 closed += 1
         return closed
 
-    def _due(self) -> Iterator[Group]:
-        """Yield due groups of tasks, then waiting groups that may fit on a changed node."""
-        yield from self._queue.due()
-        while changes := self._nodes.drain_changes():
-            self._queue.wake(changes)
+    def _due(self) -> Iterator[Group | str]:
+        """Yield what is due, then what waits and may fit on a changed node: groups, and ids of tasks with mounts.
+
+        Tasks with mounts come first, because other tasks could take the room on their only node.
+        """
+        while True:
+            if self._bound.waiting and self._nodes.has_changes:
+                self._bound.wake()
+            while self._bound.due:
+                yield self._bound.due.pop()
             yield from self._queue.due()
+            changes = self._nodes.drain_changes()
+            if not changes and not self._bound.due:
+                return
+            self._queue.wake(changes)
 
     def _next_wake_up(self, now: int) -> int | None:
         """Return the time (ns) of the next step that is necessary even without an event."""
-        times = [now + SUSPECT_RETRY] if self._nodes.suspects and self._queue.has_waiting else []
+        has_waiting = self._queue.has_waiting or self._bound.waiting
+        times = [now + SUSPECT_RETRY] if self._nodes.suspects and has_waiting else []
         return min([*times, *self._queue.wake_times()], default=None)
 
     def _schedule(self, group: Group, tx: Transaction, now: int, limit: int) -> int:
@@ -168,6 +193,47 @@ class Scheduler:
         elif placed:
             self._queue.node_found(group)
         return placed
+
+    def _schedule_bound(self, task_id: str, tx: Transaction, now: int) -> None:
+        """Assign a task with bound volumes, or store why it waits. Pass any other task on to the queue."""
+        task, homes = tx.task(task_id), self._homes
+        self._bound.waiting.pop(task_id, None)
+        if task is None or homes is None or not _waits(task):
+            return
+        if not homes.concerns(tx, task):
+            self._queue.add(task)
+            return
+        group = self._queue.group_for(task)
+        found = self._node_for(homes, homes.route(tx, task, now), task, group, tx, now)
+        if isinstance(found, NodeInfo):
+            claims = homes.claim(tx, task, found.node, now)
+            self._nodes.place(_assign(tx, task, found, group, now, claims), found, group.requirements)
+            if self._bound.waiting:
+                self._bound.wake()  # waiting tasks may share a volume that has a new home
+            return
+        self._bound.waiting[task_id] = None
+        if task.status.err != found:
+            tx.change(task, status=replace(task.status, timestamp=now, err=found))
+
+    def _node_for(
+        self, homes: Homes, route: Route, task: Task, group: Group, tx: Transaction, now: int
+    ) -> NodeInfo | str:
+        """Return the node for a task with bound volumes, or the reason why the task waits."""
+        if route.reason:
+            return route.reason
+        if (home := self._nodes.get(route.node_id)) is not None:
+            self._refresh(home, tx)
+            filters = [item for item in filters_for(group.requirements) if item is not READY or home.suspect]
+            objection = objection_of(home, group.requirements, filters)
+            if objection is None:
+                return home
+            # A broken connection and tasks that are stopping are no reason to leave the data behind.
+            is_stopping = any(not claim.counts for claim in home.claims.values())
+            if not route.may_leave or home.suspect or (objection.follows_load and is_stopping):
+                return homes.explain(tx, task, home.node, "; ".join(objection.advise(group.requirements, home)))
+        faulty = self._faulty(group, now)
+        pool = self._pool(group, faulty, tx, 1)
+        return next(self._places(group, pool, faulty, tx, 1), None) or pool.explain()
 
     def _pool(self, group: Group, faulty: Collection[NodeInfo], tx: Transaction, wanted: int) -> Pool:
         """Return a pool that contains the best nodes for `wanted` tasks, or else all suitable nodes."""
@@ -240,17 +306,22 @@ class Scheduler:
         """Yield the tasks that still wait for a node, and remove all other tasks from the group."""
         for task_id in task_ids:
             task = tx.task(task_id)
-            if task is not None and key_of(task) == group.key and _waits(task):
-                yield task
-            else:
+            if task is None or key_of(task) != group.key or not _waits(task):
                 group.discard(task_id)
+            elif task.spec.container.mounts and self._homes is not None and self._homes.concerns(tx, task):
+                group.discard(task_id)  # one of its volumes was bound while it waited
+                self._bound.due.add(task_id)
+            else:
+                yield task
 
 
 def _waits(task: Task) -> bool:
     return task.status.state is TaskState.PENDING and task.desired_state < TaskState.SHUTDOWN
 
 
-def _assign(tx: Transaction, task: Task, info: NodeInfo, group: Group, now: int) -> Task:
+def _assign(
+    tx: Transaction, task: Task, info: NodeInfo, group: Group, now: int, claims: tuple[VolumeClaim, ...] = ()
+) -> Task:
     message = "scheduler assigned task to node"
     if task.node_id:
         message = "scheduler confirmed task can run on preassigned node"
@@ -260,4 +331,5 @@ def _assign(tx: Transaction, task: Task, info: NodeInfo, group: Group, now: int)
         node_id=info.id,
         status=TaskStatus(now, TaskState.ASSIGNED, message),
         generic=info.hand_out(wanted) if wanted else (),
+        volumes=claims,
     )

@@ -48,6 +48,12 @@ def could_replace(view: View, task: Task, other: Task, suspects: Collection[str]
     return not verdict.objections
 
 
+def objections_on(view: View, task: Task, node: Node) -> tuple[Objection, ...]:
+    """Return why the node cannot run `task` beside its present tasks."""
+    (verdict,) = _verdicts([node], view.tasks_of_node(node.id), (), task, special_features(view))
+    return verdict.objections
+
+
 def _verdict(info: NodeInfo, service_id: str, requirements: Requirements) -> NodeVerdict:
     objections = (
         Objection(item.name, tuple(item.advise(requirements, info)))

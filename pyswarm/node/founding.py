@@ -5,6 +5,7 @@ from dataclasses import replace
 from core.clock import WallClock
 from core.ids import new_id
 from core.model import NodeDescription, NodeStatus
+from core.volumes import Policy
 from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
 from manager.ca import first_manager, new_cluster
@@ -29,8 +30,9 @@ async def create_cluster(config: DaemonConfig, state: StateDir, request: InitReq
     address = own_address(config, state, membership)
     data_path_address(membership)
     now = WallClock().now()
+    spec = replace(request.spec, volume_placement=request.spec.volume_placement or Policy.PIN.value)
     cluster = replace(
-        new_cluster(now, new_id, request.spec),
+        new_cluster(now, new_id, spec),
         address_pools=request.address_pools,
         subnet_size=request.subnet_size,
         data_path_port=request.data_path_port,

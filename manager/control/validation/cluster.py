@@ -3,6 +3,7 @@
 from core.clock import MILLISECOND, SECOND
 from core.errors import InvalidArgument
 from core.model import ClusterSpec, NodeSpec
+from core.volumes import Policy
 from manager.control.validation.checks import check_count, check_duration, check_size
 
 MIN_HEARTBEAT = 100 * MILLISECOND
@@ -27,6 +28,8 @@ def validate_cluster_spec(spec: ClusterSpec) -> None:
         )
     if spec.log_driver is not None and spec.log_driver.options and not spec.log_driver.name:
         raise InvalidArgument("log driver options need the driver's name, such as json-file")
+    if spec.volume_placement not in ("", *Policy):
+        raise InvalidArgument(f"invalid volume placement {spec.volume_placement!r}: use pin, move, prefer or any")
     check_size(spec)
 
 

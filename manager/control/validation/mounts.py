@@ -1,14 +1,13 @@
 """Validation of a container's mounts."""
 
-import re
 from collections.abc import Iterable
 from posixpath import isabs, normpath
 
 from core.errors import InvalidArgument
 from core.model import Mount, MountType
+from core.volumes import NAME, check_labels
 from manager.control.validation.checks import check_count
 
-_VOLUME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 _PROPAGATIONS = ("", "private", "rprivate", "shared", "rshared", "slave", "rslave")
 _CONSISTENCIES = ("", "default", "consistent", "cached", "delegated")
 
@@ -52,10 +51,12 @@ def _validate_volume(mount: Mount) -> None:
     """Check a volume mount. Without a source, it is an anonymous volume."""
     if isabs(mount.source):
         raise InvalidArgument(f"invalid volume mount source, must not be an absolute path: {mount.source}")
+    if mount.volume is not None:
+        check_labels(mount.volume.labels)
     subpath = mount.volume.subpath if mount.volume is not None else ""
     if isabs(subpath) or ".." in subpath.split("/"):
         raise InvalidArgument(f"mount {mount.target}: the subpath {subpath!r} must be a relative path without '..'")
-    if mount.source and not _is_template(mount.source) and not _VOLUME.fullmatch(mount.source):
+    if mount.source and not _is_template(mount.source) and not NAME.fullmatch(mount.source):
         raise InvalidArgument(f"{mount.source!r} is not a valid volume name: use letters, digits, '_', '.' and '-'")
 
 

@@ -1,0 +1,113 @@
+"""Tells users why a volume cannot be used, and what they can do."""
+
+from collections.abc import Iterable
+from datetime import UTC, datetime
+
+from core.clock import SECOND
+from core.model import Availability, CopyKind, Node, NodeState, Volume, VolumeCopy, VolumeTransfer
+from core.words import agreeing
+from manager.store import View
+from manager.volumes.binding import leaves_with_drain
+from manager.volumes.homes import hostname_of, is_missing
+
+REMOVED, DOWN, DRAINED, PAUSED = "was removed from the cluster", "is down", "is drained", "is paused"
+NOT_CONNECTED, LOST = "has not connected to the leader yet", "has lost the volume"
+_UNITS = (("day", 24 * 3600), ("hour", 3600), ("minute", 60))
+
+
+def obstacle_of(view: View, volume: Volume) -> str:
+    """Return why the home cannot start tasks with the volume, such as DOWN; empty if it can."""
+    home = view.node(volume.node_id)
+    if home is None:
+        return REMOVED
+    if home.status.state is NodeState.DOWN:
+        return DOWN
+    if home.spec.availability is Availability.DRAIN and not leaves_with_drain(view, volume):
+        return DRAINED
+    if home.spec.availability is Availability.PAUSE:
+        return PAUSED
+    if home.status.state is not NodeState.READY:
+        return NOT_CONNECTED
+    return LOST if is_missing(view, volume) else ""
+
+
+def on_obstacle(view: View, volume: Volume, obstacle: str) -> str:
+    """Return a sentence about the obstacle, and the commands that help."""
+    name, host, home = volume.spec.name, volume.hostname, view.node(volume.node_id)
+    is_there = f"volume {name} is on {host}, which {obstacle}"
+    if obstacle in (DRAINED, PAUSED):
+        return (
+            f"{is_there}. Run `pyswarm node update --availability active {host}`, or move the volume with "
+            f"`pyswarm volume move {name}`"
+        )
+    if obstacle == LOST:
+        return f"volume {name} is missing on {host}. To continue, {_recovery(view, volume, '', 0)}"
+    if obstacle == REMOVED:
+        return f"{is_there}. Let {host} join again. If it is lost for good, {_recovery(view, volume, '', 0)}"
+    if obstacle == DOWN and home is not None:
+        since = home.meta.updated_at
+        return (
+            f"{is_there}{f' since {time_of(since)}' if since else ''}. Start {host}. If it is lost for good, "
+            f"{_recovery(view, volume, ' --node-is-off', since)}. If the volume is a cache, run "
+            f"`pyswarm volume update {name} --placement any`"
+        )
+    return is_there
+
+
+def _recovery(view: View, volume: Volume, flag: str, lost_at: int) -> str:
+    name, ways = volume.spec.name, []
+
+    def loss(data_at: int) -> str:
+        return f" (the changes of {age_of(lost_at - data_at)} are lost)" if lost_at > data_at else ""
+
+    if standbys := standby_copies(view, name):
+        node, copy = standbys[0]
+        ways.append(
+            f"promote the standby copy of {time_of(copy.at)} on {hostname_of(node)}{loss(copy.at)} with "
+            f"`pyswarm volume restore {name} --from standby{flag}`"
+        )
+    if volume.snapshots:
+        at = volume.snapshots[-1].at
+        ways.append(f"restore the backup of {time_of(at)}{loss(at)} with `pyswarm volume restore {name}{flag}`")
+    return ", or ".join([*ways, f"start with an empty volume with `pyswarm volume forget {name}{flag}`"])
+
+
+def standby_copies(view: View, name: str) -> list[tuple[Node, VolumeCopy]]:
+    """Return the volume's complete standby copies on all nodes, the newest first."""
+    found = [(node, copy) for node, copy in copies_of(view, name) if copy.kind is CopyKind.STANDBY and copy.at]
+    return sorted(found, key=lambda item: -item[1].at)
+
+
+def copies_of(view: View, name: str) -> list[tuple[Node, VolumeCopy]]:
+    nodes = view.find(Node, "volume", name)
+    return [(node, copy) for node in nodes if node.volumes is not None for copy in node.volumes.copies_of(name)]
+
+
+def on_several_copies(name: str, nodes: Iterable[Node]) -> str:
+    *others, last = sorted(map(hostname_of, nodes))
+    return (
+        f"volume {name} exists on {', '.join(others)} and {last}. Choose the one with the right data: "
+        f"`pyswarm volume adopt {name} --node NODE`"
+    )
+
+
+def on_transfer(view: View, name: str, transfer: VolumeTransfer) -> str:
+    target = name_of_node(view, transfer.to_node)
+    return f"volume {name} is {'moving to' if transfer.is_move else 'being restored on'} {target}"
+
+
+def name_of_node(view: View, node_id: str) -> str:
+    node = view.node(node_id)
+    return hostname_of(node) if node is not None else node_id
+
+
+def time_of(at: int) -> str:
+    return f"{datetime.fromtimestamp(at // SECOND, UTC):%Y-%m-%d %H:%M} UTC"
+
+
+def age_of(duration: int) -> str:
+    """Return a duration (ns) like `32 minutes`, rounded up."""
+    seconds = -(-duration // SECOND)
+    unit, size = next((item for item in _UNITS if seconds >= 2 * item[1]), ("second", 1))
+    number = -(-seconds // size)
+    return f"{number} {agreeing(number, unit)}"

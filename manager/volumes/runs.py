@@ -1,0 +1,166 @@
+"""Schedules backups and standby copies, and records their results."""
+
+from dataclasses import replace
+
+from core.clock import SECOND
+from core.errors import FailedPrecondition, PyswarmError
+from core.ids import IdSource
+from core.model import (
+    BackupTarget,
+    Node,
+    NodeState,
+    TaskState,
+    Volume,
+    VolumeJobKind,
+    VolumeJobStatus,
+    VolumeRuns,
+)
+from core.volumes import RESTIC, RSYNC, StandbyPlan, settings_of
+from manager.store import View, lookup
+from manager.tasks import is_live, is_usable, must_leave
+from manager.volumes import advice
+from manager.volumes.binding import claimants
+from manager.volumes.homes import OTHER_COPY, hostname_of, is_missing
+from manager.volumes.transfers import choose_node, is_busy, lack_of, status_of
+
+FIRST_RETRY = 30 * SECOND
+"""The pause (ns) after a failed run. It doubles with each failure, up to the interval of the runs."""
+MAX_SNAPSHOTS = 200
+_SHORTEST_GRACE = 60 * SECOND
+
+
+def is_overdue(runs: VolumeRuns, every: int, now: int) -> bool:
+    """Return whether the newest copy is older than one and a half intervals, and at least a minute late."""
+    return bool(runs.enabled_at) and now > max(runs.data_at, runs.enabled_at) + every + max(every // 2, _SHORTEST_GRACE)
+
+
+def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[Volume, int | None]:
+    """Return the volume after the next step of its backups, and when (ns) the next backup is due."""
+    plan, runs = settings_of(volume.labels).backup, volume.backup
+    if plan is None or not volume.has_data or volume.removed:
+        return replace(volume, backup=_disabled(runs)), None
+    if runs.place != plan.target:
+        volume, runs = replace(volume, snapshots=()), VolumeRuns(place=plan.target)
+    runs = replace(runs, enabled_at=runs.enabled_at or now)
+    if runs.run_id:
+        status = backup_status(view, volume)
+        if status.is_done and status.snapshots:
+            volume = replace(volume, snapshots=status.snapshots[-MAX_SNAPSHOTS:])
+        runs = _continued(view, volume, runs, status, now)
+    due = _due_time(view, volume, runs, plan.every)
+    if due is not None and due <= now:
+        runs = started(runs, ids(), now)
+        if error := why_no_backup(view, volume, plan.target):
+            runs = _finished(runs, VolumeJobStatus(error=error), now)
+        due = _due_time(view, volume, runs, plan.every)
+    return replace(volume, backup=runs), due
+
+
+def backup_status(view: View, volume: Volume) -> VolumeJobStatus:
+    return status_of(view, volume.node_id, volume.backup.run_id, volume, VolumeJobKind.BACKUP)
+
+
+def why_no_backup(view: View, volume: Volume, target: str) -> str:
+    home = view.node(volume.node_id)
+    if home is not None and (lacks := lack_of(home, RESTIC)):
+        return f"{volume.hostname} cannot make backups: {lacks}"
+    return why_no_target(view, target)
+
+
+def why_no_target(view: View, name: str) -> str:
+    target = view.named(BackupTarget, name)
+    if target is None:
+        return f"the backup target {name} does not exist: run `pyswarm volume target create {name} URL --secret SECRET`"
+    if view.secret_by_name(target.spec.secret) is None:
+        return f"the secret {target.spec.secret} of the backup target {name} does not exist: create it"
+    return ""
+
+
+def with_standby(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[Volume, int | None]:
+    """Return the volume after the next step of its standby copy, and when (ns) the next copy is due."""
+    plan, runs = settings_of(volume.labels).standby, volume.standby
+    if plan is None or not volume.has_data or volume.removed:
+        return replace(volume, standby=_disabled(runs)), None
+    if runs.place == volume.node_id:  # the volume has come to the standby node
+        runs = VolumeRuns()
+    runs = replace(runs, enabled_at=runs.enabled_at or now)
+    if runs.run_id:
+        status = status_of(view, volume.node_id, runs.run_id, volume, VolumeJobKind.SEND_STANDBY)
+        error = status_of(view, runs.place, runs.run_id, volume, VolumeJobKind.RECEIVE).error
+        if must_leave(view.node(runs.place)):
+            error = f"{advice.name_of_node(view, runs.place)} is down, drained or removed"
+        if error and not (status.is_done and not status.error):
+            status = VolumeJobStatus(is_done=True, error=error)
+        runs = _continued(view, volume, runs, status, now)
+    due = _due_time(view, volume, runs, plan.every)
+    if due is not None and due <= now:
+        runs = started(runs, ids(), now)
+        try:
+            place = _standby_node(view, volume, plan).id
+            runs = runs if place == runs.place else replace(runs, place=place, data_at=0)
+        except PyswarmError as refusal:
+            runs = _finished(runs, VolumeJobStatus(error=refusal.message), now)
+        due = _due_time(view, volume, runs, plan.every)
+    return replace(volume, standby=runs), due
+
+
+def _standby_node(view: View, volume: Volume, plan: StandbyPlan) -> Node:
+    """Return the node for the next standby copy. Raises PyswarmError with the reason if there is none."""
+    name, home, last = volume.spec.name, view.node(volume.node_id), view.node(volume.standby.place)
+    if home is not None and (lacks := lack_of(home, RSYNC)):
+        raise FailedPrecondition(f"{volume.hostname} cannot send it: {lacks}")
+    if volume.left is not None and volume.left.reason != OTHER_COPY and advice.standby_copies(view, name):
+        raise FailedPrecondition("the volume has started without its data, so the copy of that data is not replaced")
+    node = lookup(view, Node, plan.node) if plan.node else last if is_usable(last) and last is not home else None
+    if node is None:
+        return choose_node(view, [volume], RSYNC, None, exclude=volume.node_id)
+    if node is home:
+        raise FailedPrecondition(f"the standby node {plan.node} is the volume's home: choose another node")
+    if lacks := "it is down or drained" if must_leave(node) else lack_of(node, RSYNC):
+        raise FailedPrecondition(f"{hostname_of(node)} cannot receive it: {lacks}")
+    return node
+
+
+def started(runs: VolumeRuns, run_id: str, now: int) -> VolumeRuns:
+    return replace(runs, run_id=run_id, started_at=now, has_stopped=False)
+
+
+def _disabled(runs: VolumeRuns) -> VolumeRuns:
+    return replace(runs, run_id="", enabled_at=0, error="", failures=0)
+
+
+def _continued(view: View, volume: Volume, runs: VolumeRuns, status: VolumeJobStatus, now: int) -> VolumeRuns:
+    home = view.node(volume.node_id)
+    if status.is_done:
+        return _finished(runs, status, now)
+    if home is None or home.status.state is NodeState.DOWN:
+        return _finished(runs, VolumeJobStatus(error=f"{volume.hostname} {advice.obstacle_of(view, volume)}"), now)
+    return replace(runs, run_id="") if is_busy(volume) else runs
+
+
+def _finished(runs: VolumeRuns, status: VolumeJobStatus, now: int) -> VolumeRuns:
+    failures = runs.failures + 1 if status.error else 0
+    data_at = max(runs.data_at, status.data_at)
+    return replace(runs, run_id="", finished_at=now, error=status.error, failures=failures, data_at=data_at)
+
+
+def can_run(view: View, volume: Volume) -> bool:
+    """Return whether the home can copy the volume now."""
+    home = view.node(volume.node_id)
+    is_ready = home is not None and home.status.state is NodeState.READY
+    return is_ready and volume.is_installed and not is_missing(view, volume) and not is_busy(volume)
+
+
+def _due_time(view: View, volume: Volume, runs: VolumeRuns, every: int) -> int | None:
+    """Return when (ns) the next run starts; None if it waits for an event."""
+    if runs.run_id or not can_run(view, volume):
+        return None
+    if not runs.started_at:
+        # A database that is still being set up has nothing to save, and cannot write a dump.
+        starts = any(is_live(task) and task.status.state < TaskState.RUNNING for task in claimants(view, volume))
+        return None if starts else 0
+    if runs.finished_at < runs.started_at:  # a move or restore has interrupted the last run
+        return 0
+    if runs.failures:
+        return runs.finished_at + min(FIRST_RETRY << min(runs.failures - 1, 20), every)
+    return runs.started_at + every

@@ -106,6 +106,9 @@ def remove(tx: Transaction, kind: DependencyKind, ref: str) -> None:
     ]
     if users:
         raise InvalidArgument(_in_use(item, users))
+    for target in tx.all(BackupTarget) if kind is Secret else ():
+        if target.spec.secret.lower() == item.spec.name.lower():
+            raise InvalidArgument(f"secret '{item.spec.name}' is in use by the backup target {target.spec.name}")
     for version in versions:
         tx.delete(kind, version.id)
 

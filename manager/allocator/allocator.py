@@ -23,6 +23,7 @@ from core.model import (
 )
 from manager.allocator.networks import NetworkTable
 from manager.allocator.ports import PortTable
+from manager.orchestrator.ordered import waits_for_slot
 from manager.store import Event, EventKind, Transaction, View
 from manager.tasks import is_dead, is_wanted
 from manager.worklist import Worklist
@@ -138,7 +139,7 @@ class Allocator:
             self._networks.extend(self._without_subnet)
 
     def _add_task(self, task: Task) -> None:
-        if task.status.state is TaskState.NEW and is_wanted(task):
+        if task.status.state is TaskState.NEW and is_wanted(task) and not waits_for_slot(task):
             self._tasks.add(task.id)
 
     def _observe_network(self, network: Network) -> None:

@@ -31,6 +31,7 @@ from manager.control.remedies import (
     unserved_ports,
 )
 from manager.controllers import new_controllers
+from manager.orchestrator.ordered import ORDERED, waits_for_slot
 from manager.scheduler.verdicts import could_replace, verdicts
 from manager.store import Transaction
 from manager.tasks import example_task, is_dead, is_live, neighbours
@@ -125,7 +126,8 @@ def dry_run(scratch: Scratch, service_id: str, spec: ServiceSpec, ids: IdSource)
     """
     tx = scratch.tx
     begin = tx.mark
-    services.create_service(tx, service_id, spec, scratch.now)
+    # No task gets healthy in the copy, so an ordered service would place only its first slot.
+    services.create_service(tx, service_id, replace(spec, labels={**spec.labels, ORDERED: "false"}), scratch.now)
     turns = Turns(new_controllers(ids, scratch.suspects.__contains__))
     wake_up = turns.take(tx, tx.events_since(begin), scratch.now)
     while wake_up is not None and wake_up <= scratch.now:
@@ -219,6 +221,11 @@ def _summary(service: Service, waiting: Collection[Task], total: int, planned: b
         return f"no task of {name} starts yet: {name} {service.wait_reason}"
     if planned and not total:
         return f"{name} would have no tasks"
+    if held := [task for task in waiting if waits_for_slot(task)]:
+        first = min(held, key=lambda task: task.slot)
+        others = [task for task in waiting if not waits_for_slot(task)]
+        order = f"{name}.{first.slot} {first.status.err}, because {name} has the label {ORDERED}"
+        return f"{_summary(service, others, total)}; {order}" if others else order
     if not waiting:
         return f"every task of {name} would get a node" if planned else f"no task of {name} waits for a node"
     wait = "would wait" if planned else "waits" if len(waiting) == 1 else "wait"

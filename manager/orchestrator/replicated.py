@@ -9,6 +9,7 @@ from itertools import chain, count, islice
 from core.ids import IdSource
 from core.model import Node, Service, ServiceMode, Task, TaskState
 from core.records import dataclass
+from manager.orchestrator.ordered import advance, in_turn, is_ordered, waits_for_slot
 from manager.orchestrator.restart import is_filled, replace_task, restart
 from manager.store import Event, EventKind, Transaction, View
 from manager.tasks import (
@@ -17,6 +18,7 @@ from manager.tasks import (
     is_wanted,
     must_leave,
     new_task,
+    node_changed,
     replicas_of,
     spec_changed,
     want,
@@ -47,11 +49,13 @@ class ReplicatedOrchestrator:
     def __init__(self, ids: IdSource) -> None:
         self._ids = ids
         self._tasks: Worklist[str] = Worklist()
-        """Tasks that have ended, or whose node is lost or drained."""
+        """Tasks that have ended, or whose node is lost or drained, and tasks that may no longer have to wait."""
         self._alarms: Alarms[str] = Alarms()
         """Ended tasks whose replacement is delayed."""
         self._services: Worklist[str] = Worklist()
         self._plans: dict[str, _Plan] = {}
+        self._ordered: set[str] = set()
+        """The ids of ordered services."""
 
     def start(self, tx: Transaction, now: int) -> int | None:
         self._services.extend(service.id for service in tx.services())
@@ -64,6 +68,8 @@ class ReplicatedOrchestrator:
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
             self._observe(tx, event)
+        for event in events if self._ordered else ():
+            self._observe_order(tx, event)
         self._tasks.extend(self._alarms.take_due(now))
         begin, checks = tx.mark, 0
         while self._tasks or self._services or self._plans:
@@ -82,6 +88,7 @@ class ReplicatedOrchestrator:
         if isinstance(item, Service):
             if event.kind is EventKind.DELETE:
                 self._plans.pop(item.id, None)
+                self._ordered.discard(item.id)
             elif spec_changed(event):
                 self._services.add(item.id)
         elif isinstance(item, Task):
@@ -93,6 +100,15 @@ class ReplicatedOrchestrator:
         elif isinstance(item, Node) and (event.kind is EventKind.DELETE or must_leave(item)):
             self._tasks.extend(task.id for task in tx.tasks_of_node(item.id) if is_live(task))
 
+    def _observe_order(self, tx: Transaction, event: Event) -> None:
+        """Check the tasks that wait for a task that now runs, or for a task on a node that is no longer down."""
+        item = event.object
+        tasks = tx.tasks_of_node(item.id) if node_changed(event) else (item,) if isinstance(item, Task) else ()
+        for task in tasks:
+            if task.service_id in self._ordered and task.status.state is TaskState.RUNNING:
+                following = tx.tasks_of_slot(task.service_id, task.slot + 1)
+                self._tasks.extend(other.id for other in following if waits_for_slot(other))
+
     def _process_task(self, tx: Transaction, task_id: str, now: int) -> None:
         task = tx.task(task_id)
         service = tx.service(task.service_id) if task is not None else None
@@ -102,6 +118,8 @@ class ReplicatedOrchestrator:
             time = restart(tx, service, task, self._ids, now)
             if time is not None:
                 self._alarms.set(task.id, time)
+        elif waits_for_slot(task):
+            advance(tx, service, task, self._ids, now)
         elif must_be_replaced(tx, task):
             replace_task(tx, service, task, self._ids, now)
 
@@ -114,9 +132,13 @@ class ReplicatedOrchestrator:
         slots = {int(slot): tasks for slot, tasks in tx.slots(service_id).items()}
         # Check ended tasks again, because the restart delay of the previous spec may no longer apply.
         self._tasks.extend(task.id for tasks in slots.values() for task in tasks if is_wanted(task) and is_dead(task))
+        self._tasks.extend(tasks[-1].id for tasks in slots.values() if waits_for_slot(tasks[-1]))
+        (self._ordered.add if is_ordered(service.spec) else self._ordered.discard)(service_id)
         filled = {slot for slot, tasks in slots.items() if is_filled(tx, service, tasks, now)}
         replicas = replicas_of(service)
-        if len(filled) > replicas:
+        if is_ordered(service.spec) or has_slot_volumes(tx, service):
+            self._plans[service_id] = _keep_lowest(replicas, filled, slots)
+        elif len(filled) > replicas:
             surplus = islice(_removal_order(tx, service, filled, slots), len(filled) - replicas)
             self._plans[service_id] = _Plan(surplus=deque(surplus))
         elif len(filled) < replicas:
@@ -135,7 +157,7 @@ class ReplicatedOrchestrator:
                 if not is_filled(tx, service, tasks, now):
                     # manager.orchestrator.starter starts a READY task only after the slot's earlier tasks have stopped.
                     desired = TaskState.READY if tasks else TaskState.RUNNING
-                    tx.create(new_task(service, slot, "", self._ids, now, desired))
+                    tx.create(in_turn(tx, service, new_task(service, slot, "", self._ids, now, desired), tasks))
             elif plan.surplus:
                 for task in tx.tasks_of_slot(service_id, plan.surplus.popleft()):
                     want(tx, task, TaskState.REMOVE)
@@ -145,14 +167,22 @@ class ReplicatedOrchestrator:
             del self._plans[service_id]
 
 
+def _keep_lowest(replicas: int, filled: set[int], slots: dict[int, Sequence[Task]]) -> _Plan:
+    """Return the plan for a service whose slots differ. It removes the highest slots, and adds the lowest free ones.
+
+    A slot is kept even if its task has ended and was not restarted.
+    """
+    used = {slot for slot, tasks in slots.items() if any(task.desired_state < TaskState.REMOVE for task in tasks)}
+    free = (slot for slot in count(1) if slot not in used)
+    kept = set(islice(chain(sorted(used), free), replicas))
+    return _Plan(missing=deque(sorted(kept - filled)), surplus=deque(sorted(used - kept, reverse=True)))
+
+
 def _removal_order(view: View, service: Service, filled: set[int], slots: dict[int, Sequence[Task]]) -> Iterator[int]:
     """Yield slots in the order in which scaling down removes them.
 
-    If each slot has a volume, the highest slots come first, because scaling up fills the lowest free slots. A slot that
-    keeps the volume of the former single replica comes last.
+    A slot that keeps the volume of the former single replica comes last.
     """
-    if has_slot_volumes(view, service):
-        return iter(sorted(filled, reverse=True))
     kept = own_slots(view, service) & filled if can_bind(view, service) else set()
     return chain(_scale_down_order(filled - kept, slots), sorted(kept, reverse=True))
 

@@ -6,11 +6,13 @@ The time to process an event of one task must not depend on the number of replic
 from collections import OrderedDict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from heapq import heappop, heappush
 from itertools import chain
 
 from core.clock import SECOND
 from core.model import Availability, Node, NodeState, Service, Task, TaskState, UpdateConfig, UpdateOrder, UpdateState
 from core.units import format_duration
+from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.restart import delay_of, may_replace, may_still_run
 from manager.orchestrator.update_status import state_of
 from manager.scheduler.verdicts import could_replace
@@ -135,6 +137,8 @@ class Rollout:
         was_starting = slot in self.starting
         self._reset(slot)
         tasks = tx.tasks_of_slot(service.id, slot)
+        if tasks and waits_for_slot(tasks[-1]):
+            return  # manager.orchestrator.ordered keeps the task up to date
         former = newest(task for task in tasks if task.spec_version != self.version)
         if not any(map(is_wanted, tasks)):
             self._unplaced_before.discard(slot)  # the slot was removed, or its node was lost
@@ -277,6 +281,35 @@ class Rollout:
         self._overdue.discard(slot)
         self._excused.discard(slot)
         self._still_unplaced.discard(slot)
+
+
+class OrderedRollout(Rollout):
+    """The update of an ordered service: one slot at a time, from the highest slot downwards.
+
+    Slots whose task does not run yet are replaced at once. Otherwise a slot that never gets healthy could not be
+    repaired while a higher slot, which may depend on it, fails to start.
+    """
+
+    def __init__(self, version: int, starting: Iterable[Slot] = ()) -> None:
+        super().__init__(version, starting)
+        self._heap: list[int] = []
+        """The negated numbers of the dirty slots, and of slots that were dirty."""
+
+    def capacity(self, config: UpdateConfig) -> int:
+        return 0 if self._unsettled else super().capacity(replace(config, parallelism=1))
+
+    def next_exchange(self, tx: Transaction, service: Service, config: UpdateConfig) -> Slot | None:
+        return next(iter(self._unsettled), None)
+
+    def next_dirty(self) -> Slot:
+        while -self._heap[0] not in self.dirty:
+            heappop(self._heap)
+        return -self._heap[0]
+
+    def update(self, tx: Transaction, service: Service, slot: Slot, config: UpdateConfig, now: int) -> None:
+        super().update(tx, service, slot, config, now)
+        if slot in self.dirty:
+            heappush(self._heap, -int(slot))
 
 
 def _is_disconnected(node: Node | None) -> bool:

@@ -17,8 +17,9 @@ from core.model import (
     UpdateOrder,
     UpdateState,
 )
+from manager.orchestrator.ordered import is_ordered
 from manager.orchestrator.restart import is_filled
-from manager.orchestrator.rollout import Rollout
+from manager.orchestrator.rollout import OrderedRollout, Rollout
 from manager.orchestrator.update_status import (
     HALTED,
     ROLLING,
@@ -146,7 +147,9 @@ class UpdateSupervisor:
         if service is None or service.spec.mode.is_job:
             return
         former = self._rollouts.get(service_id)
-        self._rollouts[service_id] = Rollout(service.spec_version, former.starting if former else ())
+        downwards = is_ordered(service.spec) and state_of(service) is not UpdateState.ROLLBACK_STARTED
+        kind = OrderedRollout if downwards else Rollout
+        self._rollouts[service_id] = kind(service.spec_version, former.starting if former else ())
         self._unscanned.extend((service_id, slot) for slot in tx.slots(service_id))
         self._changed.add(service_id)
 

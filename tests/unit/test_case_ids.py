@@ -18,6 +18,7 @@ STATEMENTS = {
     "REP": 7,
     "RST": 9,
     "UPD": 12,
+    "ORD": 7,
     "GLB": 5,
     "JOB": 5,
     "RPR": 5,

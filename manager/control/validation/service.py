@@ -9,6 +9,7 @@ from manager.control.validation.checks import check_count, check_duration, check
 from manager.control.validation.ports import validate_endpoint
 from manager.control.validation.task import validate_task_spec
 from manager.control.validation.templates import validate_templates
+from manager.orchestrator.ordered import ORDERED
 
 MAX_NAME = 63
 MAX_REPLICAS = 100_000
@@ -47,6 +48,7 @@ def validate_service_spec(spec: ServiceSpec) -> None:
                 "ports: leave out the published ports or the network"
             )
     _validate_dependencies(spec.name, spec.depends_on)
+    _validate_order(spec)
     check_size(spec)
     validate_templates(spec)
 
@@ -71,6 +73,18 @@ def _validate_dependencies(name: str, dependencies: Sequence[ServiceDependency])
         raise InvalidArgument(f"DependsOn: service {name} cannot depend on itself")
     if len(set(names)) < len(names):
         raise InvalidArgument("DependsOn: each service may be named only once")
+
+
+def _validate_order(spec: ServiceSpec) -> None:
+    if ORDERED in spec.task.container.labels:
+        raise InvalidArgument(
+            f"{ORDERED} is a label of the service, not of its containers: set it with --label, or under deploy.labels"
+        )
+    value = spec.labels.get(ORDERED, "false")
+    if value.lower() not in ("true", "false"):
+        raise InvalidArgument(f"invalid label {ORDERED}={value!r}: use true or false")
+    if value.lower() == "true" and spec.mode is not ServiceMode.REPLICATED:
+        raise InvalidArgument(f"global services and jobs cannot be ordered: remove the label {ORDERED}")
 
 
 def _validate_update(name: str, config: UpdateConfig) -> None:

@@ -3,6 +3,8 @@
 import asyncio
 import json
 import os
+import signal
+import subprocess
 from collections import Counter
 from dataclasses import replace
 
@@ -20,7 +22,7 @@ from core.model import (
     VolumeJobStatus,
 )
 from core.model.volumes import INCOMING, STANDBY
-from tests.support.engine import engine
+from tests.support.engine import PrivateEngine, engine
 from tests.support.volume_node import task_on, volume_node_on
 from tests.support.waiting import eventually
 from worker.volumes.interfaces import VolumeError
@@ -128,6 +130,14 @@ async def test_prepared_task_does_not_start_after_its_data_has_vanished(node, ho
 async def test_task_with_an_outdated_claim_is_rejected(node, home):
     await node.order(replace(await with_data(node, home), generation=2, is_home=False))
     assert "was moved, replaced or removed" in (await node.tasks.run(task_on(home))).err
+
+
+async def test_task_follows_claims_that_change_after_its_assignment(node, home):
+    claimed = task_on(home)
+    node.tasks.worker.update([replace(claimed, volumes=(), desired_state=TaskState.READY)], [])
+    await node.tasks.until(claimed, TaskState.READY)
+    await node.order()
+    assert "was moved, replaced or removed" in (await node.tasks.run(claimed)).err
 
 
 async def test_marker_suffices_after_a_restart_without_managers(engine, home):
@@ -324,6 +334,30 @@ async def test_invalid_name_gets_an_error_and_other_volumes_work(node, home):
     assert "invalid name" in report.named(invalid.name).error
     assert report.named(home.name).volume_id == home.volume_id
     assert not node.data(invalid.name).parent.exists()
+
+
+@pytest.fixture
+def engine_with_mount():
+    """Return an engine whose folder of volumes is a mount point for this process."""
+    private = PrivateEngine()
+    volumes = private.directory / "data" / "volumes"
+    subprocess.run(["mount", "--bind", volumes, volumes], check=True)
+    yield private
+    subprocess.run(["umount", "--lazy", volumes], check=True)
+    private.close()
+
+
+async def test_copies_on_a_separate_mount_survive_the_engines_restart_and_prune(engine_with_mount, home):
+    engine = engine_with_mount
+    async with volume_node_on(engine) as node:
+        await with_data(node, home)
+        (copy,) = (await node.order(replace(home, generation=2, is_home=False))).copies_of(home.name)
+        engine.stop(signal.SIGTERM)
+        engine.start()
+        engine.request("POST", "/volumes/prune")
+        assert (await node.order()).volumes == ()
+        await node.order(replace(home, generation=3, has_data=True, origin=copy.id))
+        assert (node.data(home.name) / "file").read_text() == "rows"
 
 
 async def test_only_missing_images_are_pulled(node):

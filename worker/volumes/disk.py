@@ -223,6 +223,7 @@ class Disk:
 
     def _make_copies_folder(self) -> None:
         _make_folder(self._copies)
+        _make_folder(self._trash)  # later, the disk may be too full for this
         if self._copies.name == COPIES_INSIDE:
             # After its next start, the engine lists this folder as a volume. It refuses to remove or prune a volume
             # whose data is elsewhere.

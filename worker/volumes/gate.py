@@ -29,18 +29,17 @@ class VolumeGate:
         self._find_task = find_task
 
     async def before_create(self, task: Task) -> None:
-        for claim in task.volumes:
-            pauses = _pauses()
+        pauses = _pauses()
+        while (claim := await self._first_absent(task)) is not None:
+            await asyncio.sleep(next(pauses))
             with _task_errors(claim):
-                while not await self._is_in_place(claim):
-                    await self._check_report(claim)
-                    if not await self._is_in_place(claim):
-                        await asyncio.sleep(next(pauses))
+                await self._check_report(claim)
 
     async def before_start(self, task: Task) -> Callable[[], None]:
         pauses, logged = _pauses(), ""
         while True:
             await self.before_create(task)
+            task = self._current(task)
             with ExitStack() as locks:
                 for name in sorted({claim.name for claim in task.volumes}):
                     lock = self._storage.lock(name)
@@ -53,6 +52,17 @@ class VolumeGate:
                 log.info("a task waits for its volume", task=task.id, reason=obstacle)
                 logged = obstacle
             await asyncio.sleep(next(pauses))
+
+    def _current(self, task: Task) -> Task:
+        """Return the newest version of the task. Its claims change if a volume becomes bound or unbound."""
+        return self._find_task(task.id) or task
+
+    async def _first_absent(self, task: Task) -> VolumeClaim | None:
+        for claim in self._current(task).volumes:
+            with _task_errors(claim):
+                if not await self._is_in_place(claim):
+                    return claim
+        return None
 
     async def _obstacle(self, task: Task) -> str:
         """Return why the task cannot start now; empty if it can."""
@@ -81,7 +91,7 @@ class VolumeGate:
         """Raise an error if the keeper reports that it cannot provide the volume."""
         name = claim.name
         problem = await self._keeper.problem_of(name)
-        if problem is None:
+        if problem is None or await self._is_in_place(claim):
             return
         if problem.error:
             raise VolumeError(problem.error)
@@ -96,6 +106,7 @@ class VolumeGate:
 
 
 def _pauses() -> Iterator[float]:
+    yield 0.0
     pause = _FIRST_PAUSE
     while True:
         yield pause

@@ -55,9 +55,11 @@ class Jobs:
         return {job.name for job in self._stopping.values()}
 
     def statuses(self, ended: Collection[str]) -> tuple[VolumeJobStatus, ...]:
-        """Return the statuses. Only the jobs with the ids `ended` have their results."""
-        runs = self._runs.items()
-        return tuple(run.latest if key in ended and run.task.done() else run.status for key, run in runs)
+        """Return the statuses. A job counts as successful only if its id is in `ended`."""
+        return tuple(
+            run.latest if run.task.done() and (key in ended or run.latest.error) else run.status
+            for key, run in self._runs.items()
+        )
 
     def ended(self) -> set[str]:
         return {key for key, run in self._runs.items() if run.task.done()}

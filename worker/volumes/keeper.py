@@ -135,6 +135,7 @@ class VolumeKeeper:
             try:
                 pause = await self._check()
             except EngineUnavailable:
+                self._report()  # jobs may have failed
                 pause = RETRY_DELAY
             except Exception:
                 log.exception("cannot check the node's volumes; retrying")

@@ -89,4 +89,4 @@ def must_wait(task: Task, claim: VolumeClaim, other: Task | None) -> bool:
 
 def is_notable(reported: int, measured: int) -> bool:
     """Return whether a size has changed enough to report it. Each report is a write to the managers' Raft log."""
-    return abs(measured - reported) > max(reported // 10, 64 << 10)
+    return abs(measured - reported) > (max(reported // 10, 64 << 10) if reported else 0)

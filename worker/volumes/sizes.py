@@ -50,19 +50,22 @@ class Sizes:
         now = asyncio.get_running_loop().time
         while True:
             self._wake.clear()
-            path = min(self._folders, key=lambda path: self._folders[path].due, default=None)
-            if path is not None and self._folders[path].due <= now():
-                await self._measure(path, self._folders[path], now)
-                continue
+            due = [(path, folder) for path, folder in self._folders.items() if folder.due <= now()]
+            changes = [await _measure(path, folder, now) for path, folder in due]
+            if any(changes):
+                self._on_change()
             with suppress(TimeoutError):
-                async with asyncio.timeout_at(None if path is None else self._folders[path].due):
+                async with asyncio.timeout_at(min((folder.due for folder in self._folders.values()), default=None)):
                     await self._wake.wait()
 
-    async def _measure(self, path: Path, folder: _Folder, now: Callable[[], float]) -> None:
-        began = now()
-        size = await trees.disk_usage(path)
-        folder.due = now() + max(folder.pause, _PAUSE_FACTOR * (now() - began))
-        folder.pause = min(2 * folder.pause, LONGEST_PAUSE)
-        if size is not None and size != folder.size and (not folder.size or is_notable(folder.size, size)):
-            folder.size = size
-            self._on_change()
+
+async def _measure(path: Path, folder: _Folder, now: Callable[[], float]) -> bool:
+    """Return whether `folder.size` was changed."""
+    began = now()
+    size = await trees.disk_usage(path)
+    folder.due = now() + max(folder.pause, _PAUSE_FACTOR * (now() - began))
+    folder.pause = min(2 * folder.pause, LONGEST_PAUSE)
+    if size is None or not is_notable(folder.size, size):
+        return False
+    folder.size = size
+    return True

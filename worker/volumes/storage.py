@@ -57,11 +57,11 @@ class LocalStorage:
     # The methods of `Storage`
 
     async def folder(self, job: VolumeJob) -> Path:
-        _check_plain(await self.engine.volume(job.name))
         if not await self.has(job.name, Marker(job.volume_id, job.generation)):
             raise VolumeError(
                 f"this node lacks the current data of volume {job.name}; see `pyswarm volume inspect {job.name}`"
             )
+        _check_plain(await self.engine.volume(job.name))
         return await self.on_disk(lambda disk: disk.data(job.name))
 
     async def work_folder(self, name: str, copy_id: str, kind: CopyKind) -> Path:
@@ -166,7 +166,8 @@ class LocalStorage:
         try:
             return await asyncio.get_running_loop().run_in_executor(self._thread, run)
         except OSError as error:
-            raise VolumeError(f"{error}; check the free space and the permissions of {folder.path}") from error
+            # The names of files would differ in each attempt, and each new message is a write to the Raft log.
+            raise VolumeError(f"{error.strerror}; check {folder.path}, its mounts and its free space") from error
 
     async def _change(self, work: Callable[[Disk], T]) -> T:
         try:

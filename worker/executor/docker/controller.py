@@ -173,14 +173,10 @@ class DockerController:
             await asyncio.wait([self._change])
 
     async def _create_on_volumes(self) -> None:
-        if self._task.volumes:
-            await self._shared.gate.before_create(self._task)
+        await self._shared.gate.before_create(self._task)
         await self._run_change(self._create)
 
     async def _start_on_volumes(self) -> None:
-        if not self._task.volumes:
-            await self._run_change(self._start)
-            return
         release = await self._shared.gate.before_start(self._task)
         try:
             await self._run_change(self._start)

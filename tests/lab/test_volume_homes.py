@@ -1,0 +1,63 @@
+"""A task in a cluster starts only on its data, and only after its predecessor has ended."""
+
+import pytest
+
+from core.errors import PyswarmError
+from tests.support.lab import HOST_NETWORK, PATIENT, new_hosts
+from tests.support.waiting import wait_for
+
+pytestmark = pytest.mark.lab
+
+WRITER = "echo start >> /data/log; trap 'sleep 1; echo stop >> /data/log; exit' TERM; sleep 1000 & wait"
+
+
+@pytest.fixture(scope="module")
+def hosts():
+    with new_hosts(1, 1) as cluster:
+        cluster.form(*PATIENT)
+        yield cluster
+
+
+def deploy(hosts, name, *flags):
+    mount = ("--mount", f"source={name},target=/data", "--restart-delay", "0s")
+    hosts.pyswarm(
+        "m1", "service", "create", "-d", "--name", name, *HOST_NETWORK, *mount, *flags, "busybox", "sh", "-c", WRITER
+    )
+
+
+def wait_for_log(hosts, name, *lines):
+    log = hosts.host("w1").path(f"/var/lib/docker/volumes/{name}/_data/log")
+    wait_for(f"the log has {len(lines)} lines", lambda: log.exists() and len(log.read_text().split()) >= len(lines))
+    assert tuple(log.read_text().split()) == lines
+
+
+def remove_service(hosts, name):
+    hosts.pyswarm("m1", "service", "rm", name)
+    wait_for("the containers are removed", lambda: not hosts.containers("w1", all=True, volume=[name]))
+
+
+def wait_for_explanation(hosts, name, text):
+    wait_for(f"`explain` says {text!r}", lambda: text in hosts.pyswarm("m1", "service", "explain", name, check=False))
+
+
+def test_new_deployment_waits_for_the_old_container_and_starts_empty_only_after_a_removal_by_pyswarm(hosts):
+    on_worker = ("--constraint", "node.role==worker")
+    deploy(hosts, "db", *on_worker)
+    wait_for_log(hosts, "db", "start")
+    hosts.pyswarm("m1", "service", "rm", "db")
+    deploy(hosts, "db")
+    wait_for_log(hosts, "db", "start", "stop", "start")
+
+    remove_service(hosts, "db")
+    with pytest.raises(PyswarmError, match=r"its home is w1.*pyswarm volume rm db"):
+        hosts.api("m1").delete("/volumes/db")
+    hosts.api("w1").delete("/volumes/db")
+    deploy(hosts, "db", *on_worker)
+    wait_for_log(hosts, "db", "start")
+
+    remove_service(hosts, "db")
+    hosts.host("w1").run("docker", "--host", "unix:///run/docker.sock", "volume", "rm", "db")
+    deploy(hosts, "db")
+    wait_for_explanation(hosts, "db", "missing on w1")
+    for name in ("m1", "w1"):
+        assert not hosts.host(name).path("/var/lib/docker/volumes/db").exists()

@@ -1,0 +1,94 @@
+"""What a node does with its volumes and copies, and when a task must wait."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.model import CopyKind, TaskState, VolumeClaim, VolumeHome
+from tests.support.tasks import make_task
+from worker.volumes.rules import KEEP_TIME, Copy, Marker, Step, is_notable, is_obsolete, must_wait, next_step
+
+NEW = VolumeHome("v", "data", generation=2, is_home=True)
+WRITTEN = replace(NEW, has_data=True)
+INSTALLED = replace(WRITTEN, is_installed=True)
+ELSEWHERE = replace(NEW, is_home=False)
+NONE, OLDER, CURRENT, NEWER, OTHER = Marker(), Marker("v", 1), Marker("v", 2), Marker("v", 3), Marker("w", 1)
+
+
+@pytest.mark.parametrize(
+    ("home", "marker", "exists", "step"),
+    [
+        (INSTALLED, CURRENT, True, Step.NONE),
+        (replace(WRITTEN, origin="complete"), CURRENT, True, Step.NONE),
+        (INSTALLED, CURRENT, False, Step.MISSING),
+        (INSTALLED, NONE, True, Step.MISSING),
+        (INSTALLED, OLDER, True, Step.MISSING),
+        (replace(INSTALLED, origin="complete"), NONE, False, Step.MISSING),
+        (replace(WRITTEN, origin="complete"), OLDER, True, Step.INSTALL),
+        (replace(WRITTEN, origin="absent"), OLDER, True, Step.MISSING),
+        (WRITTEN, NONE, True, Step.ADOPT),
+        (WRITTEN, OLDER, True, Step.ADOPT),
+        (WRITTEN, NONE, False, Step.MISSING),
+        (NEW, NONE, False, Step.CREATE),
+        (replace(NEW, is_installed=True), NONE, False, Step.CREATE),
+        (NEW, OTHER, True, Step.CREATE),
+        (NEW, OLDER, True, Step.RENEW),
+        (ELSEWHERE, OLDER, True, Step.SET_ASIDE),
+        *((ELSEWHERE, marker, True, Step.NONE) for marker in (NONE, CURRENT, NEWER, OTHER)),
+    ],
+)
+def test_next_step(home, marker, exists, step):
+    assert next_step(home, marker, exists, {"complete"}) is step
+
+
+NOW = 10 * KEEP_TIME
+COPY = Copy("data", "c", at=1)
+MIRROR = COPY._replace(kind=CopyKind.MIRROR)
+PARTIAL = COPY._replace(kind=CopyKind.INCOMING, is_complete=False)
+
+
+@pytest.mark.parametrize(
+    ("copy", "home", "used_at", "is_deleted"),
+    [
+        *((COPY._replace(kind=kind), None, 0, kind is CopyKind.MIRROR) for kind in CopyKind),
+        (COPY._replace(expires_at=NOW + 1), ELSEWHERE, 0, False),
+        (COPY._replace(expires_at=NOW), ELSEWHERE, 0, True),
+        (COPY._replace(expires_at=NOW), replace(WRITTEN, origin="c"), 0, False),
+        (MIRROR, replace(INSTALLED, keeps_mirror=True), 0, False),
+        (MIRROR, INSTALLED, 0, True),
+        (PARTIAL, None, NOW - KEEP_TIME, True),
+        (PARTIAL, None, NOW - KEEP_TIME + 1, False),
+        (PARTIAL._replace(at=NOW - 1), None, 0, False),
+    ],
+)
+def test_only_expired_abandoned_and_unneeded_copies_are_deleted(copy, home, used_at, is_deleted):
+    assert is_obsolete(copy, home, used_at, NOW) is is_deleted
+
+
+RUNNING = make_task("old", state=TaskState.RUNNING)
+
+
+@pytest.mark.parametrize(
+    ("other", "waits"),
+    [
+        (None, True),
+        (RUNNING, True),
+        (replace(RUNNING, service_id="an earlier deployment"), True),
+        (replace(RUNNING, slot=2), False),
+        (replace(RUNNING, service_name="other"), False),
+        (replace(RUNNING, service_name="job", desired_state=TaskState.COMPLETE), False),
+        (replace(RUNNING, slot=2, desired_state=TaskState.SHUTDOWN), True),
+        (replace(make_task("old", state=TaskState.ORPHANED), slot=2), True),
+    ],
+)
+def test_task_waits_for_predecessors_and_unwanted_tasks_unless_the_volume_is_shared(other, waits):
+    assert must_wait(make_task(), VolumeClaim(), other) is waits
+    assert not must_wait(make_task(), VolumeClaim(is_shared=True), other)
+
+
+def test_only_first_sizes_and_large_changes_are_notable():
+    assert is_notable(0, 4096)
+    assert is_notable(10**9, 8 * 10**8)
+    assert not is_notable(0, 0)
+    assert not is_notable(4096, 8192)
+    assert not is_notable(10**9, 105 * 10**7)

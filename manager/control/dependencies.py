@@ -9,6 +9,7 @@ from dataclasses import replace
 from core.codec import dump
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, OutOfSequence
 from core.model import (
+    BackupTarget,
     Dependency,
     DependencyKey,
     DependencyKind,

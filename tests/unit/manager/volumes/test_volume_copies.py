@@ -1,0 +1,254 @@
+"""The leader directs moves, backups, standby copies, restores and removals."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.clock import SECOND
+from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument
+from core.model import (
+    Availability,
+    BackupSnapshot,
+    BackupTarget,
+    BackupTargetSpec,
+    CopyKind,
+    NodeState,
+    Placement,
+    RestartCondition,
+    RestartPolicy,
+    Secret,
+    TaskState,
+    TransferStep,
+    Volume,
+    VolumeAction,
+    VolumeCopy,
+)
+from core.model import VolumeJobKind as Job
+from core.volumes import HOMES, MOVE_ON_DRAIN
+from manager.control import dependencies
+from manager.volumes import commands
+from manager.volumes.orders import orders_for
+from tests.support.volume_cluster import VolumeCluster, mount, using
+
+
+@pytest.fixture
+def cluster():
+    made = VolumeCluster()
+    made.add_target()
+    return made
+
+
+def test_move_copies_stops_copies_and_starts(cluster):
+    db = cluster.deploy(using(restart=RestartPolicy(RestartCondition.NONE)))
+    old, target = cluster.only_task(db), cluster.other_node()
+    cluster.command(VolumeAction.MOVE, node=target)
+    assert [(node_id, job.kind) for node_id, job in cluster.jobs()] == [(target, Job.RECEIVE)]
+    cluster.answer(Job.RECEIVE, is_ready=True)
+    assert cluster.only_task(db) == old
+    cluster.answer(Job.PRECOPY)
+    cluster.change_leader()
+    cluster.wait(3600)
+    assert cluster.task(old.id).desired_state is TaskState.SHUTDOWN
+    assert not cluster.jobs(Job.FINAL_COPY)
+    cluster.report(old.id, TaskState.SHUTDOWN)
+    assert (cluster.only_task(db).node_id, cluster.volume().node_id) == ("", old.node_id)
+    cluster.answer(Job.FINAL_COPY)
+    assert (cluster.only_task(db).node_id, cluster.volume().generation, cluster.jobs()) == (target, 2, [])
+    assert orders_for(cluster.store, old.node_id).homes == ()
+    cluster.report_volumes(target, volumes=(replace(cluster.node(old.node_id).volumes.volumes[0], generation=2),))
+    assert orders_for(cluster.store, old.node_id).homes[0].was_moved
+
+
+def test_volumes_of_one_task_move_together(cluster):
+    cluster.deploy(using(mount(), mount("log")))
+    cluster.deploy(using(mount("log"), mount("more"), name="other"))
+    target = cluster.other_node()
+    cluster.command(VolumeAction.MOVE, node=target)
+    cluster.answer(Job.RECEIVE, is_ready=True)
+    cluster.answer(Job.PRECOPY, "data")
+    assert cluster.volume().transfer.step is TransferStep.COPYING
+    cluster.finish_move()
+    assert {volume.node_id for volume in cluster.store.all(Volume)} == {target}
+
+
+@pytest.mark.parametrize("fault", ["error", "target", "cancel"])
+def test_failed_move_starts_the_task_on_the_source_again(cluster, fault):
+    db = cluster.deploy(using())
+    home, target = cluster.volume().node_id, cluster.other_node()
+    cluster.command(VolumeAction.MOVE, node=target)
+    cluster.answer(Job.RECEIVE, is_ready=True)
+    cluster.answer(Job.PRECOPY)
+    cluster.follow()
+    if fault == "error":
+        cluster.answer(Job.FINAL_COPY, is_done=True, error="the disk is full")
+    elif fault == "target":
+        cluster.set_state(target, NodeState.DOWN)
+    else:
+        cluster.command(VolumeAction.CANCEL)
+    assert (cluster.only_task(db).node_id, cluster.volume().generation, cluster.jobs()) == (home, 1, [])
+    assert ("the move of volume data has failed" in cluster.problems(db)) is (fault != "cancel")
+
+
+def test_move_to_an_unsuitable_node_is_refused(cluster):
+    cluster.deploy(using(placement=Placement(constraints=("node.id!=b",))))
+    target = next(node_id for node_id in "ac" if node_id != cluster.volume().node_id)
+    cluster.change_node(target, description=replace(cluster.node(target).description, volume_features=(HOMES,)))
+    with pytest.raises(FailedPrecondition, match="it cannot run db"):
+        cluster.command(VolumeAction.MOVE, node="b")
+    with pytest.raises(FailedPrecondition, match=r"no node can take volume data.*apt install rsync"):
+        cluster.command(VolumeAction.MOVE)
+
+
+@pytest.mark.parametrize(("policy", "labels"), [("move", {}), ("pin", {MOVE_ON_DRAIN: "true"})])
+def test_drain_moves_the_volume_and_retries_with_a_pause(cluster, policy, labels):
+    db = cluster.deploy(using(mount(placement=policy)))
+    task = cluster.only_task(db)
+    cluster.set_availability(task.node_id, Availability.DRAIN, labels=labels)
+    first = cluster.volume().transfer.to_node
+    cluster.answer(Job.RECEIVE, is_done=True, error="the disk is full")
+    assert "cannot leave the drained node" in cluster.problems(db)
+    cluster.wait(9)
+    assert (cluster.only_task(db), cluster.jobs()) == (task, [])
+    cluster.wait(2)
+    cluster.finish_move()
+    assert cluster.only_task(db).node_id not in ("", first, task.node_id)
+    assert cluster.problems(db) == ""
+
+
+def back_up(cluster, snapshot_id="aaaa"):
+    snapshots = (*cluster.volume().snapshots, BackupSnapshot(snapshot_id, cluster.now, tag=cluster.volume().data_tag))
+    cluster.answer(Job.BACKUP, is_done=True, data_at=cluster.now, snapshots=snapshots)
+
+
+def test_backups_follow_their_schedule_and_failures_show(cluster):
+    db = cluster.deploy(using(mount(backup="offsite every=1h")))
+    ((_, job),) = cluster.jobs()
+    assert (job.repository, job.credentials) == ("/backups/data", b"RESTIC_PASSWORD=x")
+    back_up(cluster)
+    cluster.wait(3599)
+    assert (cluster.jobs(), cluster.problems(db)) == ([], "")
+    cluster.wait(1900)
+    assert "the backup of volume data is overdue" in cluster.problems(db)
+    cluster.answer(Job.BACKUP, is_done=True, error="the server does not answer")
+    assert "has failed (the last good one is of" in cluster.problems(db)
+    assert len(cluster.volume().snapshots) == 1
+    cluster.wait(30)
+    back_up(cluster, "bbbb")
+    assert cluster.problems(db) == ""
+
+
+def test_backup_to_an_unknown_target_fails(cluster):
+    db = cluster.deploy(using(mount(backup="elsewhere")))
+    assert "the backup target elsewhere does not exist" in cluster.problems(db)
+
+
+def test_backup_in_the_mode_stop_replaces_the_task_once(cluster):
+    db = cluster.deploy(using(mount(backup="offsite", backup_mode="stop")))
+    cluster.answer(Job.BACKUP, is_ready=True)
+    cluster.follow()
+    cluster.change_leader()
+    cluster.follow()
+    assert [task.status.state for task in cluster.tasks(db.id)] == [TaskState.SHUTDOWN, TaskState.RUNNING]
+
+
+def test_restore_replaces_a_lost_home(cluster):
+    db = cluster.deploy(using(mount(backup="offsite")))
+    back_up(cluster)
+    home, target = cluster.volume().node_id, cluster.other_node()
+    cluster.wait(600)
+    cluster.set_state(home, NodeState.DOWN)
+    assert "(the changes of 10 minutes are lost)" in cluster.problems(db)
+    with pytest.raises(FailedPrecondition, match="--node-is-off"):
+        cluster.command(VolumeAction.RESTORE, node=target)
+    cluster.command(VolumeAction.RESTORE, node=target, node_is_off=True)
+    cluster.answer(Job.RESTORE)
+    assert cluster.only_task(db).node_id == target
+    (order,) = orders_for(cluster.store, home).homes
+    assert (order.is_home, order.was_moved, order.generation) == (False, False, 2)
+
+
+def test_trial_restore_leaves_the_volume_alone(cluster):
+    db = cluster.deploy(using(mount(backup="offsite")))
+    back_up(cluster)
+    task = cluster.only_task(db)
+    cluster.command(VolumeAction.RESTORE, new_name="trial")
+    trial = cluster.create(using(mount("trial"), name="trial"))
+    assert cluster.jobs(Job.RESTORE)[0][1].repository == "/backups/data"
+    cluster.answer(Job.RESTORE, is_done=True, error="wrong password")
+    assert "the restore of volume trial has failed" in cluster.only_task(trial).status.err
+    cluster.command(VolumeAction.RESTORE, new_name="trial")
+    cluster.answer(Job.RESTORE)
+    assert (cluster.only_task(db), cluster.only_task(trial).node_id) == (task, cluster.volume("trial").node_id)
+    with pytest.raises(AlreadyExists):
+        cluster.command(VolumeAction.RESTORE, new_name="trial")
+
+
+def copy_to_standby(cluster):
+    place = cluster.volume().standby.place
+    cluster.answer(Job.RECEIVE, is_ready=True)
+    cluster.report_volumes(place, copies=(VolumeCopy("data", "standby", CopyKind.STANDBY, at=cluster.now),))
+    cluster.answer(Job.SEND_STANDBY, is_done=True, data_at=cluster.now)
+    return place
+
+
+def test_standby_copy_is_promoted_by_hand(cluster):
+    db = cluster.deploy(using(mount(standby="30s")))
+    home, place = cluster.volume().node_id, copy_to_standby(cluster)
+    cluster.wait(31)
+    cluster.set_state(home, NodeState.DOWN)
+    assert cluster.volume().standby.data_at == cluster.now - 31 * SECOND
+    assert "--from standby --node-is-off" in cluster.problems(db)
+    with pytest.raises(FailedPrecondition, match="the empty volume would replace it"):
+        cluster.command(VolumeAction.FORGET, node_is_off=True)
+    cluster.command(VolumeAction.RESTORE, snapshot="standby", node_is_off=True)
+    cluster.answer(Job.RESTORE)
+    cluster.follow()
+    assert cluster.only_task(db).node_id == place
+    assert cluster.volume().standby.place not in ("", home, place)
+
+
+def test_empty_start_displaces_neither_backups_nor_the_standby_copy(cluster):
+    db = cluster.deploy(using(mount(placement="prefer", backup="offsite every=1m", standby="30s")))
+    tag = cluster.volume().data_tag
+    back_up(cluster)
+    copy_to_standby(cluster)
+    cluster.set_state(cluster.volume().node_id, NodeState.DOWN)
+    cluster.follow()
+    cluster.wait(61)
+    assert [job.kind for _, job in cluster.jobs()] == [Job.BACKUP]
+    assert cluster.jobs()[0][1].tag != tag
+    assert "the copy of that data is not replaced" in cluster.problems(db)
+    back_up(cluster, "bbbb")
+    with pytest.raises(FailedPrecondition, match="add --from ID"):
+        cluster.command(VolumeAction.RESTORE)
+
+
+def test_volume_is_removed_only_when_unused_and_after_its_data(cluster):
+    db = cluster.deploy(using())
+    with pytest.raises(FailedPrecondition, match="in use by db"):
+        cluster.command(VolumeAction.REMOVE)
+    cluster.remove_service(db.id)
+    with pytest.raises(FailedPrecondition, match="still stopping"):
+        cluster.command(VolumeAction.REMOVE)
+    cluster.follow()
+    cluster.command(VolumeAction.REMOVE)
+    cluster.answer(Job.REMOVE, is_done=True, error="a container uses it")
+    assert (cluster.volume().removed, cluster.volume().removal_error) == (False, "a container uses it")
+    cluster.command(VolumeAction.REMOVE)
+    cluster.answer(Job.REMOVE)
+    assert cluster.store.all(Volume) == []
+
+
+def test_target_and_its_secret_stay_while_they_are_used(cluster):
+    cluster.deploy(using(mount(backup="offsite")))
+    with pytest.raises(FailedPrecondition, match="volume data uses"):
+        commands.check_target_unused(cluster.store, cluster.store.named(BackupTarget, "offsite"))
+    with pytest.raises(InvalidArgument, match="in use by the backup target offsite"):
+        cluster.write(lambda tx: dependencies.remove(tx, Secret, "keys"))
+
+
+@pytest.mark.parametrize("url", ["", "backups", "-o x", "https://host/bucket", "rest:https://user:secret@host/"])
+def test_invalid_url_of_a_target_is_refused(cluster, url):
+    with pytest.raises(InvalidArgument) as refusal:
+        commands.check_target(cluster.store, BackupTargetSpec("other", url=url, secret="keys"))
+    assert "user:secret" not in refusal.value.message

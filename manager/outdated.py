@@ -9,8 +9,8 @@ from core.errors import FailedPrecondition
 from core.levels import FIRST
 from core.model import PortError, Protocol
 from core.newer import newer_than
-from manager.store import View
-from manager.store.level import TooNew
+from manager.store import STORED, Kind, View
+from manager.store.level import TooNew, level_for, level_of
 from proto import control_pb2 as pb
 from raft import Member
 
@@ -29,7 +29,7 @@ def unsupported_ports(level: int, published: Collection[tuple[Protocol, int]]) -
 
 
 def held_back(error: TooNew, members: Iterable[Member], view: View) -> FailedPrecondition:
-    outdated = [_name(member, view) for member in members if member.level < error.since]
+    outdated = _outdated(error.since, members, view)
     if not outdated:
         return FailedPrecondition(
             f"{error.what} cannot be stored yet: the managers were updated just now; try again in a moment"
@@ -38,6 +38,16 @@ def held_back(error: TooNew, members: Iterable[Member], view: View) -> FailedPre
         f"{error.what} cannot be stored while a manager runs a version of pyswarm that does not support it. "
         f"Update pyswarm on {', '.join(outdated)}, or leave this value out"
     )
+
+
+def check_kind(kind: Kind, members: Iterable[Member], view: View) -> None:
+    """Raise FailedPrecondition if the cluster's feature level is too low for this kind of object."""
+    needed = level_for(kind)
+    if level_of(view) >= needed:
+        return
+    outdated = ", ".join(_outdated(needed, members, view))
+    advice = f"update pyswarm on {outdated}" if outdated else "they were updated just now; try again in a moment"
+    raise FailedPrecondition(f"the cluster has no {STORED[kind].noun}s until all managers support them: {advice}")
 
 
 def check_known(message: Message, level: int, leader: str) -> None:
@@ -59,8 +69,15 @@ def _newer_value(message: Message, level: int) -> str:
         needs_newer_leader = proxy_protocol.LABEL in message.spec.labels and level < proxy_protocol.SINCE
         if needs_newer_leader:
             return f"label {proxy_protocol.LABEL}"
+    if isinstance(message, pb.CreateObjectRequest):
+        # The leader itself refuses a kind that it does not know.
+        message = getattr(message.item, message.item.WhichOneof("object") or "")
     newer = next(iter(newer_than(max(level, FIRST), message)), None)
     return newer.path if newer is not None else ""
+
+
+def _outdated(level: int, members: Iterable[Member], view: View) -> list[str]:
+    return [_name(member, view) for member in members if member.level < level]
 
 
 def _name(member: Member, view: View) -> str:

@@ -26,9 +26,10 @@ from proto import access_pb2 as proto_dot_access__pb2
 from proto import dispatcher_pb2 as proto_dot_dispatcher__pb2
 from proto import level_pb2 as proto_dot_level__pb2
 from proto import model_pb2 as proto_dot_model__pb2
+from proto import store_pb2 as proto_dot_store__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13proto/control.proto\x12\npyswarm.v1\x1a\x12proto/access.proto\x1a\x16proto/dispatcher.proto\x1a\x11proto/level.proto\x1a\x11proto/model.proto\"\x07\n\x05\x45mpty\"\x1c\n\nStringList\x12\x0e\n\x06values\x18\x01 \x03(\t\"\x8c\x01\n\x0bListRequest\x12\x35\n\x07\x66ilters\x18\x01 \x03(\x0b\x32$.pyswarm.v1.ListRequest.FiltersEntry\x1a\x46\n\x0c\x46iltersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.pyswarm.v1.StringList:\x02\x38\x01\"\x19\n\nGetRequest\x12\x0b\n\x03ref\x18\x01 \x01(\t\"\xb4\x01\n\x14UpdateClusterRequest\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12%\n\x04spec\x18\x02 \x01(\x0b\x32\x17.pyswarm.v1.ClusterSpec\x12\x14\n\x0cworker_token\x18\x03 \x01(\x08\x12\x15\n\rmanager_token\x18\x04 \x01(\x08\x12\x12\n\nunlock_key\x18\x05 \x01(\x08\x12\x11\n\troot_cert\x18\x06 \x01(\x0c\x12\x10\n\x08root_key\x18\x07 \x01(\x0c\"4\n\x11ListNodesResponse\x12\x1f\n\x05nodes\x18\x01 \x03(\x0b\x32\x10.pyswarm.v1.Node\"Y\n\x11UpdateNodeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12\"\n\x04spec\x18\x03 \x01(\x0b\x32\x14.pyswarm.v1.NodeSpec\"/\n\x11RemoveNodeRequest\x12\x0b\n\x03ref\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"]\n\x14\x43reateServiceRequest\x12%\n\x04spec\x18\x01 \x01(\x0b\x32\x17.pyswarm.v1.ServiceSpec\x12\x12\n\nrequest_id\x18\x02 \x01(\x0c\x12\n\n\x02\x62y\x18\x03 \x01(\t\"=\n\x14\x44ryRunServiceRequest\x12%\n\x04spec\x18\x01 \x01(\x0b\x32\x17.pyswarm.v1.ServiceSpec\"\x80\x01\n\x14UpdateServiceRequest\x12\x12\n\nservice_id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12%\n\x04spec\x18\x03 \x01(\x0b\x32\x17.pyswarm.v1.ServiceSpec\x12\x10\n\x08rollback\x18\x04 \x01(\x08\x12\n\n\x02\x62y\x18\x05 \x01(\t\"l\n\x0e\x44\x65pendencySpec\x12(\n\x06secret\x18\x01 \x01(\x0b\x32\x16.pyswarm.v1.SecretSpecH\x00\x12(\n\x06\x63onfig\x18\x02 \x01(\x0b\x32\x16.pyswarm.v1.ConfigSpecH\x00\x42\x06\n\x04spec\":\n\rDependencyRef\x12\x10\n\x06secret\x18\x01 \x01(\tH\x00\x12\x10\n\x06\x63onfig\x18\x02 \x01(\tH\x00\x42\x05\n\x03ref\"\x1a\n\x0c\x44\x65pendencyId\x12\n\n\x02id\x18\x01 \x01(\t\"W\n\x17\x43reateDependencyRequest\x12(\n\x04spec\x18\x01 \x01(\x0b\x32\x1a.pyswarm.v1.DependencySpec\x12\x12\n\nrequest_id\x18\x02 \x01(\x0c\"e\n\x17UpdateDependencyRequest\x12\x0f\n\x07item_id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12(\n\x04spec\x18\x03 \x01(\x0b\x32\x1a.pyswarm.v1.DependencySpec\"\x89\x01\n\x1b\x41\x64\x64\x44\x65pendencyVersionRequest\x12%\n\x02of\x18\x01 \x01(\x0b\x32\x19.pyswarm.v1.DependencyRef\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\x12\n\nrequest_id\x18\x03 \x01(\x0c\x12\x15\n\rkeep_services\x18\x04 \x01(\x08\x12\n\n\x02\x62y\x18\x05 \x01(\t\"/\n\x14RemoveServiceRequest\x12\x0b\n\x03ref\x18\x01 \x01(\t\x12\n\n\x02\x62y\x18\x02 \x01(\t\"N\n\x17RebalanceServiceRequest\x12\x0b\n\x03ref\x18\x01 \x01(\t\x12\x17\n\x0fmax_unavailable\x18\x02 \x01(\x03\x12\r\n\x05order\x18\x03 \x01(\x05\"W\n\x14\x43reateNetworkRequest\x12+\n\x04spec\x18\x01 \x01(\x0b\x32\x17.pyswarm.v1.NetworkSpecB\x04\xd0\xf3\x18\x03\x12\x12\n\nrequest_id\x18\x02 \x01(\x0c\"U\n\x11InviteNodeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x11\n\tstream_id\x18\x02 \x01(\t\x12\x0e\n\x06ticket\x18\x03 \x01(\x0c\x12\x0c\n\x04\x61\x64\x64r\x18\x04 \x01(\t\"_\n\x0bLogsRequest\x12\x14\n\x0cservice_refs\x18\x01 \x03(\t\x12\x11\n\ttask_refs\x18\x02 \x03(\t\x12\'\n\x07options\x18\x03 \x01(\x0b\x32\x16.pyswarm.v1.LogOptions2\xed\x0b\n\x07\x43ontrol\x12L\n\rUpdateCluster\x12 .pyswarm.v1.UpdateClusterRequest\x1a\x13.pyswarm.v1.Cluster\"\x04\xc8\xf3\x18\x01\x12I\n\tListNodes\x12\x17.pyswarm.v1.ListRequest\x1a\x1d.pyswarm.v1.ListNodesResponse\"\x04\xc8\xf3\x18\x01\x12\x39\n\x07GetNode\x12\x16.pyswarm.v1.GetRequest\x1a\x10.pyswarm.v1.Node\"\x04\xc8\xf3\x18\x01\x12\x43\n\nUpdateNode\x12\x1d.pyswarm.v1.UpdateNodeRequest\x1a\x10.pyswarm.v1.Node\"\x04\xc8\xf3\x18\x01\x12\x44\n\nRemoveNode\x12\x1d.pyswarm.v1.RemoveNodeRequest\x1a\x11.pyswarm.v1.Empty\"\x04\xc8\xf3\x18\x01\x12L\n\rCreateService\x12 .pyswarm.v1.CreateServiceRequest\x1a\x13.pyswarm.v1.Service\"\x04\xc8\xf3\x18\x01\x12L\n\rUpdateService\x12 .pyswarm.v1.UpdateServiceRequest\x1a\x13.pyswarm.v1.Service\"\x04\xc8\xf3\x18\x01\x12R\n\x10RebalanceService\x12#.pyswarm.v1.RebalanceServiceRequest\x1a\x13.pyswarm.v1.Service\"\x04\xc8\xf3\x18\x01\x12J\n\rRemoveService\x12 .pyswarm.v1.RemoveServiceRequest\x1a\x11.pyswarm.v1.Empty\"\x04\xc8\xf3\x18\x01\x12P\n\rDryRunService\x12 .pyswarm.v1.DryRunServiceRequest\x1a\x17.pyswarm.v1.Explanation\"\x04\xc8\xf3\x18\x01\x12G\n\x0e\x45xplainService\x12\x16.pyswarm.v1.GetRequest\x1a\x17.pyswarm.v1.Explanation\"\x04\xc8\xf3\x18\x01\x12\x44\n\x0b\x45xplainTask\x12\x16.pyswarm.v1.GetRequest\x1a\x17.pyswarm.v1.Explanation\"\x04\xc8\xf3\x18\x01\x12W\n\x10\x43reateDependency\x12#.pyswarm.v1.CreateDependencyRequest\x1a\x18.pyswarm.v1.DependencyId\"\x04\xc8\xf3\x18\x01\x12P\n\x10UpdateDependency\x12#.pyswarm.v1.UpdateDependencyRequest\x1a\x11.pyswarm.v1.Empty\"\x04\xc8\xf3\x18\x01\x12_\n\x14\x41\x64\x64\x44\x65pendencyVersion\x12\'.pyswarm.v1.AddDependencyVersionRequest\x1a\x18.pyswarm.v1.DependencyId\"\x04\xc8\xf3\x18\x01\x12\x46\n\x10RemoveDependency\x12\x19.pyswarm.v1.DependencyRef\x1a\x11.pyswarm.v1.Empty\"\x04\xc8\xf3\x18\x01\x12L\n\rCreateNetwork\x12 .pyswarm.v1.CreateNetworkRequest\x1a\x13.pyswarm.v1.Network\"\x04\xc8\xf3\x18\x01\x12@\n\rRemoveNetwork\x12\x16.pyswarm.v1.GetRequest\x1a\x11.pyswarm.v1.Empty\"\x04\xc8\xf3\x18\x01\x12\x44\n\nInviteNode\x12\x1d.pyswarm.v1.InviteNodeRequest\x1a\x11.pyswarm.v1.Empty\"\x04\xc8\xf3\x18\x01\x12<\n\x04Logs\x12\x17.pyswarm.v1.LogsRequest\x1a\x13.pyswarm.v1.LogLine\"\x04\xc8\xf3\x18\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13proto/control.proto\x12\npyswarm.v1\x1a\x12proto/access.proto\x1a\x16proto/dispatcher.proto\x1a\x11proto/level.proto\x1a\x11proto/model.proto\x1a\x11proto/store.proto\"\x07\n\x05\x45mpty\"\x16\n\x08ObjectId\x12\n\n\x02id\x18\x01 \x01(\t\"\x1c\n\nStringList\x12\x0e\n\x06values\x18\x01 \x03(\t\"\x8c\x01\n\x0bListRequest\x12\x35\n\x07\x66ilters\x18\x01 \x03(\x0b\x32$.pyswarm.v1.ListRequest.FiltersEntry\x1a\x46\n\x0c\x46iltersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.pyswarm.v1.StringList:\x02\x38\x01\"\x19\n\nGetRequest\x12\x0b\n\x03ref\x18\x01 \x01(\t\"\xb4\x01\n\x14UpdateClusterRequest\x12\x0f\n\x07version\x18\x01 \x01(\x04\x12%\n\x04spec\x18\x02 \x01(\x0b\x32\x17.pyswarm.v1.ClusterSpec\x12\x14\n\x0cworker_token\x18\x03 \x01(\x08\x12\x15\n\rmanager_token\x18\x04 \x01(\x08\x12\x12\n\nunlock_key\x18\x05 \x01(\x08\x12\x11\n\troot_cert\x18\x06 \x01(\x0c\x12\x10\n\x08root_key\x18\x07 \x01(\x0c\"4\n\x11ListNodesResponse\x12\x1f\n\x05nodes\x18\x01 \x03(\x0b\x32\x10.pyswarm.v1.Node\"Y\n\x11UpdateNodeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12\"\n\x04spec\x18\x03 \x01(\x0b\x32\x14.pyswarm.v1.NodeSpec\"/\n\x11RemoveNodeRequest\x12\x0b\n\x03ref\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"]\n\x14\x43reateServiceRequest\x12%\n\x04spec\x18\x01 \x01(\x0b\x32\x17.pyswarm.v1.ServiceSpec\x12\x12\n\nrequest_id\x18\x02 \x01(\x0c\x12\n\n\x02\x62y\x18\x03 \x01(\t\"=\n\x14\x44ryRunServiceRequest\x12%\n\x04spec\x18\x01 \x01(\x0b\x32\x17.pyswarm.v1.ServiceSpec\"\x80\x01\n\x14UpdateServiceRequest\x12\x12\n\nservice_id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12%\n\x04spec\x18\x03 \x01(\x0b\x32\x17.pyswarm.v1.ServiceSpec\x12\x10\n\x08rollback\x18\x04 \x01(\x08\x12\n\n\x02\x62y\x18\x05 \x01(\t\"l\n\x0e\x44\x65pendencySpec\x12(\n\x06secret\x18\x01 \x01(\x0b\x32\x16.pyswarm.v1.SecretSpecH\x00\x12(\n\x06\x63onfig\x18\x02 \x01(\x0b\x32\x16.pyswarm.v1.ConfigSpecH\x00\x42\x06\n\x04spec\":\n\rDependencyRef\x12\x10\n\x06secret\x18\x01 \x01(\tH\x00\x12\x10\n\x06\x63onfig\x18\x02 \x01(\tH\x00\x42\x05\n\x03ref\"W\n\x17\x43reateDependencyRequest\x12(\n\x04spec\x18\x01 \x01(\x0b\x32\x1a.pyswarm.v1.DependencySpec\x12\x12\n\nrequest_id\x18\x02 \x01(\x0c\"e\n\x17UpdateDependencyRequest\x12\x0f\n\x07item_id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12(\n\x04spec\x18\x03 \x01(\x0b\x32\x1a.pyswarm.v1.DependencySpec\"\x89\x01\n\x1b\x41\x64\x64\x44\x65pendencyVersionRequest\x12%\n\x02of\x18\x01 \x01(\x0b\x32\x19.pyswarm.v1.DependencyRef\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\x12\n\nrequest_id\x18\x03 \x01(\x0c\x12\x15\n\rkeep_services\x18\x04 \x01(\x08\x12\n\n\x02\x62y\x18\x05 \x01(\t\"/\n\x14RemoveServiceRequest\x12\x0b\n\x03ref\x18\x01 \x01(\t\x12\n\n\x02\x62y\x18\x02 \x01(\t\"N\n\x17RebalanceServiceRequest\x12\x0b\n\x03ref\x18\x01 \x01(\t\x12\x17\n\x0fmax_unavailable\x18\x02 \x01(\x03\x12\r\n\x05order\x18\x03 \x01(\x05\"W\n\x14\x43reateNetworkRequest\x12+\n\x04spec\x18\x01 \x01(\x0b\x32\x17.pyswarm.v1.NetworkSpecB\x04\xd0\xf3\x18\x03\x12\x12\n\nrequest_id\x18\x02 \x01(\x0c\"K\n\x13\x43reateObjectRequest\x12 \n\x04item\x18\x01 \x01(\x0b\x32\x12.pyswarm.v1.Change\x12\x12\n\nrequest_id\x18\x02 \x01(\x0c\"0\n\x13RemoveObjectRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0b\n\x03ref\x18\x02 \x01(\t\"B\n\x14\x43ommandVolumeRequest\x12*\n\x07\x63ommand\x18\x01 \x01(\x0b\x32\x19.pyswarm.v1.VolumeCommand\"U\n\x11InviteNodeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x11\n\tstream_id\x18\x02 \x01(\t\x12\x0e\n\x06ticket\x18\x03 \x01(\x0c\x12\x0c\n\x04\x61\x64\x64r\x18\x04 \x01(\t\"_\n\x0bLogsRequest\x12\x14\n\x0cservice_refs\x18\x01 \x03(\t\x12\x11\n\ttask_refs\x18\x02 \x03(\t\x12\'\n\x07options\x18\x03 \x01(\x0b\x32\x16.pyswarm.v1.LogOptions2\xc8\r\n\x07\x43ontrol\x12L\n\rUpdateCluster\x12 .pyswarm.v1.UpdateClusterRequest\x1a\x13.pyswarm.v1.Cluster\"\x04\xc8\xf3\x18\x01\x12I\n\tListNodes\x12\x17.pyswarm.v1.ListRequest\x1a\x1d.pyswarm.v1.ListNodesResponse\"\x04\xc8\xf3\x18\x01\x12\x39\n\x07GetNode\x12\x16.pyswarm.v1.GetRequest\x1a\x10.pyswarm.v1.Node\"\x04\xc8\xf3\x18\x01\x12\x43\n\nUpdateNode\x12\x1d.pyswarm.v1.UpdateNodeRequest\x1a\x10.pyswarm.v1.Node\"\x04\xc8\xf3\x18\x01\x12\x44\n\nRemoveNode\x12\x1d.pyswarm.v1.RemoveNodeRequest\x1a\x11.pyswarm.v1.Empty\"\x04\xc8\xf3\x18\x01\x12L\n\rCreateService\x12 .pyswarm.v1.CreateServiceRequest\x1a\x13.pyswarm.v1.Service\"\x04\xc8\xf3\x18\x01\x12L\n\rUpdateService\x12 .pyswarm.v1.UpdateServiceRequest\x1a\x13.pyswarm.v1.Service\"\x04\xc8\xf3\x18\x01\x12R\n\x10RebalanceService\x12#.pyswarm.v1.RebalanceServiceRequest\x1a\x13.pyswarm.v1.Service\"\x04\xc8\xf3\x18\x01\x12J\n\rRemoveService\x12 .pyswarm.v1.RemoveServiceRequest\x1a\x11.pyswarm.v1.Empty\"\x04\xc8\xf3\x18\x01\x12P\n\rDryRunService\x12 .pyswarm.v1.DryRunServiceRequest\x1a\x17.pyswarm.v1.Explanation\"\x04\xc8\xf3\x18\x01\x12G\n\x0e\x45xplainService\x12\x16.pyswarm.v1.GetRequest\x1a\x17.pyswarm.v1.Explanation\"\x04\xc8\xf3\x18\x01\x12\x44\n\x0b\x45xplainTask\x12\x16.pyswarm.v1.GetRequest\x1a\x17.pyswarm.v1.Explanation\"\x04\xc8\xf3\x18\x01\x12S\n\x10\x43reateDependency\x12#.pyswarm.v1.CreateDependencyRequest\x1a\x14.pyswarm.v1.ObjectId\"\x04\xc8\xf3\x18\x01\x12P\n\x10UpdateDependency\x12#.pyswarm.v1.UpdateDependencyRequest\x1a\x11.pyswarm.v1.Empty\"\x04\xc8\xf3\x18\x01\x12[\n\x14\x41\x64\x64\x44\x65pendencyVersion\x12\'.pyswarm.v1.AddDependencyVersionRequest\x1a\x14.pyswarm.v1.ObjectId\"\x04\xc8\xf3\x18\x01\x12\x46\n\x10RemoveDependency\x12\x19.pyswarm.v1.DependencyRef\x1a\x11.pyswarm.v1.Empty\"\x04\xc8\xf3\x18\x01\x12L\n\rCreateNetwork\x12 .pyswarm.v1.CreateNetworkRequest\x1a\x13.pyswarm.v1.Network\"\x04\xc8\xf3\x18\x01\x12@\n\rRemoveNetwork\x12\x16.pyswarm.v1.GetRequest\x1a\x11.pyswarm.v1.Empty\"\x04\xc8\xf3\x18\x01\x12K\n\x0c\x43reateObject\x12\x1f.pyswarm.v1.CreateObjectRequest\x1a\x14.pyswarm.v1.ObjectId\"\x04\xc8\xf3\x18\x01\x12H\n\x0cRemoveObject\x12\x1f.pyswarm.v1.RemoveObjectRequest\x1a\x11.pyswarm.v1.Empty\"\x04\xc8\xf3\x18\x01\x12J\n\rCommandVolume\x12 .pyswarm.v1.CommandVolumeRequest\x1a\x11.pyswarm.v1.Empty\"\x04\xc8\xf3\x18\x01\x12\x44\n\nInviteNode\x12\x1d.pyswarm.v1.InviteNodeRequest\x1a\x11.pyswarm.v1.Empty\"\x04\xc8\xf3\x18\x01\x12<\n\x04Logs\x12\x17.pyswarm.v1.LogsRequest\x1a\x13.pyswarm.v1.LogLine\"\x04\xc8\xf3\x18\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -75,56 +76,68 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CONTROL'].methods_by_name['CreateNetwork']._serialized_options = b'\310\363\030\001'
   _globals['_CONTROL'].methods_by_name['RemoveNetwork']._loaded_options = None
   _globals['_CONTROL'].methods_by_name['RemoveNetwork']._serialized_options = b'\310\363\030\001'
+  _globals['_CONTROL'].methods_by_name['CreateObject']._loaded_options = None
+  _globals['_CONTROL'].methods_by_name['CreateObject']._serialized_options = b'\310\363\030\001'
+  _globals['_CONTROL'].methods_by_name['RemoveObject']._loaded_options = None
+  _globals['_CONTROL'].methods_by_name['RemoveObject']._serialized_options = b'\310\363\030\001'
+  _globals['_CONTROL'].methods_by_name['CommandVolume']._loaded_options = None
+  _globals['_CONTROL'].methods_by_name['CommandVolume']._serialized_options = b'\310\363\030\001'
   _globals['_CONTROL'].methods_by_name['InviteNode']._loaded_options = None
   _globals['_CONTROL'].methods_by_name['InviteNode']._serialized_options = b'\310\363\030\001'
   _globals['_CONTROL'].methods_by_name['Logs']._loaded_options = None
   _globals['_CONTROL'].methods_by_name['Logs']._serialized_options = b'\310\363\030\001'
-  _globals['_EMPTY']._serialized_start=117
-  _globals['_EMPTY']._serialized_end=124
-  _globals['_STRINGLIST']._serialized_start=126
-  _globals['_STRINGLIST']._serialized_end=154
-  _globals['_LISTREQUEST']._serialized_start=157
-  _globals['_LISTREQUEST']._serialized_end=297
-  _globals['_LISTREQUEST_FILTERSENTRY']._serialized_start=227
-  _globals['_LISTREQUEST_FILTERSENTRY']._serialized_end=297
-  _globals['_GETREQUEST']._serialized_start=299
-  _globals['_GETREQUEST']._serialized_end=324
-  _globals['_UPDATECLUSTERREQUEST']._serialized_start=327
-  _globals['_UPDATECLUSTERREQUEST']._serialized_end=507
-  _globals['_LISTNODESRESPONSE']._serialized_start=509
-  _globals['_LISTNODESRESPONSE']._serialized_end=561
-  _globals['_UPDATENODEREQUEST']._serialized_start=563
-  _globals['_UPDATENODEREQUEST']._serialized_end=652
-  _globals['_REMOVENODEREQUEST']._serialized_start=654
-  _globals['_REMOVENODEREQUEST']._serialized_end=701
-  _globals['_CREATESERVICEREQUEST']._serialized_start=703
-  _globals['_CREATESERVICEREQUEST']._serialized_end=796
-  _globals['_DRYRUNSERVICEREQUEST']._serialized_start=798
-  _globals['_DRYRUNSERVICEREQUEST']._serialized_end=859
-  _globals['_UPDATESERVICEREQUEST']._serialized_start=862
-  _globals['_UPDATESERVICEREQUEST']._serialized_end=990
-  _globals['_DEPENDENCYSPEC']._serialized_start=992
-  _globals['_DEPENDENCYSPEC']._serialized_end=1100
-  _globals['_DEPENDENCYREF']._serialized_start=1102
-  _globals['_DEPENDENCYREF']._serialized_end=1160
-  _globals['_DEPENDENCYID']._serialized_start=1162
-  _globals['_DEPENDENCYID']._serialized_end=1188
-  _globals['_CREATEDEPENDENCYREQUEST']._serialized_start=1190
-  _globals['_CREATEDEPENDENCYREQUEST']._serialized_end=1277
-  _globals['_UPDATEDEPENDENCYREQUEST']._serialized_start=1279
-  _globals['_UPDATEDEPENDENCYREQUEST']._serialized_end=1380
-  _globals['_ADDDEPENDENCYVERSIONREQUEST']._serialized_start=1383
-  _globals['_ADDDEPENDENCYVERSIONREQUEST']._serialized_end=1520
-  _globals['_REMOVESERVICEREQUEST']._serialized_start=1522
-  _globals['_REMOVESERVICEREQUEST']._serialized_end=1569
-  _globals['_REBALANCESERVICEREQUEST']._serialized_start=1571
-  _globals['_REBALANCESERVICEREQUEST']._serialized_end=1649
-  _globals['_CREATENETWORKREQUEST']._serialized_start=1651
-  _globals['_CREATENETWORKREQUEST']._serialized_end=1738
-  _globals['_INVITENODEREQUEST']._serialized_start=1740
-  _globals['_INVITENODEREQUEST']._serialized_end=1825
-  _globals['_LOGSREQUEST']._serialized_start=1827
-  _globals['_LOGSREQUEST']._serialized_end=1922
-  _globals['_CONTROL']._serialized_start=1925
-  _globals['_CONTROL']._serialized_end=3442
+  _globals['_EMPTY']._serialized_start=136
+  _globals['_EMPTY']._serialized_end=143
+  _globals['_OBJECTID']._serialized_start=145
+  _globals['_OBJECTID']._serialized_end=167
+  _globals['_STRINGLIST']._serialized_start=169
+  _globals['_STRINGLIST']._serialized_end=197
+  _globals['_LISTREQUEST']._serialized_start=200
+  _globals['_LISTREQUEST']._serialized_end=340
+  _globals['_LISTREQUEST_FILTERSENTRY']._serialized_start=270
+  _globals['_LISTREQUEST_FILTERSENTRY']._serialized_end=340
+  _globals['_GETREQUEST']._serialized_start=342
+  _globals['_GETREQUEST']._serialized_end=367
+  _globals['_UPDATECLUSTERREQUEST']._serialized_start=370
+  _globals['_UPDATECLUSTERREQUEST']._serialized_end=550
+  _globals['_LISTNODESRESPONSE']._serialized_start=552
+  _globals['_LISTNODESRESPONSE']._serialized_end=604
+  _globals['_UPDATENODEREQUEST']._serialized_start=606
+  _globals['_UPDATENODEREQUEST']._serialized_end=695
+  _globals['_REMOVENODEREQUEST']._serialized_start=697
+  _globals['_REMOVENODEREQUEST']._serialized_end=744
+  _globals['_CREATESERVICEREQUEST']._serialized_start=746
+  _globals['_CREATESERVICEREQUEST']._serialized_end=839
+  _globals['_DRYRUNSERVICEREQUEST']._serialized_start=841
+  _globals['_DRYRUNSERVICEREQUEST']._serialized_end=902
+  _globals['_UPDATESERVICEREQUEST']._serialized_start=905
+  _globals['_UPDATESERVICEREQUEST']._serialized_end=1033
+  _globals['_DEPENDENCYSPEC']._serialized_start=1035
+  _globals['_DEPENDENCYSPEC']._serialized_end=1143
+  _globals['_DEPENDENCYREF']._serialized_start=1145
+  _globals['_DEPENDENCYREF']._serialized_end=1203
+  _globals['_CREATEDEPENDENCYREQUEST']._serialized_start=1205
+  _globals['_CREATEDEPENDENCYREQUEST']._serialized_end=1292
+  _globals['_UPDATEDEPENDENCYREQUEST']._serialized_start=1294
+  _globals['_UPDATEDEPENDENCYREQUEST']._serialized_end=1395
+  _globals['_ADDDEPENDENCYVERSIONREQUEST']._serialized_start=1398
+  _globals['_ADDDEPENDENCYVERSIONREQUEST']._serialized_end=1535
+  _globals['_REMOVESERVICEREQUEST']._serialized_start=1537
+  _globals['_REMOVESERVICEREQUEST']._serialized_end=1584
+  _globals['_REBALANCESERVICEREQUEST']._serialized_start=1586
+  _globals['_REBALANCESERVICEREQUEST']._serialized_end=1664
+  _globals['_CREATENETWORKREQUEST']._serialized_start=1666
+  _globals['_CREATENETWORKREQUEST']._serialized_end=1753
+  _globals['_CREATEOBJECTREQUEST']._serialized_start=1755
+  _globals['_CREATEOBJECTREQUEST']._serialized_end=1830
+  _globals['_REMOVEOBJECTREQUEST']._serialized_start=1832
+  _globals['_REMOVEOBJECTREQUEST']._serialized_end=1880
+  _globals['_COMMANDVOLUMEREQUEST']._serialized_start=1882
+  _globals['_COMMANDVOLUMEREQUEST']._serialized_end=1948
+  _globals['_INVITENODEREQUEST']._serialized_start=1950
+  _globals['_INVITENODEREQUEST']._serialized_end=2035
+  _globals['_LOGSREQUEST']._serialized_start=2037
+  _globals['_LOGSREQUEST']._serialized_end=2132
+  _globals['_CONTROL']._serialized_start=2135
+  _globals['_CONTROL']._serialized_end=3871
 # @@protoc_insertion_point(module_scope)

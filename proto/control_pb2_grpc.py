@@ -99,7 +99,7 @@ class ControlStub(object):
         self.CreateDependency = channel.unary_unary(
                 '/pyswarm.v1.Control/CreateDependency',
                 request_serializer=proto_dot_control__pb2.CreateDependencyRequest.SerializeToString,
-                response_deserializer=proto_dot_control__pb2.DependencyId.FromString,
+                response_deserializer=proto_dot_control__pb2.ObjectId.FromString,
                 _registered_method=True)
         self.UpdateDependency = channel.unary_unary(
                 '/pyswarm.v1.Control/UpdateDependency',
@@ -109,7 +109,7 @@ class ControlStub(object):
         self.AddDependencyVersion = channel.unary_unary(
                 '/pyswarm.v1.Control/AddDependencyVersion',
                 request_serializer=proto_dot_control__pb2.AddDependencyVersionRequest.SerializeToString,
-                response_deserializer=proto_dot_control__pb2.DependencyId.FromString,
+                response_deserializer=proto_dot_control__pb2.ObjectId.FromString,
                 _registered_method=True)
         self.RemoveDependency = channel.unary_unary(
                 '/pyswarm.v1.Control/RemoveDependency',
@@ -124,6 +124,21 @@ class ControlStub(object):
         self.RemoveNetwork = channel.unary_unary(
                 '/pyswarm.v1.Control/RemoveNetwork',
                 request_serializer=proto_dot_control__pb2.GetRequest.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.Empty.FromString,
+                _registered_method=True)
+        self.CreateObject = channel.unary_unary(
+                '/pyswarm.v1.Control/CreateObject',
+                request_serializer=proto_dot_control__pb2.CreateObjectRequest.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.ObjectId.FromString,
+                _registered_method=True)
+        self.RemoveObject = channel.unary_unary(
+                '/pyswarm.v1.Control/RemoveObject',
+                request_serializer=proto_dot_control__pb2.RemoveObjectRequest.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.Empty.FromString,
+                _registered_method=True)
+        self.CommandVolume = channel.unary_unary(
+                '/pyswarm.v1.Control/CommandVolume',
+                request_serializer=proto_dot_control__pb2.CommandVolumeRequest.SerializeToString,
                 response_deserializer=proto_dot_control__pb2.Empty.FromString,
                 _registered_method=True)
         self.InviteNode = channel.unary_unary(
@@ -249,6 +264,25 @@ class ControlServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CreateObject(self, request, context):
+        """For all kinds in manager/control/kinds.py. Leaders before 0.3.0 have only the RPCs above.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RemoveObject(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CommandVolume(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def InviteNode(self, request, context):
         """Sends an invitation to a node over its session.
         """
@@ -328,7 +362,7 @@ def add_ControlServicer_to_server(servicer, server):
             'CreateDependency': grpc.unary_unary_rpc_method_handler(
                     servicer.CreateDependency,
                     request_deserializer=proto_dot_control__pb2.CreateDependencyRequest.FromString,
-                    response_serializer=proto_dot_control__pb2.DependencyId.SerializeToString,
+                    response_serializer=proto_dot_control__pb2.ObjectId.SerializeToString,
             ),
             'UpdateDependency': grpc.unary_unary_rpc_method_handler(
                     servicer.UpdateDependency,
@@ -338,7 +372,7 @@ def add_ControlServicer_to_server(servicer, server):
             'AddDependencyVersion': grpc.unary_unary_rpc_method_handler(
                     servicer.AddDependencyVersion,
                     request_deserializer=proto_dot_control__pb2.AddDependencyVersionRequest.FromString,
-                    response_serializer=proto_dot_control__pb2.DependencyId.SerializeToString,
+                    response_serializer=proto_dot_control__pb2.ObjectId.SerializeToString,
             ),
             'RemoveDependency': grpc.unary_unary_rpc_method_handler(
                     servicer.RemoveDependency,
@@ -353,6 +387,21 @@ def add_ControlServicer_to_server(servicer, server):
             'RemoveNetwork': grpc.unary_unary_rpc_method_handler(
                     servicer.RemoveNetwork,
                     request_deserializer=proto_dot_control__pb2.GetRequest.FromString,
+                    response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
+            ),
+            'CreateObject': grpc.unary_unary_rpc_method_handler(
+                    servicer.CreateObject,
+                    request_deserializer=proto_dot_control__pb2.CreateObjectRequest.FromString,
+                    response_serializer=proto_dot_control__pb2.ObjectId.SerializeToString,
+            ),
+            'RemoveObject': grpc.unary_unary_rpc_method_handler(
+                    servicer.RemoveObject,
+                    request_deserializer=proto_dot_control__pb2.RemoveObjectRequest.FromString,
+                    response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
+            ),
+            'CommandVolume': grpc.unary_unary_rpc_method_handler(
+                    servicer.CommandVolume,
+                    request_deserializer=proto_dot_control__pb2.CommandVolumeRequest.FromString,
                     response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
             ),
             'InviteNode': grpc.unary_unary_rpc_method_handler(
@@ -716,7 +765,7 @@ class Control(object):
             target,
             '/pyswarm.v1.Control/CreateDependency',
             proto_dot_control__pb2.CreateDependencyRequest.SerializeToString,
-            proto_dot_control__pb2.DependencyId.FromString,
+            proto_dot_control__pb2.ObjectId.FromString,
             options,
             channel_credentials,
             insecure,
@@ -770,7 +819,7 @@ class Control(object):
             target,
             '/pyswarm.v1.Control/AddDependencyVersion',
             proto_dot_control__pb2.AddDependencyVersionRequest.SerializeToString,
-            proto_dot_control__pb2.DependencyId.FromString,
+            proto_dot_control__pb2.ObjectId.FromString,
             options,
             channel_credentials,
             insecure,
@@ -851,6 +900,87 @@ class Control(object):
             target,
             '/pyswarm.v1.Control/RemoveNetwork',
             proto_dot_control__pb2.GetRequest.SerializeToString,
+            proto_dot_control__pb2.Empty.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CreateObject(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/CreateObject',
+            proto_dot_control__pb2.CreateObjectRequest.SerializeToString,
+            proto_dot_control__pb2.ObjectId.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemoveObject(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/RemoveObject',
+            proto_dot_control__pb2.RemoveObjectRequest.SerializeToString,
+            proto_dot_control__pb2.Empty.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CommandVolume(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/CommandVolume',
+            proto_dot_control__pb2.CommandVolumeRequest.SerializeToString,
             proto_dot_control__pb2.Empty.FromString,
             options,
             channel_credentials,

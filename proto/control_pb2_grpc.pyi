@@ -48,12 +48,16 @@ class ControlStub:
     DryRunService: _grpc.UnaryUnaryMultiCallable[_control_pb2.DryRunServiceRequest, _model_pb2.Explanation]
     ExplainService: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]
     ExplainTask: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]
-    CreateDependency: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateDependencyRequest, _control_pb2.DependencyId]
+    CreateDependency: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateDependencyRequest, _control_pb2.ObjectId]
     UpdateDependency: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateDependencyRequest, _control_pb2.Empty]
-    AddDependencyVersion: _grpc.UnaryUnaryMultiCallable[_control_pb2.AddDependencyVersionRequest, _control_pb2.DependencyId]
+    AddDependencyVersion: _grpc.UnaryUnaryMultiCallable[_control_pb2.AddDependencyVersionRequest, _control_pb2.ObjectId]
     RemoveDependency: _grpc.UnaryUnaryMultiCallable[_control_pb2.DependencyRef, _control_pb2.Empty]
     CreateNetwork: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateNetworkRequest, _model_pb2.Network]
     RemoveNetwork: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]
+    CreateObject: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateObjectRequest, _control_pb2.ObjectId]
+    """For all kinds in manager/control/kinds.py. Leaders before 0.3.0 have only the RPCs above."""
+    RemoveObject: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveObjectRequest, _control_pb2.Empty]
+    CommandVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.CommandVolumeRequest, _control_pb2.Empty]
     InviteNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.InviteNodeRequest, _control_pb2.Empty]
     """Sends an invitation to a node over its session."""
     Logs: _grpc.UnaryStreamMultiCallable[_control_pb2.LogsRequest, _dispatcher_pb2.LogLine]
@@ -73,12 +77,16 @@ class ControlAsyncStub(ControlStub):
     DryRunService: _aio.UnaryUnaryMultiCallable[_control_pb2.DryRunServiceRequest, _model_pb2.Explanation]  # type: ignore[assignment]
     ExplainService: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]  # type: ignore[assignment]
     ExplainTask: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]  # type: ignore[assignment]
-    CreateDependency: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateDependencyRequest, _control_pb2.DependencyId]  # type: ignore[assignment]
+    CreateDependency: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateDependencyRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
     UpdateDependency: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateDependencyRequest, _control_pb2.Empty]  # type: ignore[assignment]
-    AddDependencyVersion: _aio.UnaryUnaryMultiCallable[_control_pb2.AddDependencyVersionRequest, _control_pb2.DependencyId]  # type: ignore[assignment]
+    AddDependencyVersion: _aio.UnaryUnaryMultiCallable[_control_pb2.AddDependencyVersionRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
     RemoveDependency: _aio.UnaryUnaryMultiCallable[_control_pb2.DependencyRef, _control_pb2.Empty]  # type: ignore[assignment]
     CreateNetwork: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateNetworkRequest, _model_pb2.Network]  # type: ignore[assignment]
     RemoveNetwork: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]  # type: ignore[assignment]
+    CreateObject: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateObjectRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
+    """For all kinds in manager/control/kinds.py. Leaders before 0.3.0 have only the RPCs above."""
+    RemoveObject: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveObjectRequest, _control_pb2.Empty]  # type: ignore[assignment]
+    CommandVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.CommandVolumeRequest, _control_pb2.Empty]  # type: ignore[assignment]
     InviteNode: _aio.UnaryUnaryMultiCallable[_control_pb2.InviteNodeRequest, _control_pb2.Empty]  # type: ignore[assignment]
     """Sends an invitation to a node over its session."""
     Logs: _aio.UnaryStreamMultiCallable[_control_pb2.LogsRequest, _dispatcher_pb2.LogLine]  # type: ignore[assignment]
@@ -173,7 +181,7 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         self,
         request: _control_pb2.CreateDependencyRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.DependencyId, _abc.Awaitable[_control_pb2.DependencyId]]: ...
+    ) -> _typing.Union[_control_pb2.ObjectId, _abc.Awaitable[_control_pb2.ObjectId]]: ...
 
     @_abc_1.abstractmethod
     def UpdateDependency(
@@ -187,7 +195,7 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         self,
         request: _control_pb2.AddDependencyVersionRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_control_pb2.DependencyId, _abc.Awaitable[_control_pb2.DependencyId]]: ...
+    ) -> _typing.Union[_control_pb2.ObjectId, _abc.Awaitable[_control_pb2.ObjectId]]: ...
 
     @_abc_1.abstractmethod
     def RemoveDependency(
@@ -207,6 +215,28 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
     def RemoveNetwork(
         self,
         request: _control_pb2.GetRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
+
+    @_abc_1.abstractmethod
+    def CreateObject(
+        self,
+        request: _control_pb2.CreateObjectRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.ObjectId, _abc.Awaitable[_control_pb2.ObjectId]]:
+        """For all kinds in manager/control/kinds.py. Leaders before 0.3.0 have only the RPCs above."""
+
+    @_abc_1.abstractmethod
+    def RemoveObject(
+        self,
+        request: _control_pb2.RemoveObjectRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
+
+    @_abc_1.abstractmethod
+    def CommandVolume(
+        self,
+        request: _control_pb2.CommandVolumeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
 

@@ -2,13 +2,11 @@
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from dataclasses import field
-from typing import Protocol
+from typing import NamedTuple, Protocol, TypeVar
 
 from core.model import (
-    AttachedContainer,
     Cluster,
     ClusterSpec,
-    Config,
     DependencyKind,
     DependencySpec,
     Explanation,
@@ -18,15 +16,19 @@ from core.model import (
     NetworkSpec,
     Node,
     NodeSpec,
-    Secret,
     Service,
     ServiceSpec,
+    StoreObject,
     Task,
     UpdateOrder,
+    VolumeCommand,
 )
 from core.records import dataclass
 from manager.control.counts import TaskCounts
+from manager.store import Kind, View
 from manager.watch import Changes, Selector
+
+K = TypeVar("K", bound=StoreObject)
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +45,14 @@ class Rotations:
 
 
 NOTHING = Rotations()
+
+
+class State(NamedTuple):
+    view: View
+    """Changes at the next `await`."""
+    now: int
+    """The manager's time in nanoseconds since the epoch."""
+
 
 Filters = Mapping[str, Sequence[str]]
 """Docker's list filters. An object must match all values of a label filter, and one value of every other filter."""
@@ -153,6 +163,21 @@ class LeaderApi(Protocol):
         """Remove a network. Its name is free at once. Raises FailedPrecondition while a service uses the network."""
         ...
 
+    async def create_object(self, item: StoreObject, request_id: bytes) -> str:
+        """Create an object with the kind and the spec of `item`, and return its id (see manager.control.kinds).
+
+        Repeated calls with the same `request_id` create one object. Raises AlreadyExists if the name is in use.
+
+        Leaders before 0.3.0 have neither this call nor `remove_object`, so older kinds keep their own calls.
+        """
+        ...
+
+    async def remove_object(self, kind: Kind, ref: str) -> None: ...
+
+    async def command_volume(self, command: VolumeCommand) -> None:
+        """Store a user's command for the volume with this name or id. The nodes execute it later."""
+        ...
+
     async def invite_node(self, node_id: str, stream_id: str, ticket: bytes, addr: str) -> None:
         """Let a node open a stream to the manager at `addr` (see manager.streams).
 
@@ -182,35 +207,28 @@ class ControlApi(LeaderApi, Protocol):
 
     async def get_service(self, ref: str) -> Service: ...
 
-    async def list_secrets(self, filters: Filters) -> list[Secret]:
-        """Return the newest version of each secret, without its data."""
+    async def list_objects(self, kind: type[K], filters: Filters) -> list[K]:
+        """Return the stored objects that match, without confidential parts such as the data of secrets.
+
+        Of secrets and configs, return only the newest versions. `list_nodes` and `list_services` add computed state.
+        """
         ...
 
-    async def get_secret(self, ref: str) -> Secret:
-        """Return a secret without its data."""
+    async def get_object(self, kind: type[K], ref: str) -> K:
+        """Return a stored object without its confidential parts. `get_node` and `get_service` add computed state."""
+        ...
+
+    async def read_state(self) -> State:
+        """Return this manager's store, for answers that depend on several objects. It has confidential data."""
         ...
 
     async def has_data(self, kind: DependencyKind, ref: str, data: bytes) -> bool:
         """Return whether the newest version of a secret or config has this data."""
         ...
 
-    async def list_configs(self, filters: Filters) -> list[Config]:
-        """Return the newest version of each config."""
-        ...
-
-    async def get_config(self, ref: str) -> Config: ...
-
     async def list_networks(self, filters: Filters) -> list[Network]: ...
 
-    async def get_network(self, ref: str) -> Network: ...
-
-    async def list_attached_containers(self) -> list[AttachedContainer]:
-        """Return the containers that belong to no service, but use networks of the cluster."""
-        ...
-
     async def list_tasks(self, filters: Filters) -> list[Task]: ...
-
-    async def get_task(self, ref: str) -> Task: ...
 
     async def past(self, selectors: Sequence[Selector], since: int) -> tuple[list[Changes], int]:
         """Return the changes made at the Unix time `since` (ns) or later. The manager keeps only the latest changes.

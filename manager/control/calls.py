@@ -29,19 +29,22 @@ class LeaderCalls:
     dry_run_service = LeaderCall(Api.dry_run_service, READ, pb.DryRunServiceRequest, model.Explanation)
     explain_service = LeaderCall(Api.explain_service, READ, pb.GetRequest, model.Explanation)
     explain_task = LeaderCall(Api.explain_task, READ, pb.GetRequest, model.Explanation)
-    create_dependency = LeaderCall(Api.create_dependency, REPEATABLE, pb.CreateDependencyRequest, pb.DependencyId)
+    create_dependency = LeaderCall(Api.create_dependency, REPEATABLE, pb.CreateDependencyRequest, pb.ObjectId)
     update_dependency = LeaderCall(Api.update_dependency, WRITE, pb.UpdateDependencyRequest, pb.Empty)
     add_dependency_version = LeaderCall(
-        Api.add_dependency_version, REPEATABLE, pb.AddDependencyVersionRequest, pb.DependencyId
+        Api.add_dependency_version, REPEATABLE, pb.AddDependencyVersionRequest, pb.ObjectId
     )
     remove_dependency = LeaderCall(Api.remove_dependency, WRITE, pb.DependencyRef, pb.Empty)
     create_network = LeaderCall(Api.create_network, REPEATABLE, pb.CreateNetworkRequest, model.Network)
     remove_network = LeaderCall(Api.remove_network, WRITE, pb.GetRequest, pb.Empty)
+    create_object = LeaderCall(Api.create_object, REPEATABLE, pb.CreateObjectRequest, pb.ObjectId)
+    remove_object = LeaderCall(Api.remove_object, WRITE, pb.RemoveObjectRequest, pb.Empty)
+    command_volume = LeaderCall(Api.command_volume, WRITE, pb.CommandVolumeRequest, pb.Empty)
     invite_node = LeaderCall(Api.invite_node, READ, pb.InviteNodeRequest, pb.Empty)
 
 
 class AllCalls(LeaderCalls):
-    """The methods of ControlApi, except `watch` and `logs`.
+    """The methods of ControlApi, except `watch`, `logs`, and the generic `list_objects` and `get_object`.
 
     The calls that this class adds are not forwarded. Every manager answers them from its own store.
     """
@@ -50,16 +53,10 @@ class AllCalls(LeaderCalls):
     get_unlock_key = Call(Api.get_unlock_key, READ)
     list_services = Call(Api.list_services, READ)
     get_service = Call(Api.get_service, READ)
-    list_secrets = Call(Api.list_secrets, READ)
-    get_secret = Call(Api.get_secret, READ)
+    read_state = Call(Api.read_state, READ)
     has_data = Call(Api.has_data, READ)
-    list_configs = Call(Api.list_configs, READ)
-    get_config = Call(Api.get_config, READ)
     list_networks = Call(Api.list_networks, READ)
-    get_network = Call(Api.get_network, READ)
-    list_attached_containers = Call(Api.list_attached_containers, READ)
     list_tasks = Call(Api.list_tasks, READ)
-    get_task = Call(Api.get_task, READ)
     past = Call(Api.past, READ)
     complete_since = Call(Api.complete_since, READ)
 

@@ -11,10 +11,8 @@ from core.clock import Clock
 from core.errors import InvalidArgument, NotFound
 from core.ids import ID_LENGTH, base36, new_id
 from core.model import (
-    AttachedContainer,
     Cluster,
     ClusterSpec,
-    Config,
     DependencyKind,
     DependencySpec,
     Explanation,
@@ -24,19 +22,21 @@ from core.model import (
     NetworkSpec,
     Node,
     NodeSpec,
-    Secret,
     Service,
     ServiceSpec,
+    StoreObject,
     Task,
     UpdateOrder,
+    Volume,
+    VolumeCommand,
 )
+from core.model.dependencies import kind_of
 from manager.control import cluster as clusters
-from manager.control import dependencies, networks, nodes, services
-from manager.control.api import NOTHING, Filters, Rotations
+from manager.control import dependencies, nodes, services
+from manager.control.api import NOTHING, Filters, K, Rotations, State
 from manager.control.counts import KnownCounts, TaskCounts
-from manager.control.dependencies import without_data
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
-from manager.control.filters import filter_dependencies, filter_networks, filter_nodes, filter_services, filter_tasks
+from manager.control.kinds import CONTROLLED, select, writes_of
 from manager.control.lookup import find_newest_task, find_node, find_service
 from manager.control.names import name_for
 from manager.control.overlaps import with_overlaps
@@ -45,14 +45,15 @@ from manager.control.references import versions_of
 from manager.control.validation import (
     validate_cluster_spec,
     validate_data,
-    validate_dependency_spec,
     validate_labels,
-    validate_network_spec,
     validate_node_spec,
     validate_service_spec,
 )
+from manager.control.validation.checks import check_size
+from manager.outdated import check_kind
 from manager.replicator import Replicator
-from manager.store import Store, lookup
+from manager.store import STORED, Kind, Store, View, lookup
+from manager.volumes import commands
 from manager.watch import Changes, Selector, Watches
 from proto import streams_pb2
 from raft import Member
@@ -60,9 +61,8 @@ from raft import Member
 MAX_REQUEST_ID = 64
 _NODES_PER_STEP = 1_000
 _SERVICES_PER_STEP = 100
-_TASKS_PER_STEP = 5_000
+_TESTS_PER_STEP = 5_000
 
-T = TypeVar("T", Node, Service, Network)
 S = TypeVar("S")
 Logs = Callable[[Sequence[str], Sequence[str], LogOptions], AsyncGenerator[LogLine, None]]
 """Yields log lines for (service ids, task ids, options)."""
@@ -121,10 +121,10 @@ class Control:
         return clusters.without_keys(clusters.read_cluster(self._store))
 
     async def list_nodes(self, filters: Filters) -> list[Node]:
-        await self._read_barrier()
+        stored = await self.list_objects(Node, filters)
         members = {member.node_id: member for member in self._members()}
         found: list[Node] = []
-        async for part in _in_steps(filter_nodes(self._store, filters), _NODES_PER_STEP):
+        async for part in _in_steps(stored, _NODES_PER_STEP):
             with_status = [nodes.with_manager_status(node, members.get(node.id)) for node in part]
             found += with_overlaps(with_status, self._store.networks())
         return found
@@ -136,7 +136,7 @@ class Control:
     async def update_node(self, node_id: str, version: int, spec: NodeSpec) -> Node:
         validate_node_spec(spec)
         await self._replicator.update(lambda tx: nodes.update_node(tx, node_id, version, spec, self._members()))
-        return self._with_status(_existing(self._store.node(node_id), "node", node_id))
+        return self._with_status(self._written(Node, node_id))
 
     async def remove_node(self, ref: str, force: bool) -> None:
         now = self._clock.now()
@@ -147,12 +147,11 @@ class Control:
         spec = _with_name(spec, service_id)
         now = self._clock.now()
         await self._replicator.update(lambda tx: services.create_service(tx, service_id, spec, now, by))
-        return self._service(service_id)
+        return self._written(Service, service_id)
 
     async def list_services(self, filters: Filters) -> list[tuple[Service, TaskCounts]]:
-        await self._read_barrier()
         found: list[tuple[Service, TaskCounts]] = []
-        async for part in _in_steps(filter_services(self._store, filters), _SERVICES_PER_STEP):
+        async for part in _in_steps(await self.list_objects(Service, filters), _SERVICES_PER_STEP):
             found += ((self._port_errors.add_to(service), self._counts.of(service)) for service in part)
         return found
 
@@ -164,19 +163,19 @@ class Control:
         validate_service_spec(spec)
         now = self._clock.now()
         await self._replicator.update(lambda tx: services.update_service(tx, service_id, version, spec, now, by))
-        return self._service(service_id)
+        return self._written(Service, service_id)
 
     async def rollback_service(self, service_id: str, version: int, by: str = "") -> Service:
         now = self._clock.now()
         await self._replicator.update(lambda tx: services.rollback_service(tx, service_id, version, now, by))
-        return self._service(service_id)
+        return self._written(Service, service_id)
 
     async def rebalance_service(self, ref: str, max_unavailable: int, order: UpdateOrder) -> Service:
         service_id, now = find_service(self._store, ref).id, self._clock.now()
         await self._replicator.update(
             lambda tx: services.rebalance_service(tx, service_id, max_unavailable, order, now)
         )
-        return self._service(service_id)
+        return self._written(Service, service_id)
 
     async def remove_service(self, ref: str, by: str = "") -> None:
         await self._replicator.update(lambda tx: services.remove_service(tx, ref, by))
@@ -201,10 +200,7 @@ class Control:
         self._invite(node_id, streams_pb2.StreamInvitation(id=stream_id, ticket=ticket, addr=addr))
 
     async def create_dependency(self, spec: DependencySpec, request_id: bytes) -> str:
-        item_id = _id_for(request_id)
-        validate_dependency_spec(spec)
-        await self._replicator.update(lambda tx: dependencies.create(tx, item_id, spec))
-        return item_id
+        return await self._create(kind_of(spec), spec, request_id)
 
     async def update_dependency(self, item_id: str, version: int, spec: DependencySpec) -> None:
         validate_labels(spec)
@@ -227,58 +223,52 @@ class Control:
         return version_id
 
     async def remove_dependency(self, kind: DependencyKind, ref: str) -> None:
-        await self._replicator.update(lambda tx: dependencies.remove(tx, kind, ref))
+        await self._remove(kind, ref)
 
     async def create_network(self, spec: NetworkSpec, request_id: bytes) -> Network:
-        network_id = _id_for(request_id)
-        validate_network_spec(spec)
-        await self._replicator.update(lambda tx: networks.create_network(tx, network_id, spec))
-        return _existing(self._store.network(network_id), "network", network_id)
+        return self._written(Network, await self._create(Network, spec, request_id))
 
     async def remove_network(self, ref: str) -> None:
-        await self._replicator.update(lambda tx: networks.remove_network(tx, ref))
+        await self._remove(Network, ref)
 
     async def list_networks(self, filters: Filters) -> list[Network]:
-        await self._read_barrier()
-        return filter_networks(self._store.networks(), filters, lambda network: networks.is_used(self._store, network))
-
-    async def get_network(self, ref: str) -> Network:
-        await self._read_barrier()
-        return lookup(self._store, Network, ref)
-
-    async def list_attached_containers(self) -> list[AttachedContainer]:
-        await self._read_barrier()
-        return sorted(self._store.attached_containers(), key=lambda container: container.name)
-
-    async def list_secrets(self, filters: Filters) -> list[Secret]:
-        await self._read_barrier()
-        return [without_data(secret) for secret in filter_dependencies(self._store.secrets(), filters)]
-
-    async def get_secret(self, ref: str) -> Secret:
-        await self._read_barrier()
-        return without_data(lookup(self._store, Secret, ref))
-
-    async def list_configs(self, filters: Filters) -> list[Config]:
-        await self._read_barrier()
-        return filter_dependencies(self._store.configs(), filters)
-
-    async def get_config(self, ref: str) -> Config:
-        await self._read_barrier()
-        return lookup(self._store, Config, ref)
+        return await self.list_objects(Network, filters)
 
     async def list_tasks(self, filters: Filters) -> list[Task]:
-        await self._read_barrier()
-        candidates, matches = filter_tasks(self._store, filters)
-        if matches is None:
-            return candidates
-        found: list[Task] = []
-        async for part in _in_steps(candidates, _TASKS_PER_STEP):
-            found += filter(matches, part)
-        return found
+        return await self.list_objects(Task, filters)
 
-    async def get_task(self, ref: str) -> Task:
+    async def create_object(self, item: StoreObject, request_id: bytes) -> str:
+        check_kind(type(item), self._members(), self._store)
+        return await self._create(type(item), getattr(item, "spec", None), request_id)
+
+    async def remove_object(self, kind: Kind, ref: str) -> None:
+        check_kind(kind, self._members(), self._store)
+        await self._remove(kind, ref)
+
+    async def list_objects(self, kind: type[K], filters: Filters) -> list[K]:
         await self._read_barrier()
-        return lookup(self._store, Task, ref)
+        found, matches = select(self._store, kind, filters)
+        if matches is not None:
+            candidates, found = found, []
+            async for part in _in_steps(candidates, _TESTS_PER_STEP):
+                found += filter(matches, part)
+        public = CONTROLLED[kind].public
+        return found if public is None else list(map(public, found))
+
+    async def get_object(self, kind: type[K], ref: str) -> K:
+        await self._read_barrier()
+        found, public = lookup(self._store, kind, ref), CONTROLLED[kind].public
+        return found if public is None else public(found)
+
+    async def read_state(self) -> State:
+        await self._read_barrier()
+        return State(self._store, self._clock.now())
+
+    async def command_volume(self, command: VolumeCommand) -> None:
+        check_size(command)
+        check_kind(Volume, self._members(), self._store)
+        made_id, now = new_id(), self._clock.now()
+        await self._replicator.update(lambda tx: commands.apply(tx, _by_name(tx, command), made_id, now))
 
     async def past(self, selectors: Sequence[Selector], since: int) -> tuple[list[Changes], int]:
         await self._read_barrier()
@@ -310,8 +300,22 @@ class Control:
     def _with_status(self, node: Node) -> Node:
         return nodes.with_manager_status(node, next((one for one in self._members() if one.node_id == node.id), None))
 
-    def _service(self, service_id: str) -> Service:
-        return _existing(self._store.service(service_id), "service", service_id)
+    def _written(self, kind: type[K], item_id: str) -> K:
+        """Return an object that was just written. Raises NotFound if it has been removed since."""
+        item = self._store.get(kind, item_id)
+        if item is None:
+            raise NotFound(f"{STORED[kind].noun} {item_id} not found")
+        return item
+
+    async def _create(self, kind: Kind, spec: object, request_id: bytes) -> str:
+        item_id, writes = _id_for(request_id), writes_of(kind)
+        writes.validate(spec)
+        await self._replicator.update(lambda tx: writes.create(tx, item_id, spec))
+        return item_id
+
+    async def _remove(self, kind: Kind, ref: str) -> None:
+        writes = writes_of(kind)
+        await self._replicator.update(lambda tx: writes.remove(tx, ref))
 
 
 async def _in_steps(items: Sequence[S], size: int) -> AsyncGenerator[Sequence[S], None]:
@@ -337,8 +341,7 @@ def _with_name(spec: ServiceSpec, service_id: str) -> ServiceSpec:
     return spec
 
 
-def _existing(item: T | None, noun: str, item_id: str) -> T:
-    """Return `item`, which was just written. Raises NotFound if it has been removed since."""
-    if item is None:
-        raise NotFound(f"{noun} {item_id} not found")
-    return item
+def _by_name(view: View, command: VolumeCommand) -> VolumeCommand:
+    """Return `command` with the volume's name in place of its id."""
+    volume = view.get(Volume, command.name)
+    return command if volume is None else replace(command, name=volume.spec.name)

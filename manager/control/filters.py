@@ -1,17 +1,21 @@
 """Docker's list filters. Unknown filters and values raise InvalidArgument."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TypeVar
+from functools import partial
+from typing import Generic, NamedTuple, TypeVar
 
-from core.errors import InvalidArgument
+from core.errors import InvalidArgument, NotFound
 from core.ids import is_id
-from core.model import Config, Network, Node, Role, Secret, Service, ServiceMode, Task, TaskState
+from core.model import Config, Network, Node, Role, Secret, Service, ServiceMode, StoreObject, Task, TaskState, Volume
+from manager.control import networks
 from manager.control.api import Filters
 from manager.control.lookup import find_node, find_service
-from manager.store import View
+from manager.store import STORED, View
 from manager.tasks import is_dirty, iteration_of
+from manager.volumes.binding import users_of
 
 T = TypeVar("T")
+K = TypeVar("K", bound=StoreObject)
 D = TypeVar("D", Secret, Config)
 _Test = Callable[[T, Sequence[str]], bool]
 """Returns whether an object matches a filter's values."""
@@ -21,44 +25,74 @@ _FALSE = ("0", "false")
 _RUNTIMES = ("", "container")
 
 
-def filter_nodes(view: View, filters: Filters) -> list[Node]:
+class Selection(NamedTuple, Generic[T]):
+    """The objects that may match. There may be many, so callers test them in several steps."""
+
+    candidates: list[T]
+    matches: Callable[[T], bool] | None
+    """None if all candidates match."""
+
+
+def filter_objects(view: View, kind: type[K], filters: Filters, own: Mapping[str, _Test[K]] = {}) -> Selection[K]:
+    """Apply the filters `id`, `name` and `label`. The tests in `own` add to them, or replace them."""
+    stored = STORED[kind]
+    tests: Mapping[str, _Test[K]] = {
+        "id": lambda item, values: item.id.startswith(tuple(values)),
+        "name": lambda item, values: stored.shown_name(item).startswith(tuple(values)),
+        "label": lambda item, values: has_labels(stored.labels(item), values),
+        **own,
+    }
+    return Selection(_candidates(view, kind, filters), _matcher(filters, tests))
+
+
+def filter_nodes(view: View, filters: Filters) -> Selection[Node]:
     _check_values(filters, "role", [role.name.lower() for role in Role])
     _check_values(filters, "membership", ["accepted", "pending"])
     tests: Mapping[str, _Test[Node]] = {
-        "id": lambda node, values: node.id.startswith(tuple(values)),
         "name": lambda node, values: _hostname(node).startswith(tuple(values)),
         "label": lambda node, values: has_labels(node.description.engine_labels if node.description else {}, values),
         "node.label": lambda node, values: has_labels(node.spec.labels, values),
         "role": lambda node, values: node.role.name.lower() in map(str.lower, values),
         "membership": lambda node, values: "accepted" in map(str.lower, values),
     }
-    return _select(_candidates(view.node, view.nodes(), filters), filters, tests)
+    return filter_objects(view, Node, filters, tests)
 
 
-def filter_services(view: View, filters: Filters) -> list[Service]:
+def filter_services(view: View, filters: Filters) -> Selection[Service]:
     _check_values(filters, "mode", [_mode_name(mode) for mode in ServiceMode])
     tests: Mapping[str, _Test[Service]] = {
-        "id": lambda service, values: service.id.startswith(tuple(values)),
-        "name": lambda service, values: service.spec.name.startswith(tuple(values)),
-        "label": lambda service, values: has_labels(service.spec.labels, values),
         "mode": lambda service, values: _mode_name(service.spec.mode) in values,
         "runtime": lambda service, values: any(value in _RUNTIMES for value in values),
     }
-    return _select(_candidates(view.service, view.services(), filters), filters, tests)
+    return filter_objects(view, Service, filters, tests)
 
 
-def filter_dependencies(items: Iterable[D], filters: Filters) -> list[D]:
-    """Return the secrets or configs that match, each in its newest version."""
-    tests: Mapping[str, _Test[D]] = {
-        "id": lambda item, values: item.id.startswith(tuple(values)),
-        "name": lambda item, values: item.spec.name.startswith(tuple(values)),
-        "names": lambda item, values: item.spec.name in values,
-        "label": lambda item, values: has_labels(item.spec.labels, values),
+def dependency_filter(kind: type[D]) -> Callable[[View, Filters], Selection[D]]:
+    """Return the function that selects secrets or configs, each in its newest version."""
+
+    def select(view: View, filters: Filters) -> Selection[D]:
+        found = filter_objects(view, kind, filters, {"names": lambda item, values: item.spec.name in values})
+        return Selection([item for item in found.candidates if not item.superseded_by], found.matches)
+
+    return select
+
+
+def filter_volumes(view: View, filters: Filters) -> Selection[Volume]:
+    """Raises NotFound for an unknown service or node. A removed node is known while it is the home of a volume."""
+    service_ids = {find_service(view, ref).id for ref in filters.get("service", ())}
+    node_ids = {node_id for ref in filters.get("node", ()) for node_id in _homes(view, ref)}
+    tests: Mapping[str, _Test[Volume]] = {
+        "node": lambda volume, values: volume.node_id in node_ids,
+        "service": lambda volume, values: any(user.id in service_ids for user in users_of(view, volume.spec.name)),
     }
-    return _select((item for item in items if not item.superseded_by), filters, tests)
+    return filter_objects(view, Volume, filters, tests)
 
 
-def filter_networks(networks: Iterable[Network], filters: Filters, is_used: Callable[[Network], bool]) -> list[Network]:
+def filter_stored_networks(view: View, filters: Filters) -> Selection[Network]:
+    return Selection(filter_networks(view.networks(), filters, partial(networks.is_used, view)), None)
+
+
+def filter_networks(known: Iterable[Network], filters: Filters, is_used: Callable[[Network], bool]) -> list[Network]:
     """Return the networks that match. As in Docker, the values of `id` and `name` match any part of the ID or name."""
     _check_values(filters, "dangling", [*_TRUE, *_FALSE])
     _check_values(filters, "scope", ["global", "local", "swarm"])
@@ -72,16 +106,14 @@ def filter_networks(networks: Iterable[Network], filters: Filters, is_used: Call
         "type": lambda network, values: "custom" in values,
         "dangling": lambda network, values: any(is_used(network) is (value.lower() in _FALSE) for value in values),
     }
-    return _select((network for network in networks if not network.removed), filters, tests)
+    matches = _matcher(filters, tests)
+    return [network for network in known if not network.removed and (matches is None or matches(network))]
 
 
-def filter_tasks(view: View, filters: Filters) -> tuple[list[Task], Callable[[Task], bool] | None]:
-    """Return the tasks that may match, and a function that tests one of them. If the function is None, all match.
+def filter_tasks(view: View, filters: Filters) -> Selection[Task]:
+    """Raises NotFound for an unknown service or node.
 
-    There may be many tasks, so callers test them in several steps.
-
-    Raises NotFound for an unknown service or node. The filter `label` compares the labels that the service had when the
-    task was created.
+    The filter `label` compares the labels that the service had when the task was created.
     """
     _check_values(filters, "desired-state", [state.name.lower() for state in TaskState])
     _check_values(filters, "_up-to-date", [*_TRUE, *_FALSE])
@@ -99,13 +131,13 @@ def filter_tasks(view: View, filters: Filters) -> tuple[list[Task], Callable[[Ta
     }
     matches = _matcher(filters, tests)
     if node_ids:
-        return [task for node_id in node_ids for task in view.tasks_of_node(node_id)], matches
+        return Selection([task for node_id in node_ids for task in view.tasks_of_node(node_id)], matches)
     if not service_ids and (labels := filters.get("label")):
         specs = view.specs().items()
         service_ids = dict.fromkeys(key[0] for key, spec in specs if has_labels(spec.service_labels, labels))
     elif not service_ids:
-        return list(view.tasks()), matches
-    return [task for service_id in service_ids for task in view.tasks_of_service(service_id)], matches
+        return Selection(view.all(Task), matches)
+    return Selection([task for service_id in service_ids for task in view.tasks_of_service(service_id)], matches)
 
 
 def has_labels(labels: Mapping[str, str], wanted: Iterable[str]) -> bool:
@@ -120,6 +152,17 @@ def _is_current(view: View, task: Task) -> bool:
     if service is None or task.job_iteration != iteration_of(service):
         return False
     return not is_dirty(view, task, service)
+
+
+def _homes(view: View, ref: str) -> set[str]:
+    """Return the id of the node `ref`, and of removed nodes with this id or hostname that are homes of volumes."""
+    homes = {item.node_id for item in view.all(Volume) if item.node_id and ref in (item.node_id, item.hostname)}
+    try:
+        return {*homes, find_node(view, ref).id}
+    except NotFound:
+        if homes:
+            return homes
+        raise
 
 
 def _mode_name(mode: ServiceMode) -> str:
@@ -137,20 +180,15 @@ def _check_values(filters: Filters, key: str, known: Sequence[str]) -> None:
             raise InvalidArgument(f"invalid filter '{key}={value}'; valid values: {', '.join(known)}")
 
 
-def _candidates(find: Callable[[str], T | None], items: Iterable[T], filters: Filters) -> Iterable[T]:
+def _candidates(view: View, kind: type[K], filters: Filters) -> list[K]:
     """Return the objects whose ids are in the filter `id`.
 
-    Return all `items` if there is no such filter, or if it has short ids.
+    Return all objects if there is no such filter, or if it has short ids.
     """
-    found = {value: find(value) for value in filters.get("id", ())}
+    found = {value: view.get(kind, value) for value in filters.get("id", ())}
     if not found or any(item is None and not is_id(value) for value, item in found.items()):
-        return items
+        return view.all(kind)
     return [item for item in found.values() if item is not None]
-
-
-def _select(items: Iterable[T], filters: Filters, tests: Mapping[str, _Test[T]]) -> list[T]:
-    matches = _matcher(filters, tests)
-    return [item for item in items if matches is None or matches(item)]
 
 
 def _matcher(filters: Filters, tests: Mapping[str, _Test[T]]) -> Callable[[T], bool] | None:

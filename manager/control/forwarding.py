@@ -9,7 +9,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, get_
 from google.protobuf.message import Message
 
 from core.errors import NoQuorum, NotLeader, Unavailable, UnknownOutcome
-from core.model.dependencies import DependencyKey
+from core.model.dependencies import DependencyKey, DependencyKind
 from manager.control.messages import Converter, converter, result_converter
 
 P = ParamSpec("P")
@@ -88,7 +88,7 @@ class LeaderCall(Call[P, T]):
     def request(self, *args: P.args, **kwargs: P.kwargs) -> Message:
         bound = signature(self.method).bind(None, *args, **kwargs)
         arguments = {name: value for name, value in bound.arguments.items() if name != "self"}
-        if "kind" in arguments:
+        if "of" in self._converters:
             arguments["of"] = (arguments.pop("kind"), arguments.pop("ref"))
         fields: dict[str, Any] = dict(self._constants)
         for name, value in arguments.items():
@@ -122,8 +122,8 @@ class LeaderCall(Call[P, T]):
         """The conversion of each argument. `kind` and `ref` of a secret or config are sent as one field, `of`."""
         hints = get_type_hints(self.method)
         del hints["return"]
-        if hints.pop("kind", None):
-            del hints["ref"]
+        if hints.get("kind") == DependencyKind:
+            del hints["kind"], hints["ref"]
             hints["of"] = DependencyKey
         return {name: converter(hint) for name, hint in hints.items()}
 

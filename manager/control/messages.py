@@ -13,11 +13,13 @@ from typing import Any, NamedTuple, get_args, get_origin
 from google.protobuf.message import Message
 
 from core.codec import contents, decode, encode
-from core.errors import InvalidArgument
-from core.model import Config, ConfigSpec, DependencySpec, Secret, SecretSpec
+from core.errors import FailedPrecondition, InvalidArgument
+from core.model import Config, ConfigSpec, DependencySpec, Secret, SecretSpec, StoreObject
 from core.model.dependencies import DependencyKey, kind_of, noun_of
 from manager.control.api import Filters
+from manager.store import KINDS, STORED, Kind
 from proto import control_pb2 as pb
+from proto import store_pb2
 
 
 class Converter(NamedTuple):
@@ -101,8 +103,25 @@ def _unpack_reference(message: pb.DependencyRef) -> DependencyKey:
     return Config, message.config
 
 
+def _pack_object(item: StoreObject) -> dict[str, Any]:
+    return {STORED[type(item)].key: contents(item)}
+
+
+def _unpack_object(message: store_pb2.Change) -> StoreObject:
+    key = message.WhichOneof("object") or ""
+    return decode(_unpack_kind(key), getattr(message, key))
+
+
+def _unpack_kind(key: str) -> Kind:
+    if key not in KINDS:
+        raise FailedPrecondition("the version of pyswarm on the leader does not have this kind of object: update it")
+    return KINDS[key]
+
+
 _SPECIAL: dict[Any, Converter] = {
     Filters: Converter(_pack_filters, _unpack_filters),
     DependencySpec: Converter(_pack_dependency, _unpack_dependency),
     DependencyKey: Converter(_pack_reference, _unpack_reference),
+    StoreObject: Converter(_pack_object, _unpack_object),
+    Kind: Converter(lambda kind: STORED[kind].key, _unpack_kind),
 }

@@ -9,7 +9,7 @@ import grpc
 from core.errors import MAY_BE_MADE, NotLeader, PyswarmError, UnknownOutcome
 from core.model import LogLine, LogOptions, Node
 from identity.credentials import Credentials
-from manager.control.api import ControlApi, Filters, LeaderApi
+from manager.control.api import ControlApi, Filters, K, LeaderApi
 from manager.control.calls import GET_OWN_NODE, LIST_OWN_NODES, AllCalls
 from manager.control.forwarding import Call, LeaderCall, P, Retry, T
 from manager.control.remote import RemoteControl
@@ -84,6 +84,12 @@ class RoutedControl(AllCalls):
         found = await self.forward(GET_OWN_NODE, ref)
         is_complete = found.manager is None or self._consensus.leadership.is_leader
         return found if is_complete else await super().get_node(found.id)
+
+    async def list_objects(self, kind: type[K], filters: Filters) -> list[K]:
+        return await self._retry(lambda: self._local.list_objects(kind, filters), Retry.READ)
+
+    async def get_object(self, kind: type[K], ref: str) -> K:
+        return await self._retry(lambda: self._local.get_object(kind, ref), Retry.READ)
 
     def watch(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes, None]:
         return self._local.watch(selectors, after)

@@ -3,16 +3,18 @@
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from google.protobuf.descriptor import FieldDescriptor
+
 from core.codec import contents, decode
 from core.errors import PyswarmError
 from core.levels import FIRST, LEVEL
 from core.model import StoreObject, Task
 from core.newer import Newer, can_be_newer, newer_than
 from manager.store.events import Event, EventKind
-from manager.store.kinds import FIELDS, KINDS
+from manager.store.kinds import FIELDS, KINDS, Kind
 from manager.store.transaction import Change
 from manager.store.view import View
-from proto import store_pb2
+from proto import level_pb2, store_pb2
 
 
 class TooNew(PyswarmError):
@@ -27,6 +29,12 @@ class TooNew(PyswarmError):
 def level_of(view: View) -> int:
     """Return the cluster's feature level (core.levels). Before the cluster exists, return the level of this version."""
     return LEVEL if view.cluster is None else max(FIRST, view.cluster.level)
+
+
+def level_for(kind: Kind) -> int:
+    """Return the first feature level that has this kind of object."""
+    since: int = _field(kind).GetOptions().Extensions[level_pb2.since]
+    return max(FIRST, since)
 
 
 def check_level(events: Iterable[Event], level: int) -> None:
@@ -66,11 +74,15 @@ def _without_newer(item: StoreObject, level: int) -> StoreObject:
 
 def _pack(item: StoreObject) -> store_pb2.Change:
     """Encode the object as in a log entry. Return an empty message if objects of its type never need a higher level."""
-    field = store_pb2.Change.DESCRIPTOR.fields_by_name[FIELDS[type(item)]]
+    field = _field(type(item))
     if not can_be_newer(field):
         return store_pb2.Change()
     packed: dict[str, Any] = {field.name: contents(item)}
     return store_pb2.Change(**packed)
+
+
+def _field(kind: Kind) -> FieldDescriptor:
+    return store_pb2.Change.DESCRIPTOR.fields_by_name[FIELDS[kind]]
 
 
 def _is_refused(newer: Newer) -> bool:

@@ -5,17 +5,18 @@ from collections.abc import Callable, Mapping, Sequence
 from core.errors import InvalidArgument
 from manager.control.api import Filters
 from manager.control.filters import has_labels
-from pyswarm.engineapi.wire.events import TYPES
 from pyswarm.engineapi.wire.json_types import Json
+from pyswarm.engineapi.wire.kinds import SHOWN
 
 SWARM, LOCAL = "swarm", "local"
-_BY_ACTOR = frozenset(TYPES.values()) | {"container", "daemon", "image", "plugin", "volume"}
+_OF_CLUSTER = frozenset(shown.type_name for shown in SHOWN.values())
+_BY_ACTOR = _OF_CLUSTER | {"container", "daemon", "image", "plugin"}
 """Filters that are named after a type of object.
 
 Each matches the beginning of an object's id or name, and excludes events of other types.
 """
-_BOTH = "network"
-"""The type of object that both the cluster and the engine have."""
+_BOTH = frozenset(shown.type_name for shown in SHOWN.values() if shown.is_in_engine)
+"""The types of objects that both the cluster and the engine have."""
 _KNOWN = _BY_ACTOR | {"event", "label", "scope", "type"}
 
 
@@ -35,7 +36,7 @@ class EventFilter:
         """Return whether events of `scope`, SWARM or LOCAL, can match the filters."""
         types = self._filters.get("type")
         return scope in self._filters.get("scope", (scope,)) and (
-            types is None or any(one == _BOTH or (one in TYPES.values()) is (scope == SWARM) for one in types)
+            types is None or any(one in _BOTH or (one in _OF_CLUSTER) is (scope == SWARM) for one in types)
         )
 
     def passes(self, event: Json) -> bool:

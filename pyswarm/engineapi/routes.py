@@ -26,6 +26,19 @@ NOUNS = (
     "system/df",
 )
 """Calls whose paths begin with these words are for the Docker Engine."""
+VOLUME_ACTIONS = ("update", "adopt", "forget", "move", "cancel", "backup", "restore")
+
+
+def _object_routes(path: str, key: str) -> tuple[tuple[str, str, str], ...]:
+    """Return the routes that list, inspect, create and remove the kind with this `StoredKind.key`."""
+    return (
+        ("GET", path, f"objects.of.{key}.list_all"),
+        ("GET", f"{path}/{{ref}}", f"objects.of.{key}.inspect"),
+        ("POST", f"{path}/create", f"objects.of.{key}.create"),
+        ("DELETE", f"{path}/{{ref}}", f"objects.of.{key}.remove"),
+    )
+
+
 ROUTES = (
     ("HEAD", "/_ping", "system.ping"),
     ("GET", "/_ping", "system.ping"),
@@ -60,20 +73,28 @@ ROUTES = (
     ("GET", "/tasks", "tasks.list_tasks"),
     ("GET", "/tasks/{ref}", "tasks.inspect"),
     ("GET", "/pyswarm/tasks/{ref}/explain", "tasks.explain"),
-    ("GET", "/secrets", "dependencies.list_secrets"),
-    ("GET", "/secrets/{ref}", "dependencies.inspect_secret"),
+    ("GET", "/secrets", "objects.of.secret.list_all"),
+    ("GET", "/secrets/{ref}", "objects.of.secret.inspect"),
     ("POST", "/secrets/create", "dependencies.secrets.create"),
     ("POST", "/secrets/{ref}/update", "dependencies.secrets.update"),
     ("DELETE", "/secrets/{ref}", "dependencies.secrets.remove"),
     ("POST", "/pyswarm/secrets/{ref}/versions", "dependencies.secrets.add_version"),
     ("POST", "/pyswarm/secrets/{ref}/compare", "dependencies.secrets.compare"),
-    ("GET", "/configs", "dependencies.list_configs"),
-    ("GET", "/configs/{ref}", "dependencies.inspect_config"),
+    ("GET", "/configs", "objects.of.config.list_all"),
+    ("GET", "/configs/{ref}", "objects.of.config.inspect"),
     ("POST", "/configs/create", "dependencies.configs.create"),
     ("POST", "/configs/{ref}/update", "dependencies.configs.update"),
     ("DELETE", "/configs/{ref}", "dependencies.configs.remove"),
     ("POST", "/pyswarm/configs/{ref}/versions", "dependencies.configs.add_version"),
     ("POST", "/pyswarm/configs/{ref}/compare", "dependencies.configs.compare"),
+    ("GET", "/pyswarm/volumes", "volumes.list_volumes"),
+    ("GET", "/pyswarm/volumes/{ref}", "volumes.inspect"),
+    *(("POST", f"/pyswarm/volumes/{{ref}}/{action}", "volumes.command") for action in VOLUME_ACTIONS),
+    ("DELETE", "/pyswarm/volumes/{ref}", "volumes.remove"),
+    ("GET", "/pyswarm/services/{ref}/volumes", "volumes.of_service"),
+    ("POST", "/pyswarm/services/volumes", "volumes.of_spec"),
+    ("GET", "/pyswarm/nodes/{ref}/volumes", "volumes.of_node"),
+    *_object_routes("/pyswarm/backup-targets", "backup_target"),
     ("GET", "/events", "events.events"),
     ("GET", "/pyswarm/watch", "watch.watch"),
     ("GET", "/pyswarm/stats", "stats.stats"),

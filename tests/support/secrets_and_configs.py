@@ -42,7 +42,7 @@ async def create(world: ControlWorld, kind: DependencyKind = Secret, name: str =
 
 
 async def get(world: ControlWorld, kind: DependencyKind, ref: str) -> Secret | Config:
-    return await (world.control.get_secret(ref) if kind is Secret else world.control.get_config(ref))
+    return await world.control.get_object(kind, ref)
 
 
 async def set_state(world: ControlWorld, service: Service, state: UpdateState) -> None:

@@ -1,44 +1,24 @@
-"""Secrets and configs."""
+"""Changes of secrets and configs. `objects` lists and inspects them."""
+
+from collections.abc import Callable
 
 from aiohttp import web
 
 from core.ids import is_id
 from core.model import Config, DependencyKind, DependencySpec, Secret
-from manager.control.api import ControlApi
-from pyswarm.engineapi.answer import answer, answer_list, done
+from pyswarm.engineapi.answer import answer, done
 from pyswarm.engineapi.author import author
 from pyswarm.engineapi.errors import ask
-from pyswarm.engineapi.request import control, filters, new_request_id, read_body, version
-from pyswarm.engineapi.wire.dependencies import (
-    read_config_spec,
-    read_new_data,
-    read_secret_spec,
-    show_config,
-    show_secret,
-)
-
-
-async def list_secrets(request: web.Request) -> web.StreamResponse:
-    return await answer_list(request, await ask(control(request).list_secrets(filters(request))), show_secret)
-
-
-async def inspect_secret(request: web.Request) -> web.Response:
-    return answer(show_secret(await ask(control(request).get_secret(request.match_info["ref"]))))
-
-
-async def list_configs(request: web.Request) -> web.StreamResponse:
-    return await answer_list(request, await ask(control(request).list_configs(filters(request))), show_config)
-
-
-async def inspect_config(request: web.Request) -> web.Response:
-    return answer(show_config(await ask(control(request).get_config(request.match_info["ref"]))))
+from pyswarm.engineapi.request import control, new_request_id, read_body, version
+from pyswarm.engineapi.wire.dependencies import read_config_spec, read_new_data, read_secret_spec
 
 
 class _Writes:
     """The calls that change or compare objects of one kind: secrets or configs."""
 
-    def __init__(self, kind: DependencyKind) -> None:
+    def __init__(self, kind: DependencyKind, read_spec: Callable[[object], DependencySpec]) -> None:
         self._kind = kind
+        self._spec = read_spec
         self._noun = kind.__name__.lower()
 
     async def create(self, request: web.Request) -> web.Response:
@@ -51,7 +31,7 @@ class _Writes:
         cluster, ref = control(request), request.match_info["ref"]
         wanted = version(request, self._noun)
         spec = self._spec(await read_body(request))
-        item_id = ref if is_id(ref) else await self._find(cluster, ref)
+        item_id = ref if is_id(ref) else (await ask(cluster.get_object(self._kind, ref))).id
         await ask(cluster.update_dependency(item_id, wanted, spec))
         return done()
 
@@ -76,13 +56,5 @@ class _Writes:
         await ask(control(request).remove_dependency(self._kind, request.match_info["ref"]))
         return done(204)
 
-    async def _find(self, cluster: ControlApi, ref: str) -> str:
-        if self._kind is Secret:
-            return (await ask(cluster.get_secret(ref))).id
-        return (await ask(cluster.get_config(ref))).id
 
-    def _spec(self, body: object) -> DependencySpec:
-        return read_secret_spec(body) if self._kind is Secret else read_config_spec(body)
-
-
-secrets, configs = _Writes(Secret), _Writes(Config)
+secrets, configs = _Writes(Secret, read_secret_spec), _Writes(Config, read_config_spec)

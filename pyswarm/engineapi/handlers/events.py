@@ -21,10 +21,11 @@ from pyswarm.engineapi.errors import ask
 from pyswarm.engineapi.event_filter import LOCAL, SWARM, EventFilter
 from pyswarm.engineapi.ports import NotManager
 from pyswarm.engineapi.request import ENGINE, control, filters, moment
-from pyswarm.engineapi.wire.events import TYPES, show_events
+from pyswarm.engineapi.wire.events import show_events
 from pyswarm.engineapi.wire.json_types import Json
+from pyswarm.engineapi.wire.kinds import SHOWN
 
-_SELECTORS = [Selector(kinds=frozenset(TYPES))]
+_SELECTORS = [Selector(kinds=frozenset(SHOWN))]
 
 log = logger("pyswarm.engineapi")
 

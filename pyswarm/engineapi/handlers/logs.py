@@ -7,7 +7,7 @@ from aiohttp import web
 
 from core.errors import InvalidArgument, NotFound, PyswarmError
 from core.logs import logger
-from core.model import LogLine, LogOptions
+from core.model import LogLine, LogOptions, Task
 from pyswarm.engineapi.errors import ask
 from pyswarm.engineapi.request import control, filters, flag, moment
 from pyswarm.engineapi.wire.log_frames import Stream, error_text, framed, log_text, unframed
@@ -39,7 +39,7 @@ async def logs_of_several_services(request: web.Request) -> web.StreamResponse:
 
 async def task_logs(request: web.Request) -> web.StreamResponse:
     cluster, options = control(request), _read_options(request)
-    task = await ask(cluster.get_task(request.match_info["ref"]))
+    task = await ask(cluster.get_object(Task, request.match_info["ref"]))
     return await _stream(request, cluster.logs([], [task.id], options), task.spec.container.tty)
 
 

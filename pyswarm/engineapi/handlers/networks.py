@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 from aiohttp import web
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unavailable
-from core.model import Network
+from core.model import AttachedContainer, Network
 from manager.attachments.changes import not_attachable
 from manager.control.filters import filter_networks
 from manager.control.lookup import find_network_in
@@ -44,7 +44,7 @@ async def list_networks(request: web.Request) -> web.Response:
     if "local" in (wanted.get("scope") or ["local"]):
         shown = await list_engine_networks(request, wanted)
     try:
-        found = await control(request).list_networks(wanted)
+        found = await control(request).list_objects(Network, wanted)
     except Unavailable:
         used = (network.as_object() for network in request.app[NODE].networks())
         found = filter_networks(used, wanted, is_used=lambda _: True)
@@ -132,7 +132,7 @@ async def prune(request: web.Request) -> web.StreamResponse:
     matches = PruneFilter(wanted).matches
     with suppress(Unavailable):
         cluster = control(request)
-        for network in await cluster.list_networks({"dangling": ["true"]}):
+        for network in await cluster.list_objects(Network, {"dangling": ["true"]}):
             if not network.spec.ingress and matches(network.spec.labels, network.meta.created_at):
                 with suppress(NotFound, FailedPrecondition):  # The network was removed, or is now in use.
                     await cluster.remove_network(network.id)
@@ -166,7 +166,7 @@ async def _find_in_cluster(request: web.Request, ref: str) -> Network:
     Unavailable instead of NotFound, because the network may exist.
     """
     try:
-        return await control(request).get_network(ref)
+        return await control(request).get_object(Network, ref)
     except Unavailable as error:
         try:
             return find_network_in((network.as_object() for network in request.app[NODE].networks()), ref)
@@ -195,7 +195,7 @@ async def _show_users(request: web.Request, network: Network) -> Json:
         return next((show_known_users(known) for known in request.app[NODE].networks() if known.id == network.id), {})
     wanted = {"service": [service.id for service in services], "desired-state": ["running"]}
     tasks = await ask(cluster.list_tasks(wanted)) if services else ()
-    containers = await ask(cluster.list_attached_containers())
+    containers = sorted(await ask(cluster.list_objects(AttachedContainer, {})), key=lambda container: container.name)
     return show_users(network, services, tasks, containers, await ask(cluster.list_nodes({})))
 
 
@@ -218,7 +218,7 @@ async def _find_for_services(request: web.Request, ref: str) -> Json:
 async def _similar_names(request: web.Request, name: str) -> list[str]:
     """Return the name of the cluster's network that is most similar to `name`, if any. Return [] on workers."""
     try:
-        networks = await control(request).list_networks({})
+        networks = await control(request).list_objects(Network, {})
     except Unavailable:
         return []
     return get_close_matches(name, [network.spec.name for network in networks if not network.spec.ingress], 1)

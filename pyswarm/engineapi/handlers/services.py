@@ -7,15 +7,16 @@ from aiohttp import web
 
 from core.errors import InvalidArgument
 from core.ids import is_id
-from core.model import Service
+from core.model import Service, ServiceSpec
 from manager.control import TaskCounts
 from manager.control.validation import validate_service_spec
 from manager.scheduler.unknown_keys import warnings_on
+from manager.volumes import problems
 from pyswarm.engineapi.answer import answer, answer_list, as_json, done, merge
 from pyswarm.engineapi.author import author
 from pyswarm.engineapi.errors import ask
 from pyswarm.engineapi.registry_auth import with_credentials
-from pyswarm.engineapi.request import JSON_CACHE, control, filters, flag, new_request_id, read_body, version
+from pyswarm.engineapi.request import JSON_CACHE, NODE, control, filters, flag, new_request_id, read_body, version
 from pyswarm.engineapi.wire.explanation import show_explanation
 from pyswarm.engineapi.wire.json_types import omit_zero
 from pyswarm.engineapi.wire.service import (
@@ -51,7 +52,7 @@ async def create(request: web.Request) -> web.Response:
     spec = with_credentials(read_service_spec(await read_body(request)), request)
     service = await ask(cluster.create_service(spec, new_request_id(), by=author(request)))
     log_change(request, service.spec.name, "create")
-    return answer({"ID": service.id, **omit_zero(Warnings=warnings_on(spec.task))}, status=201)
+    return answer({"ID": service.id, **omit_zero(Warnings=_warnings(request, spec))}, status=201)
 
 
 async def inspect(request: web.Request) -> web.Response:
@@ -83,8 +84,15 @@ async def update(request: web.Request) -> web.Response:
         spec = with_credentials(spec, request, current)
         await ask(cluster.update_service(current.id, wanted, spec, by=author(request)))
         log_change(request, current.spec.name, "update")
-        warnings = warnings_on(spec.task)
+        warnings = _warnings(request, spec)
     return answer({"Warnings": warnings or None})
+
+
+def _warnings(request: web.Request, spec: ServiceSpec) -> list[str]:
+    """Return the warnings about a stored spec. There is no read barrier, whose failure would hide the success."""
+    view = request.app[NODE].view()
+    of_volumes = problems.of_spec(view, spec) if view is not None else ()
+    return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in of_volumes)]
 
 
 async def remove(request: web.Request) -> web.Response:

@@ -21,7 +21,7 @@ async def list_tasks(request: web.Request) -> web.StreamResponse:
 
 
 async def inspect(request: web.Request) -> web.Response:
-    task = await ask(control(request).get_task(request.match_info["ref"]))
+    task = await ask(control(request).get_object(Task, request.match_info["ref"]))
     return answer((await _shower(request, [task]))(task))
 
 
@@ -37,7 +37,7 @@ async def _shower(request: web.Request, tasks: Iterable[Task]) -> Callable[[Task
     """
     cache, networks = request.app[JSON_CACHE], dict[str, Network]()
     if any(task.addresses for task in tasks):
-        networks = {network.id: network for network in await ask(control(request).list_networks({}))}
+        networks = {network.id: network for network in await ask(control(request).list_objects(Network, {}))}
 
     def show(task: Task) -> bytes:
         key = (task.service_id, task.spec_version)

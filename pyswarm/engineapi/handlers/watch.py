@@ -8,19 +8,17 @@ from aiohttp import web
 
 from core.errors import PyswarmError
 from core.logs import logger
-from core.model import Network, Node, Service, Task
-from manager.store import EventKind, Kind
+from core.model import Task
+from manager.store import EventKind
 from manager.watch import NEVER, Changes, Selector
 from pyswarm.engineapi.answer import JSON, as_json
 from pyswarm.engineapi.errors import ask
 from pyswarm.engineapi.request import control, flag
 from pyswarm.engineapi.wire.json_types import Json, omit_zero
+from pyswarm.engineapi.wire.kinds import SHOWN
 from pyswarm.engineapi.wire.task import show_short_task
 
-_OTHER_KINDS: dict[Kind, str] = {Node: "node", Service: "service", Network: "network"}
-"""If an object of these kinds changes, the stream contains only its kind. Clients then read the list of these
-objects again."""
-_SELECTORS = [Selector(kinds=frozenset({Task, *_OTHER_KINDS}))]
+_SELECTORS = [Selector(kinds=frozenset({Task, *SHOWN}))]
 _BATCH = 100
 
 log = logger("pyswarm.engineapi")
@@ -30,7 +28,8 @@ async def watch(request: web.Request) -> web.StreamResponse:
     """Send all tasks in a short form, then the line `{"Complete": true}`. With `follow`, then send each change.
 
     Each line is a JSON object with changed tasks in `Tasks`, the IDs of removed tasks in `Removed`, and the kinds of
-    other changed objects in `Changed`. If the stream ends, clients must begin again with a new stream.
+    other changed objects in `Changed`. Clients then read the lists of these kinds again. If the stream ends, clients
+    must begin again with a new stream.
     """
     cluster = control(request)
     _, version = await ask(cluster.past(_SELECTORS, NEVER))
@@ -57,7 +56,7 @@ async def watch(request: web.Request) -> web.StreamResponse:
 def _show(changes: Changes) -> Json:
     tasks = {event.object.id: event for event in changes.events if isinstance(event.object, Task)}
     removed = [task_id for task_id, event in tasks.items() if event.kind is EventKind.DELETE]
-    kinds = {_OTHER_KINDS[type(event.object)] for event in changes.events if type(event.object) in _OTHER_KINDS}
+    kinds = {SHOWN[type(event.object)].type_name for event in changes.events if type(event.object) in SHOWN}
     return omit_zero(
         Tasks=[
             show_short_task(event.object)

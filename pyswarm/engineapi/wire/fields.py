@@ -5,7 +5,7 @@ in Docker, because some clients repeat the query's parameters in the body. Setti
 support are refused.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from typing import TypeVar
 
@@ -123,13 +123,14 @@ class Fields:
             if not is_zero(self._take(key)):
                 raise InvalidArgument(f"{self.name(key)} is not supported by pyswarm yet")
 
-    def refuse_others(self) -> None:
-        """Raise InvalidArgument if a key is set that was not read.
+    def refuse_others(self, but: Iterable[str] = ()) -> None:
+        """Raise InvalidArgument if a key is set that was not read and is not in `but`.
 
         Use this only for calls that Docker's API does not have.
         """
+        allowed = {key.lower() for key in but}
         for key, value in self._values.values():
-            if not is_zero(value):
+            if key.lower() not in allowed and not is_zero(value):
                 raise InvalidArgument(f"{self.name(key)} is not a key of this request: check its spelling")
 
     def _list(self, key: str) -> list[object]:

@@ -45,9 +45,9 @@ async def test_RFT_08_secrets_and_configs_are_encrypted_on_disks_and_in_backups(
     secret_id = await control.create_dependency(SecretSpec(NAME, data=HIDDEN), b"1")
     await control.create_dependency(ConfigSpec(NAME, data=SETTINGS), b"2")
     newer_id = await control.add_dependency_version(Secret, NAME, NEWER, b"3")
-    assert (await control.get_secret(NAME)).id == newer_id != secret_id
-    assert (await control.get_secret(NAME)).spec.data == b""
-    assert (await control.get_config(NAME)).spec.data == SETTINGS
+    assert (await control.get_object(Secret, NAME)).id == newer_id != secret_id
+    assert (await control.get_object(Secret, NAME)).spec.data == b""
+    assert (await control.get_object(Config, NAME)).spec.data == SETTINGS
     backup = b"".join(await leader.api.backup(PASSPHRASE))
     for node in (leader, follower):
         await node.stop()
@@ -69,7 +69,7 @@ async def test_secrets_survive_a_restart(nodes: list[LocalNode]) -> None:
     node.start()
     await node.api.resume()
     await eventually("the manager leads", lambda: node.api.manager is not None and node.api.manager.is_leader)
-    found = await node.api.control().get_secret(NAME)
+    found = await node.api.control().get_object(Secret, NAME)
     assert found.revision == 2
     manager = node.api.manager
     assert manager is not None
@@ -86,10 +86,10 @@ async def test_follower_forwards_changes_to_the_leader(nodes: list[LocalNode]) -
     for kind, spec in ((Secret, SecretSpec(NAME, data=HIDDEN)), (Config, ConfigSpec(NAME, data=HIDDEN))):
         item_id = await control.create_dependency(spec, kind.__name__.encode())
         assert await control.create_dependency(spec, kind.__name__.encode()) == item_id
-        found = await (control.get_secret(NAME) if kind is Secret else control.get_config(NAME))
+        found = await control.get_object(kind, NAME)
         await control.update_dependency(item_id, found.meta.version, replace(spec, labels={"a": "b"}, data=b""))
         newer_id = await control.add_dependency_version(kind, item_id, NEWER, b"new " + kind.__name__.encode())
-        listed = await (control.list_secrets({}) if kind is Secret else control.list_configs({}))
+        listed = await control.list_objects(kind, {})
         assert [(item.id, item.revision, item.spec.labels) for item in listed] == [(newer_id, 2, {"a": "b"})]
         await control.remove_dependency(kind, NAME)
         with pytest.raises(NotFound, match=f"{kind.__name__.lower()} {NAME} not found"):

@@ -30,9 +30,9 @@ def world() -> ControlWorld:
 async def test_secret_is_found_by_id_name_or_prefix_and_returned_without_its_data(world: ControlWorld) -> None:
     secret_id = await create(world, data=b"hidden words")
     for ref in (secret_id, "one", "ONE", secret_id[:5]):
-        found = await world.control.get_secret(ref)
+        found = await world.control.get_object(Secret, ref)
         assert (found.id, found.spec.name, found.spec.data, found.revision) == (secret_id, "one", b"", 1)
-    assert [secret.spec.data for secret in await world.control.list_secrets({})] == [b""]
+    assert [secret.spec.data for secret in await world.control.list_objects(Secret, {})] == [b""]
     held = world.store.secret(secret_id)
     assert held is not None
     assert held.spec.data == b"hidden words"
@@ -41,8 +41,8 @@ async def test_secret_is_found_by_id_name_or_prefix_and_returned_without_its_dat
 
 async def test_answers_contain_the_data_of_configs(world: ControlWorld) -> None:
     await create(world, Config, data=b"read me")
-    assert (await world.control.get_config("one")).spec.data == b"read me"
-    assert [config.spec.data for config in await world.control.list_configs({})] == [b"read me"]
+    assert (await world.control.get_object(Config, "one")).spec.data == b"read me"
+    assert [config.spec.data for config in await world.control.list_objects(Config, {})] == [b"read me"]
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -126,9 +126,8 @@ async def test_lists_support_dockers_filters(world: ControlWorld, kind: Dependen
         ({"label": ["a=b"]}, {"db"}),
         ({"label": ["a"], "name": ["w"]}, set()),
     ):
-        call = world.control.list_secrets if kind is Secret else world.control.list_configs
-        assert {item.spec.name for item in await call(filters)} == names, filters
-    await refused(world.control.list_secrets({"driver": ["x"]}), "invalid filter 'driver'")
+        assert {item.spec.name for item in await world.control.list_objects(kind, filters)} == names, filters
+    await refused(world.control.list_objects(Secret, {"driver": ["x"]}), "invalid filter 'driver'")
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.errors import InvalidArgument, NotFound
-from core.model import ContainerSpec, NodeSpec, Role, Service, ServiceMode, TaskSpec, TaskState
+from core.model import ContainerSpec, NodeSpec, Role, Service, ServiceMode, Task, TaskSpec, TaskState
 from manager.control.filters import has_labels
 from tests.support.control_world import ControlWorld
 
@@ -142,8 +142,12 @@ async def test_objects_are_found_by_id_name_and_prefix(world: ControlWorld):
     assert (await control.get_node("be")).id == "beta"
     web = service(world, "web")
     assert [(await control.get_service(ref)).id for ref in (web.id, "web", "WEB", web.id[:8])] == [web.id] * 4
-    assert [(await control.get_task(ref)).id for ref in ("task1", "web.1.task1", "o")] == ["task1", "task1", "other"]
-    assert (await control.get_task("web-agents.beta.other")).id == "other"
+    assert [(await control.get_object(Task, ref)).id for ref in ("task1", "web.1.task1", "o")] == [
+        "task1",
+        "task1",
+        "other",
+    ]
+    assert (await control.get_object(Task, "web-agents.beta.other")).id == "other"
 
 
 async def test_ambiguous_and_unknown_references_are_refused(world: ControlWorld):
@@ -151,10 +155,10 @@ async def test_ambiguous_and_unknown_references_are_refused(world: ControlWorld)
     with pytest.raises(InvalidArgument, match=r"node alpha is ambiguous \(2 matches found\)"):
         await control.get_node("alpha")
     with pytest.raises(InvalidArgument, match=r"task task is ambiguous \(2 matches found\)"):
-        await control.get_task("task")
+        await control.get_object(Task, "task")
     for ref in ("gone", "", "web.2.task1", "%"):
         with pytest.raises(NotFound, match="not found"):
-            await control.get_task(ref)
+            await control.get_object(Task, ref)
         with pytest.raises(NotFound, match="not found"):
             await control.get_node(ref)
         with pytest.raises(NotFound, match="not found"):

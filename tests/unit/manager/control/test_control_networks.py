@@ -41,10 +41,10 @@ def on(*refs: str) -> TaskSpec:
 async def test_network_is_found_by_id_name_or_prefix(world: ControlWorld) -> None:
     network = await create(world, "back", "10.0.1.0/24")
     for ref in (network.id, "back", "BACK", network.id[:5]):
-        assert await world.control.get_network(ref) == network
-    assert await world.control.list_networks({}) == [network]
+        assert await world.control.get_object(Network, ref) == network
+    assert await world.control.list_objects(Network, {}) == [network]
     with pytest.raises(NotFound, match=r"^network front not found$"):
-        await world.control.get_network("front")
+        await world.control.get_object(Network, "front")
 
 
 async def test_repeated_requests_create_one_network(world: ControlWorld) -> None:
@@ -218,9 +218,9 @@ async def test_network_cannot_be_removed_while_a_service_uses_it(world: ControlW
     await world.add_task("t", service)
     await world.control.remove_service("web")
     await world.control.remove_network("back")
-    assert [network.spec.name for network in await world.control.list_networks({})] == ["ingress"]
+    assert [network.spec.name for network in await world.control.list_objects(Network, {})] == ["ingress"]
     with pytest.raises(NotFound, match="not found"):
-        await world.control.get_network(back.id)
+        await world.control.get_object(Network, back.id)
     assert (await world.control.create_network(NetworkSpec("back"), b"new")).id != back.id
 
 
@@ -230,7 +230,7 @@ async def test_networks_are_filtered(world: ControlWorld) -> None:
     await world.create("web", task=on("back"))
 
     async def named(**filters: list[str]) -> list[str]:
-        return sorted(network.spec.name for network in await world.control.list_networks(filters))
+        return sorted(network.spec.name for network in await world.control.list_objects(Network, filters))
 
     assert await named(name=["ac"]) == ["back"]
     assert await named(id=[front.id, back.id[:8]]) == ["back", "front"]

@@ -20,6 +20,7 @@ from core.model import (
     SecretSpec,
     Service,
     ServiceSpec,
+    Task,
     TaskSpec,
     TaskState,
     UpdateOrder,
@@ -68,7 +69,7 @@ async def test_follower_answers_reads_from_its_own_store(cluster: Cluster):
     assert await control.list_services({"name": ["web"]}) == [(service, TaskCounts(2, 1))]
     assert await control.list_tasks({"service": ["web"], "desired-state": ["running"]}) == list(local.store.tasks())
     local.barriers = 0
-    assert await control.get_task("t2") == local.store.task("t2")
+    assert await control.get_object(Task, "t2") == local.store.task("t2")
     assert local.barriers == 1
     worker = await local.add_node("w")
     assert await control.list_nodes({}) == [worker] == [await control.get_node("host-w")]

@@ -22,6 +22,7 @@ from core.model import (
     Role,
     ServiceMode,
     ServiceSpec,
+    Task,
     TaskState,
     UpdateState,
     UpdateStatus,
@@ -255,7 +256,7 @@ async def test_every_read_waits_for_the_barrier(world: ControlWorld):
     await world.control.list_services({})
     await world.control.get_service("web")
     await world.control.list_tasks({})
-    await world.control.get_task("t")
+    await world.control.get_object(Task, "t")
     assert [line async for line in world.control.logs(["web"], [], LogOptions())] == []
     assert world.barriers == before + 8
 

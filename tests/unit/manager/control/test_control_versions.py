@@ -40,8 +40,7 @@ async def test_new_version_updates_every_service_that_uses_the_old_one(world: Co
     assert (former.spec.data, former.revision, former.superseded_by) == (b"data", 1, new)
     assert (await get(world, kind, "one")).id == new
     assert (await get(world, kind, old)).id == old
-    call = world.control.list_secrets if kind is Secret else world.control.list_configs
-    assert [item.id for item in await call({"name": ["one"]})] == [new]
+    assert [item.id for item in await world.control.list_objects(kind, {"name": ["one"]})] == [new]
     rolled = await world.control.get_service(web.id)
     assert used_by(rolled) == {"one": new, "other": other}
     assert [item.file.name for item in references_of(rolled.spec.task.container)] == ["a", "b", "c"]
@@ -95,7 +94,7 @@ async def test_repeated_request_does_not_replace_a_later_version(world: ControlW
     before = world.store.index
     await world.control.add_dependency_version(Secret, "one", b"mine", b"v2")
     assert world.store.index == before
-    assert (await world.control.get_secret("one")).id == theirs
+    assert (await world.control.get_object(Secret, "one")).id == theirs
     assert used_by(await world.control.get_service(web.id)) == {"one": theirs}
 
 
@@ -144,7 +143,7 @@ async def test_next_version_also_updates_a_service_that_was_rolled_back(world: C
     await set_state(world, web, UpdateState.ROLLBACK_COMPLETED)
     newest = await world.control.add_dependency_version(Secret, old, b"good", b"v3")
     assert used_by(await world.control.get_service(web.id)) == {"one": newest}
-    assert (await world.control.get_secret("one")).revision == 3
+    assert (await world.control.get_object(Secret, "one")).revision == 3
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -1,0 +1,106 @@
+"""How the control API lists, creates and removes each kind of object.
+
+CONTRIBUTING.md lists the steps for a new kind.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+from core.errors import InvalidArgument
+from core.model import (
+    AttachedContainer,
+    BackupTarget,
+    Cluster,
+    Config,
+    Network,
+    Node,
+    Secret,
+    Service,
+    StoreObject,
+    Task,
+    Volume,
+)
+from manager.control import dependencies, filters, networks, objects
+from manager.control.api import Filters
+from manager.control.cluster import without_keys
+from manager.control.filters import Selection
+from manager.control.validation import validate_dependency_spec, validate_network_spec
+from manager.control.validation.checks import check_size
+from manager.store import STORED, Transaction, View
+from manager.volumes import commands
+
+T = TypeVar("T", bound=StoreObject)
+
+
+@dataclass(frozen=True)
+class Writes:
+    """How `create_object` and `remove_object` change one kind."""
+
+    validate: Callable[[Any], None]
+    """Checks a spec without the state of the cluster."""
+    create: Callable[[Transaction, str, Any], None]
+    """Takes the new id and the spec."""
+    remove: Callable[[Transaction, str], None]
+    """Takes a user's reference."""
+
+
+@dataclass(frozen=True)
+class ControlKind(Generic[T]):
+    kind: type[T]
+    select: Callable[[View, Filters], Selection[T]] | None = None
+    """Applies the list filters. None for the filters `id`, `name` and `label`."""
+    public: Callable[[T], T] | None = None
+    """Returns an object without its confidential parts."""
+    writes: Writes | None = None
+    """None if only the cluster, or calls with further arguments, create and remove such objects."""
+
+
+def _checked_writes(
+    kind: type[T], check_new: Callable[[View, Any], None], check_unused: Callable[[View, T], None]
+) -> Writes:
+    """Return the writes of a kind whose objects are stored as given, and deleted at once."""
+    return Writes(
+        check_size,
+        lambda tx, new_id, spec: objects.create(tx, kind, new_id, spec, check_new),
+        lambda tx, ref: objects.remove(tx, kind, ref, check_unused),
+    )
+
+
+def _dependency_writes(kind: type[Secret] | type[Config]) -> Writes:
+    return Writes(validate_dependency_spec, dependencies.create, lambda tx, ref: dependencies.remove(tx, kind, ref))
+
+
+_ALL: tuple[ControlKind[Any], ...] = (
+    ControlKind(Cluster, public=without_keys),
+    ControlKind(Node, filters.filter_nodes),
+    ControlKind(
+        Network,
+        filters.filter_stored_networks,
+        writes=Writes(validate_network_spec, networks.create_network, networks.remove_network),
+    ),
+    ControlKind(Service, filters.filter_services),
+    ControlKind(Secret, filters.dependency_filter(Secret), dependencies.without_data, _dependency_writes(Secret)),
+    ControlKind(Config, filters.dependency_filter(Config), writes=_dependency_writes(Config)),
+    ControlKind(Task, filters.filter_tasks),
+    ControlKind(AttachedContainer),
+    ControlKind(Volume, filters.filter_volumes),
+    ControlKind(
+        BackupTarget, writes=_checked_writes(BackupTarget, commands.check_target, commands.check_target_unused)
+    ),
+)
+CONTROLLED: Mapping[type[Any], ControlKind[Any]] = {item.kind: item for item in _ALL}
+
+
+def select(view: View, kind: type[T], wanted: Filters) -> Selection[T]:
+    """Raises InvalidArgument for an unknown filter."""
+    own = CONTROLLED[kind].select
+    return own(view, wanted) if own is not None else filters.filter_objects(view, kind, wanted)
+
+
+def writes_of(kind: type[Any]) -> Writes:
+    """Raises InvalidArgument if the kind has no `writes`."""
+    writes = CONTROLLED[kind].writes
+    if writes is None:
+        raise InvalidArgument(f"this call cannot create or remove a {STORED[kind].noun}: use the calls for this kind")
+    return writes

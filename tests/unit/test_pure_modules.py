@@ -8,7 +8,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
-    "core": "defaults images newer port_table proxy_protocol sources task_template text",
+    "core": "backup_credentials defaults images newer port_table proxy_protocol sources task_template text volumes",
     "core/gotemplate": "*",
     "core/model": "dependencies",
     "ingress": "names plan",
@@ -22,11 +22,12 @@ PURE_MODULES = {
     " references remedies services",
     "manager/control/validation": "*",
     "manager/dispatcher": "assignments change_log inbox info ingress_state network_entries network_log network_state"
-    " nodes reports",
+    " nodes reports volumes",
     "manager/logbroker": "order part",
     "manager/orchestrator": "*",
     "manager/scheduler": "*",
     "manager/store": "*",
+    "manager/volumes": "*",
     "manager/watch": "history selector",
     "pyswarm/check": "findings",
     "pyswarm/dashboard": "actions cluster usage",

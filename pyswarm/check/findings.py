@@ -16,6 +16,11 @@ _SLOW_SYNC = 0.05
 _LITTLE_SPACE, _NO_SPACE = 1 << 30, 100 << 20
 _CLOCK_WARNING, _CLOCK_ERROR = 5 * SECOND, 3600 * SECOND
 """If a node's clock is more than an hour behind, a new certificate is not valid yet."""
+PROGRAMS = {
+    "rsync": "moves of volumes, standby copies, and backups in the modes pause and stop",
+    "restic": "backups and restores of volumes",
+}
+"""Optional programs, with the features that need them."""
 
 
 class Status(StrEnum):
@@ -123,6 +128,13 @@ def space_findings(free: Mapping[str, int]) -> Iterator[Finding]:
         status = Status.ERROR if size < _NO_SPACE else Status.WARNING if size < _LITTLE_SPACE else Status.OK
         advice = ": delete files, for example with `docker image prune`" if status is not Status.OK else ""
         yield Finding("free space", status, f"{format_size(size)} in {folder}{advice}")
+
+
+def program_findings(missing: Collection[str]) -> Iterator[Finding]:
+    """Warn about each of PROGRAMS that is missing."""
+    problems = [f"{name} is missing; {PROGRAMS[name]} need it: run `apt install {name}`" for name in missing]
+    fine = "rsync and restic are installed, for moves and backups of volumes"
+    yield from judged("programs", problems, fine, Status.WARNING)
 
 
 def sync_finding(folder: str, seconds: float) -> Finding:

@@ -18,12 +18,14 @@ from core.errors import PyswarmError
 from core.nftables import Nftables
 from pyswarm.check import apparmor
 from pyswarm.check.findings import (
+    PROGRAMS,
     Finding,
     Listener,
     Port,
     engine_findings,
     judged,
     port_findings,
+    program_findings,
     space_findings,
     sync_finding,
     unwritable_finding,
@@ -50,7 +52,8 @@ def quick_findings(engine: Mapping[str, Any], state_dir: Path, ports: Collection
 
 
 def slow_findings(state_dir: Path) -> Iterator[Finding]:
-    """Judge the kernel's modules, and the speed of the disk that holds the state folder."""
+    """Judge the optional programs, the kernel's modules, and the speed of the disk that holds the state folder."""
+    yield from program_findings([name for name in PROGRAMS if shutil.which(name) is None])
     yield from judged("modules", probe.missing_modules(), "br_netfilter and vxlan are available")
     folder = _existing(state_dir)
     try:

@@ -30,3 +30,10 @@ def test_check_uses_the_given_data_path_port(monkeypatch, tmp_path):
     cli.main(["check", *flags, "127.0.0.1"], "pyswarm", standalone_mode=False)
     assert checked == tried
     assert [port.number for port in tried if port.protocol == "UDP"] == [4790]
+
+
+def test_missing_programs_are_warnings_that_name_the_features(monkeypatch, tmp_path):
+    monkeypatch.setattr(machine.shutil, "which", lambda name: None if name == "restic" else f"/usr/bin/{name}")
+    finding = next(machine.slow_findings(tmp_path))
+    assert (finding.check, finding.status) == ("programs", Status.WARNING)
+    assert finding.details == "restic is missing; backups and restores of volumes need it: run `apt install restic`"

@@ -178,8 +178,11 @@ def test_health_and_error_of_an_inspected_container():
     assert health_of_state({"Status": "running"}) is Health.HEALTHY
     assert health_of_state({"Health": {"Status": "none"}}) is Health.HEALTHY
     assert health_of_state({"Health": {"Status": "starting"}}) is Health.STARTING
-    unhealthy = {"Health": {"Status": "unhealthy", "Log": [{"ExitCode": 2, "Output": "no\nanswer\n"}]}}
+    unhealthy = {
+        "Health": {"Status": "unhealthy", "FailingStreak": 3, "Log": [{"ExitCode": 2, "Output": "no\nanswer\n"}]}
+    }
     assert health_of_state(unhealthy) is Health.UNHEALTHY
+    assert health_of_state(unhealthy, {"Retries": 4}) is Health.STARTING
     assert why_unhealthy(unhealthy) == "unhealthy container: its health check ended with exit code 2: no answer"
     assert why_unhealthy({"Health": {"Log": []}}) == "unhealthy container"
 

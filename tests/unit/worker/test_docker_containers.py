@@ -25,6 +25,7 @@ class SimulatedEngine:
         """Container id -> name, for containers that are not named after their tasks."""
         self.up = False
         self.status = "Up 1 second"
+        self.failed_checks = 3
         self.started_at = datetime.now(UTC)
         self.before_list = lambda: None
         self.stopped = []
@@ -61,6 +62,8 @@ class SimulatedEngine:
         labels = LABELS | {"io.pyswarm.task": task}
         started_at = f"{self.started_at:%Y-%m-%dT%H:%M:%S}.123456789Z"
         details = {"Status": state, "Running": state == "running", "ExitCode": code, "StartedAt": started_at}
+        if self.status.endswith("(unhealthy)"):
+            details["Health"] = {"Status": "unhealthy", "FailingStreak": self.failed_checks}
         return {"Id": name, "Config": {"Labels": labels}, "State": details}
 
     async def stop(self, container_id):
@@ -141,6 +144,17 @@ async def test_health_of_existing_containers_is_read_from_the_engines_list(
     engine.up = True
     container = await containers.find("a")
     assert (container.healthy.done(), container.unhealthy.done()) == (healthy, unhealthy)
+
+
+async def test_container_is_unhealthy_after_a_pause_only_if_enough_checks_fail(engine, containers):
+    engine.containers = {"c1": ("a", "running", 0)}
+    engine.status, engine.failed_checks = "Up 1 second (unhealthy)", 2
+    engine.up = True
+    container = await containers.find("a")
+    assert not container.unhealthy.done()
+    engine.failed_checks = 3  # the engine sends no event, because the status stays the same
+    async with asyncio.timeout(2 * COMPARE_PERIOD):
+        await container.unhealthy
 
 
 async def test_removed_container_has_no_exit_code(engine, containers):

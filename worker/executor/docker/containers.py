@@ -19,7 +19,7 @@ from core.logs import logger
 from worker.executor import TaskError, TemporaryError
 from worker.executor.docker.config import CLUSTER_LABEL, NODE_LABEL, TASK_LABEL
 from worker.executor.docker.engine import Engine
-from worker.executor.docker.health import Health, health_named, health_of_status
+from worker.executor.docker.health import Health, health_named, health_of_state, health_of_status
 
 RECONNECT_DELAY = 0.5
 COMPARE_PERIOD = 60.0
@@ -200,9 +200,17 @@ class Containers:
                     container.ended_with_host = _started_before_host(state["StartedAt"])
                     container.end(state["ExitCode"])
             case "running":
-                container.record_health(health_of_status(entry["Status"]))
+                container.record_health(await self._health(entry))
                 self._stop_if_ended(container)
         container.started = True
+
+    async def _health(self, entry: Mapping[str, Any]) -> Health:
+        """Return the health of a listed container. After a pause, the list says `unhealthy` without a failed check."""
+        health = health_of_status(entry["Status"])
+        if health is not Health.UNHEALTHY:
+            return health
+        details = await self._engine.inspect(entry["Id"])
+        return health_of_state(details["State"], details["Config"].get("Healthcheck"))
 
     def _handle(self, event: Mapping[str, Any]) -> None:
         if time.time_ns() - event["timeNano"] > LATE * SECOND:

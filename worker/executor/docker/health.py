@@ -1,14 +1,17 @@
 """Converts health checks for the engine, and reads the engine's health states."""
 
 from collections.abc import Mapping
+from datetime import datetime
 from enum import Enum
 from typing import Any
 
+from core.clock import SECOND
 from core.model import HealthCheck
 from worker.executor import TaskError
 
 _START_INTERVAL_API = (1, 44)
 _LONGEST_OUTPUT = 200
+_DEFAULT_RETRIES = 3
 
 
 class Health(Enum):
@@ -47,10 +50,27 @@ def health_of_status(status: str) -> Health:
     return Health.HEALTHY
 
 
-def health_of_state(state: Mapping[str, Any]) -> Health:
-    """Return the health from an inspected container's State."""
-    status = (state.get("Health") or {}).get("Status", "none")
-    return Health.HEALTHY if status == "none" else health_named(status)
+def health_of_state(state: Mapping[str, Any], check: Mapping[str, Any] | None = None) -> Health:
+    """Return the health from an inspected container's State and its Healthcheck.
+
+    From a pause until the next successful check, the engine calls a container unhealthy. Such a container counts as
+    STARTING, unless enough checks have failed.
+    """
+    found = state.get("Health") or {}
+    status = found.get("Status", "none")
+    health = Health.HEALTHY if status == "none" else health_named(status)
+    if health is Health.UNHEALTHY and found["FailingStreak"] < ((check or {}).get("Retries") or _DEFAULT_RETRIES):
+        return Health.STARTING
+    return health
+
+
+def is_in_start_period(details: Mapping[str, Any], now: float) -> bool:
+    """Return whether failed checks of the inspected container do not count yet. `now` is in seconds since the epoch."""
+    state = details["State"]
+    if (state.get("Health") or {}).get("Status") != Health.STARTING.value:
+        return False
+    period: int = details["Config"]["Healthcheck"].get("StartPeriod", 0)
+    return now < datetime.fromisoformat(state["StartedAt"]).timestamp() + period / SECOND
 
 
 def health_named(name: str) -> Health:

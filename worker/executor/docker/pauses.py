@@ -1,0 +1,120 @@
+"""Pauses containers, and runs commands in them, for backups."""
+
+import asyncio
+import json
+import sys
+import time
+from collections.abc import AsyncIterator, Collection, Mapping
+from contextlib import asynccontextmanager, suppress
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any
+
+from core.files import make_private_folder
+from core.logs import logger
+from worker.executor import TaskError, TemporaryError
+from worker.executor.docker import pause_guard
+from worker.executor.docker.engine import Engine, EngineError
+from worker.executor.docker.health import is_in_start_period
+from worker.programs import started
+
+_RESUME_SECONDS = 120.0
+"""The time that the guard process has to resume the containers."""
+_POLL_SECONDS = 0.2
+_STDERR = 2
+_LONGEST_OUTPUT = 300
+
+log = logger("worker.docker")
+
+
+class PausingEngine(Engine):
+    """`records` is a folder with a file for each container that pyswarm has paused."""
+
+    def __init__(self, url: str, records: Path) -> None:
+        super().__init__(url)
+        self._records = records
+        self._pausing = asyncio.Lock()
+        """Allows one pause at a time, because a container can have several volumes."""
+
+    async def running(self, containers: Collection[str]) -> dict[str, Mapping[str, Any]]:
+        """Return the details of those containers that run or are paused, by id."""
+        found = {}
+        for container in containers:
+            try:
+                found[container] = await self.inspect(container)
+            except EngineError as error:
+                if error.status != HTTPStatus.NOT_FOUND:
+                    raise
+        return {container: details for container, details in found.items() if details["State"]["Running"]}
+
+    async def wait_for_start(self, containers: Collection[str]) -> None:
+        """Wait until no container is in the start period of its health check, because a pause ends this period."""
+        while True:
+            if not any(is_in_start_period(found, time.time()) for found in (await self.running(containers)).values()):
+                return
+            await asyncio.sleep(1)
+
+    @asynccontextmanager
+    async def paused(self, containers: Collection[str], seconds: float) -> AsyncIterator[None]:
+        """Pause the containers during the block. Containers that a user has paused stay paused.
+
+        After `seconds`, resume them, cancel the block and raise TimeoutError. Raises TaskError if a container cannot be
+        paused, or has not stayed paused, for example because its task was stopped.
+        """
+        async with self._pausing:
+            make_private_folder(self._records)
+            await self._resume_recorded()
+            running = await self.running(containers)
+            to_pause = [container for container, details in running.items() if not details["State"]["Paused"]]
+            command = (sys.executable, "-I", "-S", pause_guard.__file__, self.url, self._records, str(seconds))
+            try:
+                async with started((*command, *to_pause), _RESUME_SECONDS) as guard, asyncio.timeout(seconds):
+                    answer = (await guard.stdout.readline()).decode().strip()
+                    if answer != pause_guard.PAUSED:
+                        raise TaskError(f"cannot pause the containers: {answer or 'the guard process has ended'}")
+                    yield
+                    if await self._paused_among(running) != running.keys():
+                        raise TaskError("a container was stopped or resumed during the pause: try again")
+            finally:
+                await self._resume_recorded()
+
+    async def recover(self) -> None:
+        """Resume the containers that stayed paused because both the daemon and the guard process were killed."""
+        while True:
+            try:
+                async with self._pausing:
+                    return await self._resume_recorded()
+            except TemporaryError:
+                await asyncio.sleep(1)
+
+    async def execute(self, container: str, command: Collection[str]) -> tuple[int, str]:
+        """Run the command in the container. Return its exit code and the end of its standard error."""
+        async with self._translated_errors():
+            body = json.dumps({"Cmd": list(command), "AttachStdout": True, "AttachStderr": True})
+            created = await self._docker._query_json(f"containers/{container}/exec", method="POST", data=body)
+            headers = {"Content-Type": "application/json"}
+            output = b""
+            async with self._docker._query(
+                f"exec/{created['Id']}/start", "POST", data="{}", headers=headers, timeout=None
+            ) as response:
+                with suppress(asyncio.IncompleteReadError):  # the output has ended
+                    while header := await response.content.readexactly(8):
+                        frame = await response.content.readexactly(int.from_bytes(header[4:]))
+                        if header[0] == _STDERR or frame.startswith(b"OCI runtime"):
+                            output = (output + frame)[-_LONGEST_OUTPUT:]
+            while True:
+                state = await self._docker._query_json(f"exec/{created['Id']}/json")
+                if state["ExitCode"] is not None and not state["Running"]:
+                    return state["ExitCode"], " ".join(output.decode(errors="replace").split())
+                await asyncio.sleep(_POLL_SECONDS)
+
+    async def _paused_among(self, containers: Collection[str]) -> set[str]:
+        return {key for key, details in (await self.running(containers)).items() if details["State"]["Paused"]}
+
+    async def _resume_recorded(self) -> None:
+        for record in list(self._records.glob("*")):
+            with suppress(EngineError):  # the container has ended, or is not paused
+                async with self._translated_errors():
+                    await self._docker.containers.container(record.name).unpause()
+                log.warning("resumed a container that an interrupted backup had left paused", container=record.name)
+            record.unlink(missing_ok=True)

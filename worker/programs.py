@@ -1,0 +1,83 @@
+"""Runs programs from the event loop.
+
+asyncio's subprocesses are not used, because uvloop forks, and a forked process could wait forever for one of gRPC's
+locks. `Popen` uses vfork.
+"""
+
+import asyncio
+import os
+import signal
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import ExitStack, asynccontextmanager, suppress
+from pathlib import Path
+from subprocess import PIPE, Popen
+from typing import IO
+
+DIES_WITH_DAEMON = ("setpriv", "--pdeathsig", "KILL")
+"""Put this before a command that must not outlive the daemon."""
+_LONGEST_LINE = 1 << 28
+_POLL_SECONDS = 0.02
+
+
+class Program:
+    def __init__(self, process: Popen[bytes], stdout: asyncio.StreamReader, stderr: asyncio.StreamReader) -> None:
+        self.stdout = stdout
+        self.stderr = stderr
+        self._process = process
+
+    async def wait(self) -> int:
+        """Return the exit code. Read the output to its end first, because this call polls."""
+        while (code := self._process.poll()) is None:  # noqa: ASYNC110
+            await asyncio.sleep(_POLL_SECONDS)
+        return code
+
+    def signal(self, number: int) -> None:
+        """Send the signal to the program and its children, unless the program has ended."""
+        if self._process.poll() is None:
+            with suppress(ProcessLookupError):
+                os.killpg(self._process.pid, number)
+
+
+@asynccontextmanager
+async def started(
+    command: Sequence[str | Path], grace: float, cwd: Path = Path("/"), environment: Mapping[str, str] | None = None
+) -> AsyncIterator[Program]:
+    """Run the program during the block, in a session without a terminal. Raises OSError.
+
+    Its input stays open and empty. If it still runs after the block, it gets SIGINT, and SIGKILL after `grace` seconds.
+    """
+    process = Popen(  # noqa: ASYNC220 - it does not wait
+        command, stdin=PIPE, stdout=PIPE, stderr=PIPE, cwd=cwd, env=environment, start_new_session=True
+    )
+    assert process.stdin and process.stdout and process.stderr  # noqa: PT018
+    with process.stdin, ExitStack() as pipes:
+        program = Program(process, asyncio.StreamReader(_LONGEST_LINE), asyncio.StreamReader(_LONGEST_LINE))
+        try:
+            pipes.callback((await _connect(process.stdout, program.stdout)).close)
+            pipes.callback((await _connect(process.stderr, program.stderr)).close)
+            yield program
+        finally:
+            program.signal(signal.SIGINT)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(grace):
+                    await program.wait()
+            program.signal(signal.SIGKILL)
+            await program.wait()
+
+
+async def run(*command: str | Path) -> tuple[str, str]:
+    """Return the command's output, and its first error line if it fails. Cancelling the call ends the command."""
+    try:
+        async with started((*DIES_WITH_DAEMON, *command), grace=0) as program:
+            output, errors = await asyncio.gather(program.stdout.read(), program.stderr.read())
+            code = await program.wait()
+    except OSError as error:
+        return "", str(error)
+    reason = errors.decode(errors="replace").partition("\n")[0] or f"exit code {code}"
+    return output.decode(errors="replace"), reason if code else ""
+
+
+async def _connect(pipe: IO[bytes], reader: asyncio.StreamReader) -> asyncio.BaseTransport:
+    loop = asyncio.get_running_loop()
+    transport, _ = await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), pipe)
+    return transport

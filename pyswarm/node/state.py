@@ -7,6 +7,8 @@ raft/            a manager's Raft log and snapshots
 worker.db        the tasks assigned to this node
 mounts/          the tasks' secrets and configs, in memory file systems
 execs/           the ids of commands that users of other nodes run in containers here
+paused/          the ids of containers that are paused for a backup
+restic-cache/    restic's cache of backup repositories
 relay.sock       the control socket of the relay, which serves published ports
 bulk.sock        receives connections for bulk data from the relay
 lock             locked by the daemon that uses the folder
@@ -39,6 +41,8 @@ _OURS = (
     "worker.db*",
     "mounts",
     "execs",
+    "paused",
+    "restic-cache",
     LOCK,
 )
 FORMAT = 1
@@ -79,6 +83,8 @@ class StateDir:
         self.worker_database = path / "worker.db"
         self.mounts = path / "mounts"
         self.execs = path / "execs"
+        self.paused = path / "paused"
+        self.restic_cache = path / "restic-cache"
         self.relay_socket = path / "relay.sock"
         self._node = path / NODE_FILE
         self._interfaces = path / _INTERFACES_FILE

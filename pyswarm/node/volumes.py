@@ -1,5 +1,6 @@
 """Puts together the parts that keep a node's volumes."""
 
+import asyncio
 import shutil
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
@@ -7,21 +8,30 @@ from contextlib import AbstractAsyncContextManager
 from core.clock import WallClock
 from core.model import Task, VolumeJobKind, VolumeOrders
 from core.volumes import HOMES, RESTIC, RSYNC
+from pyswarm.node.state import StateDir
+from worker.executor.docker.pauses import PausingEngine
 from worker.executor.docker.volumes import DockerVolumes
+from worker.volumes.backups import Backups
 from worker.volumes.gate import VolumeGate
 from worker.volumes.interfaces import RunJob
 from worker.volumes.keeper import Send, VolumeKeeper
 from worker.volumes.removal import Removal
+from worker.volumes.still import StillCopies
 from worker.volumes.storage import LocalStorage
 
 
 class VolumeServices:
     """Implements `worker.volumes.Volumes`. `find_task` returns the node's task with the given id, or None."""
 
-    def __init__(self, engine_url: str, find_task: Callable[[str], Task | None]) -> None:
+    def __init__(self, engine_url: str, state: StateDir, find_task: Callable[[str], Task | None]) -> None:
         clock = WallClock()
         self._storage = LocalStorage(DockerVolumes(engine_url), clock)
+        self._engine = PausingEngine(engine_url, state.paused)
+        stills = StillCopies(self._storage, self._engine)
+        backups = Backups(self._storage, self._engine, stills, state.restic_cache)
         jobs: dict[VolumeJobKind, RunJob] = {
+            VolumeJobKind.BACKUP: backups.back_up,
+            VolumeJobKind.RESTORE: backups.restore,
             VolumeJobKind.REMOVE: Removal(self._storage, find_task).run,
         }
         self._keeper = VolumeKeeper(self._storage, jobs, clock)
@@ -39,7 +49,10 @@ class VolumeServices:
 
     async def run(self) -> None:
         """Run until cancelled."""
-        await self._keeper.run()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._engine.recover())
+            group.create_task(self._keeper.run())
 
     async def close(self) -> None:
         await self._storage.close()
+        await self._engine.close()

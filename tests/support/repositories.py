@@ -1,0 +1,48 @@
+"""Creates restic repositories that open quickly.
+
+`restic init` chooses a key derivation that costs each later command half a second of CPU time.
+"""
+
+import hashlib
+import json
+import os
+import subprocess
+from base64 import b64encode
+from pathlib import Path
+
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+from cryptography.hazmat.primitives.poly1305 import Poly1305
+
+PASSWORD = "hunter2"
+CREDENTIALS = f"RESTIC_PASSWORD={PASSWORD}".encode()
+
+
+def new_repository(folder: Path) -> str:
+    """Create a repository as restic's design document describes it, and return its URL."""
+    for name in ("data", "index", "keys", "locks", "snapshots"):
+        (folder / name).mkdir(parents=True)
+    master, salt = os.urandom(64), os.urandom(64)
+    fields = {"encrypt": _text(master[:32]), "mac": {"k": _text(master[32:48]), "r": _text(master[48:])}}
+    sealed = _sealed(hashlib.scrypt(PASSWORD.encode(), salt=salt, n=2, r=1, p=1), fields)
+    key = json.dumps({"kdf": "scrypt", "N": 2, "r": 1, "p": 1, "salt": _text(salt), "data": _text(sealed)}).encode()
+    (folder / "keys" / hashlib.sha256(key).hexdigest()).write_bytes(key)
+    config = {"version": 2, "id": os.urandom(32).hex(), "chunker_polynomial": "25b468838dcb75"}
+    (folder / "config").write_bytes(_sealed(master, config))
+    return str(folder)
+
+
+def start_restic(folder: Path, *arguments: str | Path, **options) -> "subprocess.Popen[bytes]":
+    """Start restic as a user would. `options` are those of Popen."""
+    command = ["restic", "--repo", folder, "--no-cache", "--quiet", *arguments]
+    return subprocess.Popen(command, env=os.environ | {"RESTIC_PASSWORD": PASSWORD}, **options)
+
+
+def _sealed(key: bytes, fields: object) -> bytes:
+    nonce = os.urandom(16)
+    encrypted = Cipher(algorithms.AES(key[:32]), modes.CTR(nonce)).encryptor().update(json.dumps(fields).encode())
+    mask = Cipher(algorithms.AES(key[32:48]), modes.ECB()).encryptor().update(nonce)
+    return nonce + encrypted + Poly1305.generate_tag(key[48:] + mask, encrypted)
+
+
+def _text(data: bytes) -> str:
+    return b64encode(data).decode()

@@ -1,0 +1,180 @@
+"""Runs the installed restic on repositories in folders."""
+
+import asyncio
+import os
+import socket
+from pathlib import Path
+from subprocess import PIPE
+
+import psutil
+import pytest
+
+from core.clock import SECOND
+from core.event_loop import EventLoop
+from core.model.volumes import LATEST, BackupSnapshot
+from tests.support.repositories import CREDENTIALS, PASSWORD, new_repository, start_restic
+from tests.support.waiting import eventually
+from worker.volumes import restic, restic_output
+from worker.volumes.interfaces import VolumeError
+from worker.volumes.restic import Repository
+from worker.volumes.restic_output import Fault
+
+LOOP = EventLoop
+AT = 1_700_000_000 * SECOND + 123_000
+
+
+@pytest.fixture
+def repository(tmp_path: Path) -> Repository:
+    return Repository(new_repository(tmp_path / "repository"), CREDENTIALS, tmp_path / "cache")
+
+
+async def back_up(repository: Repository, parent: Path, text: str = "", tag: str = "a", at: int = AT) -> str:
+    (parent / "data").mkdir(parents=True, exist_ok=True)
+    (parent / "data/file").write_text(text)
+    return await repository.back_up(parent / "data", tag, at, 4096, lambda *_: None, is_live=False)
+
+
+def own_restics() -> list[psutil.Process]:
+    return [child for child in psutil.Process().children() if child.name() == "restic"]
+
+
+async def test_repository_is_created_only_for_a_backup(tmp_path):
+    repository = Repository(str(tmp_path / "new/volume"), CREDENTIALS, tmp_path / "cache")
+    with pytest.raises(VolumeError, match="there is no repository: check the names"):
+        await repository.open()
+    assert not (tmp_path / "new").exists()
+    await repository.open(create=True)
+    assert (tmp_path / "new/volume/config").exists()
+
+
+async def test_snapshots_are_listed_and_restored(repository, tmp_path):
+    with pytest.raises(VolumeError, match="has no snapshots"):
+        await repository.find(LATEST)
+    new = await back_up(repository, tmp_path / "w2", "new", "b", AT + SECOND)
+    old = await back_up(repository, tmp_path / "w1", "old")
+    snapshots = [BackupSnapshot(old, AT, 4096, "a"), BackupSnapshot(new, AT + SECOND, 4096, "b")]
+    assert await repository.snapshots() == snapshots
+    assert [await repository.find(wanted) for wanted in (old[:6].upper(), LATEST)] == snapshots
+    with pytest.raises(VolumeError, match="has no snapshot --help: see"):
+        await repository.find("--help")
+    await repository.restore(old, tmp_path / "restored")
+    assert (tmp_path / "restored/data/file").read_text() == "old"
+
+
+async def test_retention_covers_all_paths_but_only_one_tag(repository, tmp_path):
+    other = await back_up(repository, tmp_path / "w1", tag="earlier")
+    await back_up(repository, tmp_path / "w1", at=AT + SECOND)
+    newest = await back_up(repository, tmp_path / "w2", at=AT + 2 * SECOND)
+    await repository.forget("a", {"last": 1})
+    assert [snapshot.id for snapshot in await repository.snapshots()] == [other, newest]
+
+
+async def test_lock_of_a_killed_process_is_removed_but_not_that_of_a_running_one(repository, tmp_path):
+    with start_restic(tmp_path / "repository", "backup", "--stdin", stdin=PIPE) as other:
+        await eventually("a lock", lambda: list((tmp_path / "repository/locks").glob("?" * 64)))
+        with pytest.raises(VolumeError, match="another restic process has locked"):
+            await repository.forget("a", {"last": 1})
+        other.kill()
+    await repository.forget("a", {"last": 1})
+
+
+async def test_snapshot_that_lacks_a_file_is_discarded(repository, tmp_path, monkeypatch):
+    good = await back_up(repository, tmp_path)
+    (tmp_path / "data/unreadable").touch(mode=0)
+    if os.geteuid() == 0:
+        without_privilege = ("--bounding-set", "-dac_override,-dac_read_search")
+        monkeypatch.setattr(restic, "DIES_WITH_DAEMON", (*restic.DIES_WITH_DAEMON, *without_privilege))
+    with pytest.raises(VolumeError, match=r"the backup was discarded.*data/unreadable"):
+        await repository.back_up(tmp_path / "data", "a", AT + SECOND, 0, lambda *_: None, is_live=True)
+    assert (await repository.find(LATEST)).id == good
+
+
+async def test_damaged_data_fails_the_restore(repository, tmp_path):
+    snapshot = await back_up(repository, tmp_path, os.urandom(50_000).hex())
+    pack = max((tmp_path / "repository/data").glob("*/*"), key=lambda path: path.stat().st_size)
+    pack.chmod(0o600)
+    pack.write_bytes(bytes(100) + pack.read_bytes()[100:])
+    with pytest.raises(VolumeError, match="the restore has failed"):
+        await repository.restore(snapshot, tmp_path / "restored")
+
+
+async def test_wrong_password_is_named_and_changes_nothing(repository, tmp_path):
+    config = (tmp_path / "repository/config").read_bytes()
+    with pytest.raises(VolumeError, match="the password does not fit the repository"):
+        await Repository(str(tmp_path / "repository"), b"RESTIC_PASSWORD=x", tmp_path / "cache").open(create=True)
+    assert (tmp_path / "repository/config").read_bytes() == config
+
+
+@pytest.mark.parametrize("call", [Repository.open, Repository.snapshots])
+async def test_server_that_hangs_fails_the_call_and_no_secret_is_visible(call, tmp_path, monkeypatch):
+    monkeypatch.setattr(restic, "ANSWER_SECONDS", 0.5)
+    monkeypatch.setattr(restic, "PROBE_SECONDS", 0.1)
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        url = f"rest:http://user:{PASSWORD}@127.0.0.1:{server.getsockname()[1]}/volume"
+        calling = asyncio.create_task(call(Repository(url, CREDENTIALS + b"\nNO_PROXY=*", tmp_path)))
+        process, *_ = await eventually("restic runs", own_restics)
+        assert PASSWORD not in " ".join(process.cmdline())
+        with pytest.raises(VolumeError, match=r"has not answered for 0\.5 s"):
+            await calling
+    assert not own_restics()
+
+
+@pytest.mark.parametrize(
+    ("url", "credentials", "message"),
+    [
+        ("backups/data", CREDENTIALS, "use an absolute path"),
+        ("local:backups/data", CREDENTIALS, "use an absolute path"),
+        ("/backups/data", b"", "add a line RESTIC_PASSWORD"),
+    ],
+)
+def test_unusable_target_is_refused(url, credentials, message, tmp_path):
+    with pytest.raises(VolumeError, match=message):
+        Repository(url, credentials, tmp_path)
+
+
+def test_missing_restic_names_the_package(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(VolumeError, match="apt install restic"):
+        Repository("/backups/data", CREDENTIALS, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("reason", "fault"),
+    [
+        ("Stat: The specified key does not exist.", Fault.MISSING),
+        ("Stat: The specified bucket does not exist", Fault.MISSING),
+        ("Lstat: file does not exist", Fault.MISSING),
+        ("stat /mnt/timeout/forbidden/config: no such file or directory", Fault.MISSING),
+        ("Stat: The AWS Access Key Id you provided does not exist in our records.", Fault.DENIED),
+        ("Stat: The request signature we calculated does not match the signature you provided.", Fault.DENIED),
+        ('Stat: Get "https://s3.example/b/?location=": dial tcp: lookup s3.example: no such host', Fault.UNREACHABLE),
+        ("Stat: 503 Service Unavailable", None),
+    ],
+)
+def test_repository_is_missing_only_if_the_server_says_so(reason, fault):
+    assert restic_output.fault_of([f"Fatal: unable to open config file: {reason}"]) is fault
+
+
+def test_errors_contain_no_secret():
+    lines = ["Fatal: key AKIA1 is wrong for rest:https://me:p@ss@host/a in eu-1"]
+    text = restic_output.explained("failed", lines, "", {"AWS_ACCESS_KEY_ID": "AKIA1", "AWS_DEFAULT_REGION": "eu-1"})
+    assert text == "failed (restic: key *** is wrong for rest:https://me:***@host/a in eu-1)"
+
+
+def test_deleted_files_are_told_from_unreadable_ones():
+    vanished = ["error: lstat data/a: no such file or directory", "Warning: at least one source file could not be read"]
+    assert restic_output.have_only_vanished(vanished)
+    assert not restic_output.have_only_vanished([*vanished, "error: read data/b: input/output error"])
+    assert not restic_output.have_only_vanished([])
+
+
+@pytest.mark.parametrize(
+    ("line", "copied"),
+    [
+        ("[0:00] 75 files 0 B, total 20353 files 100.000 MiB, 0 errors", 0),
+        ("[1:00:01] 1.50%  1652 files 1.500 MiB, total 20353 files 100.000 MiB, 0 errors ETA 0:07", 3 << 19),
+        ("/data/a", None),
+    ],
+)
+def test_progress_is_read_from_the_status_lines(line, copied):
+    assert restic_output.progress_of(line) == copied

@@ -1,0 +1,200 @@
+"""The jobs BACKUP and RESTORE."""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+from core import volumes
+from core.logs import logger
+from core.model.volumes import INCOMING, STANDBY, CopyKind, VolumeJob, VolumeJobStatus
+from core.text import printable
+from core.volumes import BackupMode, Settings
+from worker.executor.docker.config import TASK_LABEL
+from worker.executor.docker.pauses import PausingEngine
+from worker.volumes import local_copy, trees
+from worker.volumes.interfaces import Report, Storage, VolumeError
+from worker.volumes.restic import Repository, ResticError
+from worker.volumes.restic_output import Fault
+from worker.volumes.still import StillCopies, StillCopy, engine_errors
+
+LISTED_SNAPSHOTS = 200
+_LONGEST_COMMAND_HOURS = 6
+_PROGRESS_SECONDS = 2.0
+_TOP_FOLDERS = (["data"], ["_data"])
+"""The top level of a snapshot: the folder of the mirror, or in the mode `live` that of the engine."""
+_LINK_ATTEMPTS = 3
+_JOB_FILE = "restore-job"
+"""The file in the copy INCOMING with the id of the job that has filled it."""
+
+log = logger("worker.volumes")
+
+
+class Backups:
+    """`cache` is the folder for restic's cache."""
+
+    def __init__(self, storage: Storage, engine: PausingEngine, stills: StillCopies, cache: Path) -> None:
+        self._storage = storage
+        self._engine = engine
+        self._stills = stills
+        self._cache = cache
+
+    async def back_up(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
+        """Store a snapshot, and delete old ones. If only the deletion fails, the result has `data_at` and `error`."""
+        settings = volumes.settings_of(job.labels)
+        await self._storage.folder(job)
+        repository = Repository(job.repository, job.credentials, self._cache)
+        await repository.open(create=True)  # first, so that no container is paused in vain
+        async with self._source(job, settings, report) as source:
+            size = await local_copy.size_of(source.data)
+            snapshot = await repository.back_up(
+                source.data,
+                job.tag,
+                source.at,
+                size,
+                lambda copied: report(VolumeJobStatus(copied=min(copied, size), total=size)),
+                is_live=settings.backup_mode is BackupMode.LIVE,
+            )
+        error = await _apply_retention(repository, job.tag, settings.backup.keep if settings.backup else {})
+        snapshots = await repository.snapshots()
+        if all(found.id != snapshot for found in snapshots):
+            raise VolumeError(
+                "the new snapshot was deleted at once, because others have later times: check the nodes' clocks"
+            )
+        newest = tuple(snapshots[-LISTED_SNAPSHOTS:])
+        return VolumeJobStatus(error=error, copied=size, total=size, data_at=source.at, snapshots=newest)
+
+    async def restore(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
+        """Fill the copy INCOMING. After an error, no such copy is left."""
+        await self._storage.pull(job.images)
+        # The job is repeated after a restart of the daemon, when the leader may already rely on its result.
+        folder = await self._storage.complete_folder(job.name, INCOMING)
+        if folder is None or not (folder / _JOB_FILE).exists() or (folder / _JOB_FILE).read_text() != job.id:
+            folder = await self._fill(job, report)
+        size = await local_copy.size_of(folder / "data")
+        return VolumeJobStatus(copied=size, total=size, data_at=await self._storage.copy_time(job.name, INCOMING))
+
+    async def _fill(self, job: VolumeJob, report: Report) -> Path:
+        await self._storage.delete_copy(job.name, INCOMING)
+        folder = await self._storage.work_folder(job.name, INCOMING, CopyKind.INCOMING)
+        try:
+            at = await (self._from_standby if job.snapshot == STANDBY else self._from_backup)(job, folder, report)
+            (folder / _JOB_FILE).write_text(job.id)
+            await self._storage.complete(job.name, INCOMING, at)
+        except (VolumeError, OSError, asyncio.CancelledError):
+            await self._storage.delete_copy(job.name, INCOMING)
+            raise
+        return folder
+
+    @asynccontextmanager
+    async def _source(self, job: VolumeJob, settings: Settings, report: Report) -> AsyncIterator[StillCopy]:
+        begin = time.time_ns()
+        if settings.backup_before:
+            with engine_errors():
+                await self._run_before(job.name, settings.backup_before)
+        if settings.backup_mode is BackupMode.LIVE:
+            yield StillCopy(await self._storage.folder(job), begin)
+        elif settings.backup_mode is BackupMode.STOP:
+            async with self._stills.stopped(job, lambda: report(VolumeJobStatus(is_ready=True))) as still:
+                yield still
+        else:
+            async with self._stills.paused(job) as still:
+                yield still
+
+    async def _run_before(self, name: str, command: str) -> None:
+        """Run the command in a task's container. Prefer a service that has the command on its mount."""
+        containers = await self._storage.containers(name)
+        await self._engine.wait_for_start(containers)
+        running = (await self._engine.running(containers)).values()
+        tasks = [details for details in running if TASK_LABEL in (details["Config"]["Labels"] or {})]
+        if not tasks:
+            raise VolumeError(f"no task runs with the volume, so {volumes.BACKUP_BEFORE} cannot run: start the service")
+        chosen = min(tasks, key=lambda details: (not _has_command(details, name), details["Name"]))
+        failure = f"the command of {volumes.BACKUP_BEFORE} in {chosen['Name'].lstrip('/')}"
+        try:
+            async with asyncio.timeout(_LONGEST_COMMAND_HOURS * 3600):
+                code, errors = await self._engine.execute(chosen["Id"], ("sh", "-c", command))
+        except TimeoutError:
+            raise VolumeError(f"{failure} has not ended within {_LONGEST_COMMAND_HOURS} hours") from None
+        if code:
+            raise VolumeError(f"{failure} has ended with the code {code}" + (errors and f": {printable(errors)}"))
+
+    async def _from_backup(self, job: VolumeJob, folder: Path, report: Report) -> int:
+        """Create `folder/data`. Return the data's time."""
+        repository = Repository(job.repository, job.credentials, self._cache)
+        await repository.open()
+        snapshot = await repository.find(job.snapshot)
+        restored = folder / "restored"
+        async with local_copy.leaving_space(folder, snapshot.size), _reporting(restored, snapshot.size, report):
+            await repository.restore(snapshot.id, restored)
+        top = [path.name for path in restored.glob("*")]
+        if top not in _TOP_FOLDERS or (restored / top[0]).is_symlink() or not (restored / top[0]).is_dir():
+            raise VolumeError(f"the snapshot {snapshot.id} is not a backup of a volume: choose another snapshot")
+        (restored / top[0]).rename(folder / "data")
+        restored.rmdir()
+        return snapshot.at
+
+    async def _from_standby(self, job: VolumeJob, folder: Path, report: Report) -> int:
+        """Create `folder/data`, which shares no file with the standby copy. Return the data's time."""
+        links = folder / "links"
+        at = await self._link_standby(job.of_volume or job.name, links)
+        size = await local_copy.size_of(links)
+        needed = 0 if local_copy.can_reflink(folder) else size
+        async with local_copy.leaving_space(folder, needed), _reporting(folder / "data", size, report):
+            await local_copy.copy(links, folder / "data")
+        await trees.delete(links)
+        return at
+
+    async def _link_standby(self, name: str, links: Path) -> int:
+        """Create hard links to the files of the standby copy, which may be replaced at any time. Return its time."""
+        problem = "a newer one has replaced it each time: try again"
+        for _ in range(_LINK_ATTEMPTS):
+            standby = await self._storage.complete_folder(name, STANDBY)
+            if standby is None:
+                raise VolumeError(f"this node has no complete standby copy of {name}: see `pyswarm volume inspect`")
+            at = await self._storage.copy_time(name, STANDBY)
+            try:
+                await local_copy.copy(standby / "data", links, link=True)
+                if await self._storage.copy_time(name, STANDBY) == at:
+                    return at
+            except VolumeError as error:
+                problem = str(error)
+            await trees.delete(links)
+        raise VolumeError(f"cannot read the standby copy: {problem}")
+
+
+async def _apply_retention(repository: Repository, tag: str, keep: Mapping[str, int]) -> str:
+    """Delete old snapshots. Return an error message, or an empty string."""
+    try:
+        if keep:
+            await repository.forget(tag, keep)
+    except ResticError as error:
+        if error.fault is not Fault.LOCKED:
+            return f"the backup is stored, but {error}"
+        log.info("the backup repository is in use; the next backup deletes the old snapshots")
+    return ""
+
+
+def _has_command(details: Mapping[str, Any], name: str) -> bool:
+    mounts = [mount for mount in details["HostConfig"].get("Mounts") or () if mount.get("Source") == name]
+    return any(volumes.BACKUP_BEFORE in (mount.get("VolumeOptions", {}).get("Labels") or ()) for mount in mounts)
+
+
+@asynccontextmanager
+async def _reporting(folder: Path, total: int, report: Report) -> AsyncIterator[None]:
+    """Report the growth of the folder during the block."""
+
+    async def measure() -> None:
+        while True:
+            await asyncio.sleep(_PROGRESS_SECONDS)
+            copied = await local_copy.size_of(folder)
+            report(VolumeJobStatus(copied=copied, total=max(total, copied)))
+
+    measuring = asyncio.create_task(measure())
+    try:
+        yield
+    finally:
+        measuring.cancel()
+        await asyncio.wait([measuring])

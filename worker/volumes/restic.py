@@ -1,0 +1,221 @@
+"""Runs restic on a volume's repository."""
+
+import asyncio
+import json
+import os
+import re
+import shutil
+import signal
+from collections import deque
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field
+from datetime import timedelta
+from pathlib import Path
+
+from core import backup_credentials
+from core.errors import InvalidArgument
+from core.model.volumes import LATEST, BackupSnapshot
+from worker.programs import DIES_WITH_DAEMON, Program, started
+from worker.volumes import restic_output as output
+from worker.volumes.interfaces import VolumeError
+from worker.volumes.restic_output import Fault
+
+ANSWER_SECONDS = 45.0
+"""A repository that does not answer for so long fails the command. restic itself retries for up to 15 minutes, and
+waits forever for a server that hangs."""
+PROBE_SECONDS = 30.0
+"""The time between two checks of the repository while a command runs."""
+_UNLOCK_SECONDS = 3.0
+"""The time in which an interrupted restic can remove its lock."""
+_INCOMPLETE = 3
+"""The exit code of a backup that has stored a snapshot without some files."""
+_PROBE = ("cat", "config", "--no-lock")
+_FINAL_FAULTS = (Fault.MISSING, Fault.DENIED)
+"""restic 0.18 retries even these when it opens a repository."""
+_INHERITED = ("PATH", "HOME", "TMPDIR", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR")
+_LOCATION = re.compile(r"(local:)?/|(?!local:)[a-z0-9]+:")
+_KEPT_ERRORS = 10_000
+
+
+class ResticError(VolumeError):
+    def __init__(self, message: str, fault: Fault | None) -> None:
+        super().__init__(message)
+        self.fault = fault
+
+
+@dataclass(slots=True)
+class _Run:
+    """A command, with its output so far."""
+
+    arguments: tuple[str, ...]
+    cwd: Path = Path("/")
+    on_progress: Callable[[int], None] = lambda copied: None
+    code: int | None = None
+    last_line: str = ""
+    errors: deque[str] = field(default_factory=lambda: deque(maxlen=_KEPT_ERRORS))
+
+
+class Repository:
+    """All methods raise VolumeError. `credentials` is the data of the target's secret. `cache` is restic's cache."""
+
+    def __init__(self, url: str, credentials: bytes, cache: Path) -> None:
+        if shutil.which("restic") is None:
+            raise VolumeError("restic is not installed on this node: run `apt install restic`")
+        if not _LOCATION.match(url):
+            raise VolumeError("the backup target is a relative path: use an absolute path, or a URL such as s3:...")
+        try:
+            self._credentials = backup_credentials.parse(credentials)
+        except InvalidArgument as error:
+            raise VolumeError(f"cannot use the backup target: {error.message}") from None
+        self._url = url
+        inherited = {name: value for name, value in os.environ.items() if name.upper() in _INHERITED}
+        # Arguments are visible to all users, and the URL may contain a password.
+        own = {"RESTIC_REPOSITORY": url, "RESTIC_PROGRESS_FPS": "0.5", "TZ": "UTC"}
+        self._environment = inherited | {"RESTIC_CACHE_DIR": str(cache)} | self._credentials | own
+
+    async def open(self, *, create: bool = False) -> None:
+        """Check that the repository can be read. With `create`, create it if it does not exist."""
+        probe = _Run(_PROBE)
+        try:
+            async with asyncio.timeout(ANSWER_SECONDS):
+                await self._execute(probe)
+        except TimeoutError:
+            raise self._silent(probe) from None
+        if probe.code == 0:
+            return
+        if not create or output.fault_of(probe.errors) is not Fault.MISSING:
+            raise self._error("cannot open the backup repository", probe)
+        await self._run("cannot create the backup repository", _Run(("init",)))
+
+    async def back_up(
+        self, folder: Path, tag: str, at: int, size: int, on_progress: Callable[[int], None], *, is_live: bool
+    ) -> str:
+        """Store a snapshot with the time `at` (ns), and return its id. Its only top-level entry is `folder`.
+
+        `on_progress` gets the number of bytes read. With `is_live`, files may be deleted meanwhile.
+        """
+        time = f"{output.EPOCH + timedelta(microseconds=at // 1000):%Y-%m-%d %H:%M:%S.%f}"
+        tags = (f"--tag={tag}", f"--tag={output.SIZE_TAG}{size}")
+        arguments = ("backup", "--cleanup-cache", f"--time={time}", *tags, "--", folder.name)
+        run = _Run(arguments, folder.parent, on_progress)
+        await self._run("the backup has failed", run, codes=(0, _INCOMPLETE))
+        snapshot = output.saved_snapshot(run.last_line)
+        if not snapshot:
+            raise self._error("the backup has stored no snapshot", run)
+        if run.code == _INCOMPLETE and not (is_live and output.have_only_vanished(run.errors)):
+            what = f"the snapshot {snapshot} lacks files, so do not restore it. It cannot be removed"
+            await self._run(what, _Run(("forget", snapshot)))
+            raise self._error("the backup was discarded, because some files could not be read", run)
+        return snapshot
+
+    async def forget(self, tag: str, keep: Mapping[str, int]) -> None:
+        """Delete the snapshots with the tag that `keep` does not retain, and their data."""
+        policy = [f"--keep-{period}={count}" for period, count in keep.items()]
+        # By default, restic applies the policy separately to each host name and path.
+        arguments = ("forget", "--quiet", "--prune", "--group-by=", f"--tag={tag}", *policy)
+        await self._run("old snapshots cannot be deleted", _Run(arguments))
+
+    async def snapshots(self) -> list[BackupSnapshot]:
+        """Return all snapshots, oldest first."""
+        run = _Run(("snapshots", "--json", "--no-lock"))
+        await self._run("cannot list the snapshots", run)
+        return output.snapshots_of(json.loads(run.last_line) or ())
+
+    async def find(self, wanted: str) -> BackupSnapshot:
+        """Return the snapshot for LATEST, an id or the beginning of an id."""
+        snapshots = await self.snapshots()
+        if not snapshots:
+            raise VolumeError("the backup repository has no snapshots: check the names of the volume and of the target")
+        if wanted == LATEST:
+            return snapshots[-1]
+        found = [snapshot for snapshot in snapshots if snapshot.id.startswith(wanted.lower()[:8])]
+        if len(found) != 1:
+            problem = "several snapshots that begin with" if found else "no snapshot"
+            raise VolumeError(f"the backup repository has {problem} {wanted}: see `pyswarm volume backups`")
+        return found[0]
+
+    async def restore(self, snapshot: str, folder: Path) -> None:
+        """Write the snapshot's files into `folder`."""
+        sparse = _Run(("restore", "--sparse", "--help"))
+        await self._execute(sparse)
+        arguments = ("restore", "--quiet", *(["--sparse"] if sparse.code == 0 else []), f"--target={folder}", snapshot)
+        try:
+            await self._run("the restore has failed", _Run(arguments))
+        except ResticError as error:
+            if error.fault not in (Fault.LOCKED, Fault.DENIED):
+                raise
+            # The lost node may have left a lock, or the keys may only allow reading.
+            await self._run("the restore has failed", _Run((*arguments, "--no-lock")))
+
+    async def _run(self, what: str, run: _Run, codes: Collection[int] = (0,)) -> None:
+        """Run the command. If the repository is locked, remove stale locks and try again. `what` begins the error."""
+        await self._watched(run)
+        if run.code not in codes and output.fault_of(run.errors) is Fault.LOCKED:
+            await self._watched(_Run(("unlock",)))
+            await self._watched(run)
+        if run.code not in codes:
+            raise self._error(what, run)
+
+    async def _watched(self, run: _Run) -> None:
+        """Run the command, but end it if the repository stops answering."""
+        command = asyncio.create_task(self._execute(run))
+        watch = asyncio.create_task(self._until_silent())
+        try:
+            await asyncio.wait((command, watch), return_when=asyncio.FIRST_COMPLETED)
+            if not command.done():
+                raise self._silent(watch.result())
+            command.result()
+        finally:
+            command.cancel()
+            watch.cancel()
+            await asyncio.wait((command, watch))
+
+    async def _until_silent(self) -> _Run:
+        """Probe the repository regularly. Return the probe once it has failed for ANSWER_SECONDS."""
+        while True:
+            await asyncio.sleep(PROBE_SECONDS)
+            probe = _Run(_PROBE)
+            try:
+                async with asyncio.timeout(ANSWER_SECONDS):
+                    while await self._execute(probe) != 0:  # noqa: ASYNC110
+                        await asyncio.sleep(ANSWER_SECONDS / 10)
+            except TimeoutError:
+                return probe
+
+    async def _execute(self, run: _Run) -> int:
+        # restic must end with the daemon: the next daemon changes the files that it reads.
+        command = (*DIES_WITH_DAEMON, "restic", *run.arguments)
+        try:
+            async with started(command, _UNLOCK_SECONDS, run.cwd, self._environment) as restic:
+                run.errors.clear()
+                await asyncio.gather(_read_output(restic, run), _read_errors(restic, run))
+                run.code = await restic.wait()
+                return run.code
+        except OSError as error:
+            raise VolumeError(f"cannot start restic: {error}") from error
+
+    def _error(self, what: str, run: _Run) -> ResticError:
+        if not run.errors:
+            what += f": restic has ended with the code {run.code}"
+        errors = list(run.errors)
+        return ResticError(output.explained(what, errors, self._url, self._credentials), output.fault_of(errors))
+
+    def _silent(self, probe: _Run) -> VolumeError:
+        what = f"the backup repository has not answered for {ANSWER_SECONDS:g} s"
+        return self._error(what, probe) if probe.errors else VolumeError(f"{what}: check its server and the network")
+
+
+async def _read_output(restic: Program, run: _Run) -> None:
+    async for data in restic.stdout:
+        line = data.decode(errors="replace").strip()
+        if (copied := output.progress_of(line)) is not None:
+            run.on_progress(copied)
+        elif line:
+            run.last_line = line
+
+
+async def _read_errors(restic: Program, run: _Run) -> None:
+    async for data in restic.stderr:
+        run.errors.append(data.decode(errors="replace").strip())
+        if run.arguments == _PROBE and output.fault_of([run.errors[-1]]) in _FINAL_FAULTS:
+            restic.signal(signal.SIGKILL)

@@ -1,0 +1,107 @@
+"""Interprets the output of restic 0.14 and later.
+
+Backups are read as text, because with `--json`, restic 0.14 omits the reasons of errors.
+"""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import UTC, datetime, timedelta
+from enum import Enum
+from typing import Any
+
+from core.model import BackupSnapshot
+from core.text import printable
+from core.units import parse_size
+from core.words import shortened
+
+SIZE_TAG = "size="
+"""Begins the tag with the volume's size, because restic before 0.17 stores no size in a snapshot."""
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+_NOISE = re.compile(
+    r"Is there a repository at|signal \w+ received|couldn't open tty|the `unlock` command|^storage ID|^lock was created"
+    r"|^(github\.com|main\.|runtime\.|golang\.org|\S+\.(go|s):\d+)"
+)
+_PROGRESS = re.compile(r"\[[0-9:]+\] .*?files ([0-9]+(\.[0-9]+)? ([KMGT]i)?B), total ")
+_SAVED = re.compile(r"snapshot ([0-9a-f]{8})[0-9a-f]* saved")
+_PATH = re.compile(r"\S*/[^\s>]*(?=\s|$)")
+_RETRY = re.compile(r"^.* returned error, retrying after \S+ ")
+_SECRET_NAME = re.compile(r"PASS|KEY|SECRET|TOKEN|SAS|PROXY", re.IGNORECASE)
+_URL_PASSWORD = re.compile(r"(://[^/:@\s]*):[^\s]*@")
+_LONGEST_DETAILS = 400
+
+
+class Fault(Enum):
+    """A known cause of a failure. The value is a pattern of restic's messages. Earlier causes take precedence."""
+
+    PASSWORD = r"wrong password"  # noqa: S105
+    LOCKED = r"repository is already locked"
+    FULL = r"no space left|quota exceeded"
+    SSH_LOGIN = r"Host key verification failed|Permission denied \("
+    DENIED = r"Access Denied|signature we calculated|access key ID|Unauthorized|Forbidden|permission denied"
+    UNREACHABLE = r"connection (refused|reset|lost)|no such host|no route to host|unreachable|timeout|timed out|resolve"
+    # Only an explicit answer counts: restic 0.14 would overwrite the keys of a repository that it cannot read.
+    MISSING = (
+        r"(unable to open config file|Stat\(<config).*"
+        r"(no such file|(does not|doesn't) exist|not ?found|: 404\b)"
+    )
+
+
+_ADVICE = {
+    Fault.PASSWORD: "the password does not fit the repository: put its password into the target's secret",
+    Fault.LOCKED: "another restic process has locked the repository: try again. The lock of a node that has crashed "
+    "expires after 30 minutes",
+    Fault.FULL: "a disk is full: free space",
+    Fault.SSH_LOGIN: "ssh cannot log in: let root on each node log in to the server with a key and without a question",
+    Fault.DENIED: "access is denied: check the keys in the target's secret, and the permissions",
+    Fault.UNREACHABLE: "the backup server cannot be reached: start it, or check the target's URL",
+    Fault.MISSING: "there is no repository: check the names of the volume and of the target",
+}
+
+
+def fault_of(lines: Iterable[str]) -> Fault | None:
+    text = _PATH.sub("", "\n".join(lines))  # a volume's name can be any word
+    return next((fault for fault in Fault if re.search(fault.value, text, re.IGNORECASE)), None)
+
+
+def progress_of(line: str) -> int | None:
+    """Return the bytes that a backup has read, or None if the line does not give them."""
+    found = _PROGRESS.match(line)
+    return parse_size(found[1]) if found else None
+
+
+def saved_snapshot(line: str) -> str:
+    """Return the id in the last line of a backup, or an empty string."""
+    found = _SAVED.fullmatch(line)
+    return found[1] if found else ""
+
+
+def have_only_vanished(lines: Iterable[str]) -> bool:
+    """Return whether all files that a backup could not read were deleted during the backup."""
+    unread = [line for line in lines if line.startswith("error")]
+    return bool(unread) and all(line.endswith("no such file or directory") for line in unread)
+
+
+def explained(what: str, lines: Sequence[str], url: str, credentials: Mapping[str, str]) -> str:
+    """Return an error message with `what` has failed, advice and restic's last lines. It contains no secret."""
+    kept = [_RETRY.sub("", line).removeprefix("Fatal: ") for line in lines if line and not _NOISE.search(line)]
+    details = "; ".join([line for line in dict.fromkeys(kept) if line != url][-2:])
+    for name, value in credentials.items():
+        if value and _SECRET_NAME.search(name):
+            details = re.sub(rf"(?<![A-Za-z0-9]){re.escape(value)}(?![A-Za-z0-9])", "***", details)
+    details = shortened(printable(_URL_PASSWORD.sub(r"\1:***@", details)), _LONGEST_DETAILS)
+    fault = fault_of(lines)
+    return what + (f": {_ADVICE[fault]}" if fault else "") + (f" (restic: {details})" if details else "")
+
+
+def snapshots_of(listed: Iterable[Mapping[str, Any]]) -> list[BackupSnapshot]:
+    """Return the snapshots in the output of `restic snapshots --json`, oldest first."""
+    return sorted(map(_snapshot, listed), key=lambda snapshot: snapshot.at)
+
+
+def _snapshot(entry: Mapping[str, Any]) -> BackupSnapshot:
+    tags: list[str] = entry.get("tags") or []
+    sizes = [int(tag.removeprefix(SIZE_TAG)) for tag in tags if re.fullmatch(f"{SIZE_TAG}[0-9]{{1,18}}", tag)]
+    at = (datetime.fromisoformat(entry["time"]) - EPOCH) // timedelta(microseconds=1) * 1000
+    own_tag = next((tag for tag in tags if not tag.startswith(SIZE_TAG)), "")
+    return BackupSnapshot(entry["short_id"], at, max(sizes, default=0), own_tag)

@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
 
 import click
 
@@ -72,9 +73,14 @@ def print_text(text: str, err: bool = False) -> None:
 
 
 def print_warnings(texts: Iterable[str]) -> None:
-    """Print each different text once, to standard error."""
-    for text in dict.fromkeys(texts):
-        print_text(f"WARNING: {text}", err=True)
+    for text in texts:
+        print_once(f"WARNING: {text}")
+
+
+@cache
+def print_once(warning: str) -> None:
+    """Print to standard error, unless the command has printed this text already. Services may share a problem."""
+    print_text(warning, err=True)
 
 
 def label_lines(heading: str, labels: Mapping[str, str] | None) -> Iterator[str]:

@@ -11,8 +11,7 @@ from pyswarm.cli.completion import complete_nodes
 from pyswarm.cli.errors import ApiError
 from pyswarm.cli.node.listing import nodes_argument, resolve
 from pyswarm.cli.options import LABEL, Choice, mapping
-from pyswarm.cli.output import print_warnings
-from pyswarm.cli.volume.notes import print_drain, volumes_on, without_home
+from pyswarm.cli.volume.notes import print_drain, print_lost, volumes_on
 from pyswarm.cli.volume.waiting import wait_for_drain
 
 _ATTEMPTS = 10
@@ -100,7 +99,7 @@ def remove(client: Client, references: tuple[str, ...], force: bool) -> None:
         volumes = volumes_on(client, _read(client, reference)["ID"]) if force else []
         client.delete(path_to("/nodes", resolve(client, reference)), {"force": force})
         click.echo(reference)
-        print_warnings(map(without_home, volumes))
+        print_lost(client, volumes)
 
     fail_if(for_each(references, delete))
 

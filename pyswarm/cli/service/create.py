@@ -11,7 +11,7 @@ from pyswarm.cli.client import Client, Json
 from pyswarm.cli.commands import command
 from pyswarm.cli.explain import print_explanation
 from pyswarm.cli.options import ENV, ENV_FILE, LABEL, MOUNT, PUBLISH, Choice, mapping
-from pyswarm.cli.output import print_text
+from pyswarm.cli.output import print_once
 from pyswarm.cli.registry_auth import auth_headers
 from pyswarm.cli.service.change import env_key
 from pyswarm.cli.service.dependencies import CONFIG, SECRET, add_references
@@ -65,7 +65,7 @@ def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: A
         return
     created = client.post("/services/create", spec, headers=headers)
     for text in filter(None, (*(created.get("Warnings") or ()), warning)):
-        print_text(text, err=True)
+        print_once(text)
     click.echo(created["ID"])
     follow_change(client, {**created, "Spec": spec}, created["ID"], given["detach"], given["quiet"])
 

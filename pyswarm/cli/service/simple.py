@@ -8,7 +8,7 @@ from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command, fail_if, for_each
 from pyswarm.cli.completion import complete_scale
 from pyswarm.cli.errors import ApiError
-from pyswarm.cli.output import print_text, remove_each
+from pyswarm.cli.output import print_once, remove_each
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option, service_argument, services_argument
 from pyswarm.cli.service.progress import follow_change
 
@@ -87,4 +87,4 @@ def send_update(
     query = {"version": current["Version"]["Index"], **({"rollback": "previous"} if rollback else {})}
     answer = client.post(f"/services/{current['ID']}/update", current["Spec"], query, headers)
     for warning in (answer or {}).get("Warnings") or ():
-        print_text(warning, err=True)
+        print_once(warning)

@@ -8,7 +8,7 @@ import click
 
 from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.errors import ApiError
-from pyswarm.cli.output import print_text
+from pyswarm.cli.output import print_once, print_text
 from pyswarm.cli.registry_auth import auth_headers
 from pyswarm.cli.service.image import pin_image
 from pyswarm.cli.service.simple import send_update
@@ -120,7 +120,7 @@ def send_services(
 def _create(client: Client, service: Json, headers: Headers) -> None:
     answer = client.post("/services/create", service, headers=headers)
     for warning in answer.get("Warnings") or ():
-        print_text(warning, err=True)
+        print_once(warning)
 
 
 def _update(client: Client, known: Json, service: Json, headers: Headers, is_rollback: bool) -> None:

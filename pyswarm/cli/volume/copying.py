@@ -42,8 +42,9 @@ def move(client: Client, name: str, node: str, cancel: bool, detach: bool) -> No
         send(client, name, "cancel")
         print_text(f"Cancelled. The data of {name} is unchanged.")
         return
+    source = read_volume(client, name)["Hostname"]
     started = send(client, name, "move", Node=resolve(client, node))
-    source, destination = started["Hostname"], started["Transfer"]["Hostname"]
+    destination = started["Transfer"]["Hostname"]
     print_text(f"Moving {name} from {source} to {destination}")
     if not detach:
         wait_for_volume(client, name, partial(transfer_report, started))

@@ -5,12 +5,13 @@ A daemon of an earlier version lacks these API calls. The functions then find no
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from core.volumes import Policy
 from core.words import shortened
 from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.errors import unless_not_found
 from pyswarm.cli.mounts import named_volumes
 from pyswarm.cli.output import print_text, print_warnings
-from pyswarm.cli.volume.calls import VOLUMES
+from pyswarm.cli.volume.calls import VOLUMES, find_volume, print_problems
 
 _LONGEST_LIST = 200
 """The maximum length of a list of nodes, in bytes."""
@@ -44,9 +45,9 @@ def print_drain(client: Client, node_id: str) -> None:
 
 
 def volumes_on(client: Client, node_id: str) -> list[Json]:
-    """Return the volumes whose home is the node."""
+    """Return the volumes that are bound to the node."""
     found = unless_not_found(client.get, VOLUMES, {"filters": {"node": {node_id: True}}}) or ()
-    return [volume for volume in found if volume["NodeID"] == node_id]
+    return [volume for volume in found if volume["NodeID"] == node_id and volume["Placement"] != Policy.ANY]
 
 
 def volumes_used_by(client: Client, services: Sequence[Json]) -> list[Json]:
@@ -68,14 +69,9 @@ def kept_volumes(volumes: Sequence[Json]) -> Iterator[str]:
             yield f"Volume {name} stays on {hosts}. To delete its data{how}"
 
 
-def without_home(volume: Json) -> str:
-    """Return the warning for a volume whose node was removed."""
-    name = volume["Name"]
-    return (
-        f"the volume {name} has lost its node {volume['Hostname']}. If that machine joins again, run `pyswarm volume "
-        f"adopt --node NODE {name}`. Otherwise, run `pyswarm volume restore {name}`, or `pyswarm volume forget "
-        f"{name}` to start empty."
-    )
+def print_lost(client: Client, volumes: Iterable[Json]) -> None:
+    """Print the remedies for volumes whose node was removed."""
+    print_problems(filter(None, (find_volume(client, volume["Name"]) for volume in volumes)))
 
 
 def _texts(client: Client, path: str, field: str) -> list[str]:

@@ -10,7 +10,7 @@ from pyswarm.cli.commands import command, fail_if, for_each
 from pyswarm.cli.completion import complete_nodes
 from pyswarm.cli.node.listing import resolve
 from pyswarm.cli.output import print_text
-from pyswarm.cli.volume.calls import VOLUMES, read_volume, volumes_argument
+from pyswarm.cli.volume.calls import VOLUMES, find_volume, volumes_argument
 from pyswarm.cli.volume.progress import removal_report
 from pyswarm.cli.volume.waiting import wait_for_volume
 
@@ -30,13 +30,13 @@ def remove(client: Client, names: tuple[str, ...], force: bool, node: str, copy:
         raise click.UsageError("to delete a copy, give --node, --copy and one volume")
 
     def delete(name: str) -> None:
-        before = read_volume(client, name)
+        before = find_volume(client, name)
         client.delete(path_to(VOLUMES, name), {"force": force, "node": resolve(client, node), "copy": copy})
         wait_for_volume(client, name, partial(removal_report, name))
         if copy:
             print_text(f"Deleted the copy {copy} of {name} on {node}.")
         else:
-            print_text("\n".join([f"Removed {name}.", *_kept(client, before)]))
+            print_text("\n".join([f"Removed {name}.", *(_kept(client, before) if before else ())]))
 
     fail_if(for_each(names, delete))
 

@@ -56,12 +56,11 @@ def move(client: Client, name: str, node: str, cancel: bool, detach: bool) -> No
 @_detach_option
 @click.pass_obj
 def backup(client: Client, name: str, detach: bool) -> None:
-    before = read_volume(client, name)
-    send(client, name, "backup")
+    started = send(client, name, "backup")
     if detach:
         print_text(name)
         return
-    wait_for_volume(client, name, partial(backup_report, before))
+    wait_for_volume(client, name, partial(backup_report, started))
     print_text(f"{name} is backed up. `pyswarm volume backups {name}` lists the snapshots.")
 
 

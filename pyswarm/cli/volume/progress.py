@@ -55,13 +55,14 @@ def _failure(volume: Json) -> str:
     return f"the {transfer['Kind']} of {volume['Name']} failed: {transfer['Error']}{unchanged}"
 
 
-def backup_report(before: Json, volume: Json | None) -> Report:
-    """Report on a backup. `before` is the volume before the request."""
-    name = before["Name"]
+def backup_report(started: Json, volume: Json | None) -> Report:
+    """Report on a backup. `started` is the volume as the API returned it at the start."""
+    name, first = started["Name"], started["Backup"]
     backup = volume.get("Backup") if volume else None
-    if backup is None:
+    if backup is None or not backup["Every"]:
         return Report(error=f"the backup of {name} was cancelled: the volume or its backup setting was removed")
-    if backup["Running"] or backup.get("FinishedAt") == (before.get("Backup") or {}).get("FinishedAt"):
+    # `Running` does not show the end, because the next scheduled backup may start at once.
+    if first["Running"] and backup.get("FinishedAt") == first.get("FinishedAt"):
         return Report([Line(name, f"backing up to {backup['Target']}"), *_bar(backup)])
     if backup.get("Error"):
         error = f"the backup of {name} failed: {backup['Error']}\nEarlier backups are unchanged."

@@ -55,15 +55,14 @@ def test_move_fails_unless_its_own_transfer_is_done(now, error):
 
 
 def backed_up(**fields) -> dict:
-    return volume(Backup={"Target": "nas", "Running": False, **fields})
+    return volume(Backup={"Target": "nas", "Every": 1, "Running": False, **fields})
 
 
 def test_backup_ignores_the_result_of_an_earlier_run():
-    before = backed_up(FinishedAt="1", Error="no route")
-    for state in (before, backed_up(FinishedAt="1", Error="no route", Running=True)):
-        report = backup_report(before, state)
-        assert (report.done, report.error) == (False, "")
-    assert backup_report(before, backed_up(FinishedAt="2")).done
+    before = backed_up(FinishedAt="1", Error="no route", Running=True)
+    report = backup_report(before, before)
+    assert (report.done, report.error) == (False, "")
+    assert backup_report(before, backed_up(FinishedAt="2", Running=True)).done
     assert "failed: wrong password" in backup_report(before, backed_up(FinishedAt="2", Error="wrong password")).error
     assert "cancelled" in backup_report(before, volume()).error
 

@@ -1,0 +1,354 @@
+"""`pyswarm volume`, and what the other commands say about volumes. `Nodes` takes the place of the agents."""
+
+import asyncio
+import json
+import re
+import signal
+from dataclasses import replace
+
+import pytest
+
+from core.clock import SECOND
+from core.errors import Unavailable
+from core.model import (
+    BackupSnapshot,
+    CopyKind,
+    LocalVolume,
+    Node,
+    NodeState,
+    NodeVolumes,
+    Volume,
+    VolumeCopy,
+    VolumeJob,
+    VolumeJobKind,
+    VolumeJobStatus,
+)
+from core.volumes import HOMES, MOVE_ON_DRAIN, PLACEMENT, RESTIC, RSYNC, STANDBY
+from manager.volumes.orders import orders_for
+from tests.support.docker_cli import Result
+from tests.support.memory_cluster import START, MemoryCluster
+from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.waiting import eventually
+
+MIB = 1 << 20
+SHOP = """
+services:
+  db:
+    image: busybox
+    volumes: ["data:/data"]
+    deploy: {placement: {constraints: [node.role==worker]}, update_config: {monitor: 1ms}}
+volumes:
+  data: {%s}
+"""
+
+
+class Nodes:
+    """Writes the reports of the workers' agents, and runs commands."""
+
+    def __init__(self, cluster: MemoryCluster, pyswarm: PyswarmCli) -> None:
+        self.cluster = cluster
+        self._pyswarm = pyswarm
+
+    def __getitem__(self, hostname: str) -> Node:
+        return next(node for node in self.cluster.store.nodes() if node.description.hostname == hostname)
+
+    @property
+    def volume(self) -> Volume | None:
+        return self.cluster.store.named(Volume, "shop_data")
+
+    async def change(self, hostname: str, **fields) -> None:
+        await self.cluster.write(lambda tx: tx.update(replace(self[hostname], **fields)))
+
+    async def add(self, hostname: str) -> None:
+        node = await self.cluster.add_node(hostname)
+        description = replace(node.description, volume_features=(HOMES, RSYNC, RESTIC), version="0.3.0")
+        await self.change(hostname, description=description, volumes=NodeVolumes())
+
+    async def power_off(self, hostname: str) -> None:
+        await self.change(hostname, status=replace(self[hostname].status, state=NodeState.DOWN))
+
+    async def report(self, hostname: str, **fields) -> None:
+        await self.change(hostname, volumes=replace(self[hostname].volumes, **fields))
+
+    async def follow_orders(self, **result) -> None:
+        """Install the volumes on their homes, and end all jobs. `result` has fields for each job's status."""
+        self.cluster.clock.advance(SECOND)
+        for hostname in ("w1", "w2"):
+            orders = orders_for(self.cluster.store, self[hostname].id)
+            homes = (home for home in orders.homes if home.is_home)
+            volumes = tuple(LocalVolume(home.name, home.volume_id, home.generation, size=10 * MIB) for home in homes)
+            await self.report(hostname, volumes=volumes, jobs=tuple(self._status(job, result) for job in orders.jobs))
+
+    def _status(self, job: VolumeJob, result: dict) -> VolumeJobStatus:
+        if job.kind is VolumeJobKind.RECEIVE:
+            return VolumeJobStatus(job.id, is_ready=True)
+        now = self.cluster.clock.now()
+        snapshots = (BackupSnapshot("4f2a9c1e", now, 10 * MIB, job.tag),)
+        return replace(VolumeJobStatus(job.id, is_done=True, data_at=now, snapshots=snapshots), **result)
+
+    async def run(self, line: str, **result) -> Result:
+        """Run a command while the agents follow their orders."""
+        command = asyncio.create_task(self._pyswarm.run(*line.split()))
+        while not command.done():
+            await self.follow_orders(**result)
+            await asyncio.wait([command], timeout=0.03)
+        return command.result()
+
+
+async def stack(pyswarm: PyswarmCli, verb: str, *flags: str, volume: str = "") -> Result:
+    resolve = ["--resolve-image=never"] if verb == "deploy" else []
+    return await pyswarm.run("stack", verb, "-c", "-", *resolve, *flags, "shop", stdin=SHOP % volume)
+
+
+@pytest.fixture
+async def nodes(cluster: MemoryCluster, pyswarm: PyswarmCli) -> Nodes:
+    """A cluster in which the service shop_db has the pinned volume shop_data on w1. w2 is empty."""
+    nodes = Nodes(cluster, pyswarm)
+    spec = replace(cluster.cluster.spec, volume_placement="pin")
+    await cluster.write(lambda tx: tx.update(replace(cluster.cluster, spec=spec)))
+    await nodes.add("w1")
+    assert (await stack(pyswarm, "deploy", "-d")).exit == 0
+    await nodes.add("w2")
+    await nodes.follow_orders()
+    return nodes
+
+
+async def add_backups(pyswarm: PyswarmCli) -> Result:
+    await pyswarm("secret", "create", "keys", "-", stdin="RESTIC_PASSWORD=x\n")
+    created = await pyswarm("volume", "target", "create", "nas", "/mnt/nas", "--secret", "keys")
+    await pyswarm("volume", "update", "shop_data", "--backup", "nas every=1h")
+    return created
+
+
+def cells(result: Result) -> list[list[str]]:
+    return [re.split(r" {2,}", line.strip()) for line in result.stdout.splitlines()]
+
+
+async def test_ls_shows_bound_volumes_and_with_all_the_others(pyswarm, nodes):
+    await nodes.report("w2", volumes=(LocalVolume("cache"),))
+    assert cells(await pyswarm("volume", "ls", "--all")) == [
+        ["NAME", "NODE", "SIZE", "SERVICES", "PLACEMENT", "BACKUP", "STANDBY", "STATUS"],
+        ["cache", "w2", "-", "-", "-", "-", "-", "not bound"],
+        ["shop_data", "w1", "10MiB", "shop_db", "pin", "-", "-", "in use"],
+    ]
+    assert (await pyswarm("volume", "ls", "-q")).stdout == "shop_data\n"
+    assert (await pyswarm("volume", "ls", "-q", "--filter", "node=w2")).stdout == ""
+
+
+async def test_inspect_lists_the_copies_and_rm_deletes_one(pyswarm, nodes):
+    await nodes.report("w2", copies=(VolumeCopy("shop_data", "c1", CopyKind.SET_ASIDE, MIB, at=START),))
+    pretty = await pyswarm("volume", "inspect", "--pretty", "shop_data")
+    assert cells(pretty)[-1][:4] == ["w2", "c1", "set-aside", "1MiB"]
+    assert (await pyswarm("volume", "inspect", "-f", "{{.Hostname}}", "shop_data")).stdout == "w1\n"
+    removed = await nodes.run("volume rm shop_data --node w2 --copy c1")
+    assert (removed.exit, removed.lines[-1]) == (0, "Deleted the copy c1 of shop_data on w2.")
+    assert nodes.volume.node_id == nodes["w1"].id
+
+
+async def test_update_sets_and_unsets_settings(pyswarm, nodes):
+    await pyswarm("volume", "update", "shop_data", "--placement", "move", "--standby", "off")
+    assert nodes.volume.spec.labels == {PLACEMENT: "move", STANDBY: "off"}
+    await pyswarm("volume", "update", "shop_data", "--unset", "placement")
+    assert nodes.volume.spec.labels == {STANDBY: "off"}
+
+
+@pytest.mark.parametrize(
+    ("line", "error"),
+    [
+        ("volume create --driver local data", "a volume is created on the node of the first task that mounts it"),
+        ("volume update data", "nothing to change"),
+        ("volume update data --standby 1s", "the interval must be at least 10s"),
+        ("volume update data --sharing all --unset sharing", "--sharing cannot be used with --unset sharing"),
+        ("volume rm data --node w1", "give --node, --copy and one volume"),
+        ("volume move data --to w1 --cancel", "--cancel cannot be used with --to"),
+        ("node update --move-volumes w1", "--move-volumes needs --availability drain"),
+    ],
+)
+async def test_wrong_use_is_refused_before_any_call(tmp_path, line, error):
+    result = await PyswarmCli(tmp_path / "none.sock").run(*line.split())
+    assert result.exit != 0
+    assert error in result.stderr
+
+
+async def test_move_waits_and_says_what_becomes_of_the_old_copy(nodes):
+    moved = await nodes.run("volume move shop_data")
+    assert (moved.exit, moved.lines[0]) == (0, "Moving shop_data from w1 to w2")
+    assert moved.lines[-1] == "shop_data is now on w2. The old copy on w1 is deleted after 24 hours."
+    assert nodes.volume.node_id == nodes["w2"].id
+
+
+async def test_failed_move_exits_with_the_reason(nodes):
+    failed = await nodes.run("volume move shop_data --to w2", error="the disk is full")
+    assert failed.exit == 1
+    assert re.search(r"the disk is full\nThe data of shop_data on w1 is unchanged", failed.stderr)
+
+
+async def test_move_shows_a_bar_survives_a_lost_leader_and_continues_after_an_interrupt(pyswarm, nodes):
+    async with pyswarm.on_a_terminal("volume", "move", "shop_data") as terminal:
+        await terminal.shows("copying to w2")
+        nodes.cluster.error, reads = Unavailable("no leader"), nodes.cluster.read_barriers
+        await eventually("two failed polls", lambda: nodes.cluster.read_barriers >= reads + 2)
+        nodes.cluster.error = None
+        for _ in range(2):
+            await nodes.follow_orders(is_done=False, copied=5 * MIB, total=10 * MIB)
+        await terminal.shows(f"copied: 5MiB/10MiB [{'=' * 25}>")
+        terminal.press(b"\x03")
+        assert await terminal.ended() == 128 + signal.SIGINT
+    assert "The operation continues in the cluster" in terminal.text
+    assert nodes.volume.transfer.is_active
+    await pyswarm("volume", "move", "shop_data", "--cancel")
+    assert not nodes.volume.transfer.is_active
+
+
+async def test_backup_is_listed_and_restored_after_the_loss_of_the_node(pyswarm, nodes):
+    assert "outside the cluster" in (await add_backups(pyswarm)).stderr
+    assert (await nodes.run("volume backup shop_data")).exit == 0
+    assert (await pyswarm("volume", "backups", "-q", "shop_data")).stdout == "4f2a9c1e\n"
+    trial = await nodes.run("volume restore shop_data --as trial --from 4f2a9c1e --to w2")
+    assert trial.lines[-2] == "Restored shop_data as trial on w2."
+    assert nodes.volume.node_id == nodes["w1"].id
+    await nodes.power_off("w1")
+    assert "--node-is-off" in (await pyswarm.run("volume", "restore", "shop_data")).stderr
+    restored = await nodes.run("volume restore shop_data --node-is-off")
+    assert restored.lines[-2] == "Restored shop_data on w2."
+    assert restored.lines[-1].startswith("Old data on w1 is set aside")
+
+
+async def test_failed_backup_exits_with_the_reason_and_shows_in_ls(pyswarm, nodes):
+    await add_backups(pyswarm)
+    failed = await nodes.run("volume backup shop_data", error="wrong password", data_at=0)
+    assert (failed.exit, failed.stderr.splitlines()[0]) == (1, "the backup of shop_data failed: wrong password")
+    listed = await pyswarm("volume", "ls", "--format", "{{.Backup}}|{{.Status}}")
+    assert listed.stdout == "none yet (failed)|needs attention\n"
+    assert listed.stderr.startswith("WARNING: the backup of volume shop_data has failed")
+
+
+async def test_target_is_listed_and_removed_once_no_volume_uses_it(pyswarm, nodes):
+    await add_backups(pyswarm)
+    assert cells(await pyswarm("volume", "target", "ls"))[1][1:4] == ["nas", "/mnt/nas", "keys"]
+    assert json.loads((await pyswarm("volume", "target", "inspect", "nas")).stdout)[0]["Spec"]["URL"] == "/mnt/nas"
+    assert (await pyswarm.run("volume", "target", "rm", "nas")).exit == 1
+    await pyswarm("volume", "update", "shop_data", "--backup", "off")
+    assert (await pyswarm("volume", "target", "rm", "nas")).stdout == "nas\n"
+
+
+async def test_stack_rm_keeps_the_volume_and_volume_rm_deletes_it(pyswarm, nodes):
+    removed = await pyswarm("stack", "rm", "shop")
+    assert removed.stderr == "Volume shop_data stays on w1. To delete its data: pyswarm volume rm shop_data\n"
+    failed = await nodes.run("volume rm shop_data", error="it is in use")
+    assert (failed.exit, failed.stderr) == (1, "cannot delete the data of shop_data: it is in use\n")
+    assert (await nodes.run("volume rm shop_data")).lines[-1] == "Removed shop_data."
+    assert nodes.volume is None
+
+
+async def test_forced_rm_names_the_node_that_keeps_its_data(pyswarm, nodes):
+    await pyswarm("stack", "rm", "shop")
+    await nodes.power_off("w1")
+    assert "Its data on w1 is not deleted" in (await pyswarm("volume", "rm", "--force", "shop_data")).stdout
+
+
+async def test_forget_and_adopt_change_the_home(pyswarm, nodes):
+    await nodes.report("w2", volumes=(LocalVolume("shop_data"),))
+    await pyswarm("volume", "adopt", "shop_data", "--node", "w2")
+    assert nodes.volume.node_id == nodes["w2"].id
+    await nodes.power_off("w2")
+    assert "Old data on w2 is set aside" in (await pyswarm("volume", "forget", "shop_data", "--node-is-off")).stdout
+    assert nodes.volume.node_id == nodes["w1"].id
+
+
+async def test_drain_says_that_the_volume_stays(pyswarm, nodes):
+    drained = await pyswarm("node", "update", "--availability", "drain", "w1")
+    assert drained.stdout == "w1\n"
+    assert "volume shop_data stays on w1" in drained.stderr
+
+
+async def test_drain_moves_the_volumes_on_request_and_only_this_time(pyswarm, nodes):
+    drained = await nodes.run("node update --availability drain --move-volumes w1")
+    assert (drained.exit, drained.lines[-2]) == (0, "shop_data: moved to w2")
+    assert nodes["w1"].spec.labels == {MOVE_ON_DRAIN: "true"}
+    await pyswarm("node", "update", "--availability", "active", "w1")
+    assert nodes["w1"].spec.labels == {}
+
+
+async def test_forced_node_rm_names_the_volumes_that_lose_their_node(pyswarm, nodes):
+    removed = await pyswarm("node", "rm", "--force", "w1")
+    assert removed.stderr.startswith("WARNING: volume shop_data is on w1, which was removed")
+
+
+async def test_nodes_show_their_version(pyswarm, nodes):
+    assert "Pyswarm Version: 0.3.0" in (await pyswarm("node", "inspect", "--pretty", "w1")).lines
+    assert "w1 0.3.0" in (await pyswarm("node", "ls", "--format", "{{.Hostname}} {{.PyswarmVersion}}")).lines
+
+
+async def test_info_suggests_pin_until_a_placement_is_set(pyswarm, cluster):
+    spec = replace(cluster.cluster.spec, volume_placement="")
+    await cluster.write(lambda tx: tx.update(replace(cluster.cluster, spec=spec)))
+    assert "`pyswarm update --volume-placement pin`" in (await pyswarm("info")).stdout
+    await pyswarm("update", "--volume-placement", "prefer")
+    assert "Volume Placement: prefer" in (await pyswarm("info")).lines
+
+
+async def test_init_sets_the_placement(pyswarm, node):
+    await pyswarm("init", "--volume-placement", "move")
+    assert node.cluster.cluster.spec.volume_placement == "move"
+
+
+async def test_task_on_a_node_that_is_down_does_not_count_as_running(pyswarm, nodes):
+    await nodes.power_off("w1")
+    waits = "shop_db.1 waits for its data: volume shop_data is on w1, which is down"
+    explained = await pyswarm("stack", "explain", "shop")
+    assert explained.lines[0] == "shop_db: 0 out of 1 tasks"
+    assert "is on w1, which is down" in explained.lines[1]
+    (task,) = nodes.cluster.store.tasks()
+    for line in ("service explain shop_db", f"task explain {task.id}"):
+        assert f"WARNING: {waits}" in (await pyswarm(*line.split())).stdout
+    assert f"WARNING: {waits}" in (await pyswarm("service", "scale", "-d", "shop_db=1")).stderr
+    deployed = await stack(pyswarm, "deploy", "--timeout", "1ms")
+    assert deployed.exit == 1
+    assert f"volume: {waits}" in deployed.stdout
+    async with pyswarm.on_a_terminal("service", "update", "--force", "shop_db") as terminal:
+        await terminal.shows("is on w1, which is down")
+        await terminal.shows("pyswarm volume forget shop_data")
+
+
+async def test_no_command_claims_plain_success_after_a_start_without_the_data(pyswarm, nodes):
+    await pyswarm("update", "--volume-placement", "prefer")
+    await nodes.power_off("w1")
+    results = [
+        await stack(pyswarm, "deploy", "--detach=false"),
+        await pyswarm("service", "update", "--env-add", "A=1", "shop_db"),
+    ]
+    for result in results:
+        assert result.exit == 0
+        assert result.stderr.startswith("WARNING: volume shop_data started on w2 without its data")
+        assert result.lines[-1].endswith("is up to date, but its volumes need attention")
+        assert "converged" not in result.stdout
+    explained = await pyswarm("stack", "explain", "shop")
+    assert explained.lines[0] == "shop_db: its tasks run, but its volumes need attention"
+    assert "The data is on w1" in explained.lines[1]
+
+
+async def test_other_driver_options_cause_one_warning(pyswarm, nodes):
+    options = "driver_opts: {type: tmpfs, device: tmpfs}"
+    for verb in ("plan", "deploy"):
+        result = await stack(pyswarm, verb, volume=options)
+        assert result.stderr.count("exists on w1 with another driver or other driver_opts") == 1
+        assert "WARNING: volume shop_data exists on w1" in result.stderr
+
+
+async def test_plan_tells_where_the_volume_is_and_that_a_setting_restarts_no_task(pyswarm, nodes):
+    labels, tasks = "labels: {pyswarm.volume.placement: move}", nodes.cluster.tasks
+    plan = await stack(pyswarm, "plan", volume=labels)
+    assert plan.lines[0] == "~ service shop_db: restarts no task"
+    assert plan.lines[-1] == "volume shop_data is on w1 (placement move)"
+    await stack(pyswarm, "deploy", volume=labels)
+    assert nodes.volume.labels[PLACEMENT] == "move"
+    assert nodes.cluster.tasks.keys() == tasks.keys()
+    dry_run = await pyswarm("service", "create", "--dry-run", "--mount", "src=shop_data,dst=/d", "busybox")
+    assert dry_run.lines[-1].startswith("volume shop_data is on w1")
+
+
+async def test_template_in_a_name_gives_each_slot_a_volume(pyswarm, nodes):
+    await stack(pyswarm, "deploy", volume='name: "data-{{.Task.Slot}}"')
+    await pyswarm("service", "scale", "-d", "shop_db=2")
+    assert (await pyswarm("volume", "ls", "-q", "--filter", "service=shop_db")).lines == ["data-1", "data-2"]

@@ -10,7 +10,7 @@ EXAMPLES = {
     "init": ["pyswarm init --advertise-addr 192.0.2.1"],
     "join": ["pyswarm join --token - 192.0.2.1:2377 < token-file"],
     "join-token": ["pyswarm join-token -q worker"],
-    "update": ["pyswarm update --autolock=true --task-history-limit 10"],
+    "update": ["pyswarm update --autolock=true --task-history-limit 10", "pyswarm update --volume-placement pin"],
     "ca": ["pyswarm ca > root.pem", "pyswarm ca --rotate"],
     "backup": ["pyswarm backup --passphrase-file /root/passphrase /mnt/swarm.backup"],
     "restore": ["pyswarm restore --passphrase-file /root/passphrase /mnt/swarm.backup"],
@@ -25,7 +25,11 @@ EXAMPLES = {
     "metrics grafana": ["pyswarm metrics grafana > pyswarm.json"],
     "metrics alerts": ["pyswarm metrics alerts > alerts.yml"],
     "node ls": ["pyswarm node ls --filter role=manager"],
-    "node update": ["pyswarm node update --availability drain w1", "pyswarm node update --label-add zone=a w1"],
+    "node update": [
+        "pyswarm node update --availability drain w1",
+        "pyswarm node update --availability drain --move-volumes w1",
+        "pyswarm node update --label-add zone=a w1",
+    ],
     "network create": [
         "pyswarm network create backend",
         "pyswarm network create --subnet 10.20.0.0/24 --internal database",
@@ -84,7 +88,10 @@ EXAMPLES = {
 _DEPENDENCIES = "id, label, name"
 _SERVICES = "id, label, mode, name, runtime"
 _TASKS = "desired-state, id, label, name, node, runtime, service"
-_EVENTS = "config, container, daemon, event, image, label, network, node, plugin, scope, secret, service, type, volume"
+_EVENTS = (
+    "backup-target, config, container, daemon, event, image, label, network, node, plugin, scope, secret, service, "
+    "type, volume"
+)
 FILTERS = {
     "config ls": _DEPENDENCIES,
     "events": _EVENTS,
@@ -97,7 +104,7 @@ FILTERS = {
     "service ps": _TASKS,
     "stack ps": "desired-state, id, label, name, node, runtime",
     "stack services": _SERVICES,
-    "volume ls": "label, name, node, service",
+    "volume ls": "id, label, name, node, service",
     "volume target ls": _DEPENDENCIES,
 }
 

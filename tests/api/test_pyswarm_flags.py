@@ -34,8 +34,9 @@ SHARED_COMMANDS = [
 ]  # fmt: skip
 
 
-ONLY_PYSWARM = {"--memory-swap", "--memory-swappiness", "--dry-run", "--if-version", "--usage"}
+ONLY_PYSWARM = {"--memory-swap", "--memory-swappiness", "--dry-run", "--if-version", "--usage", "--volume-placement"}
 """Flags that only pyswarm or newer versions of Docker's command have."""
+ONLY_PYSWARM_IN = {"node update": {"--move-volumes", "--detach"}}
 
 
 @pytest.mark.parametrize("command", SHARED_COMMANDS)
@@ -45,9 +46,10 @@ async def test_every_docker_flag_is_supported_or_listed_as_unsupported(docker: D
     theirs = {match[1] for match in found if match} - {"--help"}
     supported = flags_of(*command.split())
     refused = {f"--{name}" for name in UNSUPPORTED_FLAGS.get(command.removeprefix("swarm "), ())}
+    own = ONLY_PYSWARM | ONLY_PYSWARM_IN.get(command, set())
     assert theirs - supported - refused == set(), "support these flags, or add them to UNSUPPORTED_FLAGS"
     assert supported & refused == set(), "these flags are supported: remove them from UNSUPPORTED_FLAGS"
-    assert supported - theirs <= ONLY_PYSWARM, "Docker's command does not have these flags"
+    assert supported - theirs <= own, "Docker's command does not have these flags"
 
 
 @pytest.mark.parametrize(

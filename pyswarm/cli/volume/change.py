@@ -12,7 +12,7 @@ from pyswarm.cli.commands import command
 from pyswarm.cli.completion import complete_nodes
 from pyswarm.cli.node.listing import resolve
 from pyswarm.cli.options import Choice, Parsed
-from pyswarm.cli.output import print_text
+from pyswarm.cli.output import print_text, print_warnings
 from pyswarm.cli.volume.calls import node_is_off_option, read_volume, send, volume_argument
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -91,11 +91,15 @@ def adopt(client: Client, name: str, node: str, copy: str, node_is_off: bool) ->
 @node_is_off_option
 @click.pass_obj
 def forget(client: Client, name: str, node_is_off: bool) -> None:
-    hostname = read_volume(client, name)["Hostname"]
+    before = read_volume(client, name)
     send(client, name, "forget", NodeIsOff=node_is_off)
     print_text(f"The next task starts with an empty volume {name}.")
-    if hostname:
-        print_text(set_aside(name, hostname))
+    if before["Hostname"]:
+        print_text(set_aside(name, before["Hostname"]))
+    if hosts := [copy["Hostname"] for copy in before["Copies"] if copy["Kind"] == "volume"]:
+        print_warnings(
+            [f"another volume {name} exists on {', '.join(hosts)}. A task that starts there may use its data"]
+        )
 
 
 def set_aside(name: str, hostname: str) -> str:

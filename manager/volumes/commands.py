@@ -28,7 +28,7 @@ from manager.volumes.binding import claimants, present, users_of
 
 _MAX_LABELS = 16_000
 _SNAPSHOT_ID = re.compile(r"[0-9a-f]{4,64}")
-_URL = re.compile(r"(/|local:/|(sftp|rest|s3|swift|b2|azure|gs|rclone):)[^\x00-\x1f]+")
+_URL = re.compile(r"(/|(sftp|rest|s3|swift|b2|azure|gs|rclone):)[^\x00-\x1f]+")
 _PASSWORD_IN_URL = re.compile(r"://[^/@]*:[^/@]*@")
 
 

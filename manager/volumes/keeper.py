@@ -172,9 +172,12 @@ class VolumeKeeper:
             return
         changed, backup_time = runs.with_backups(tx, changed, self._ids, now)
         changed, standby_time = runs.with_standby(tx, changed, self._ids, now)
-        if changed.backup.run_id and not changed.backup.has_stopped and runs.backup_status(tx, changed).is_ready:
-            changed = replace(changed, backup=replace(changed.backup, has_stopped=True))
-            self._replace_all(tx, volume, now)
+        if changed.backup.run_id:
+            # A job that is repeated after a restart of its node asks for the stop again.
+            must_stop = runs.backup_status(tx, changed).is_ready
+            if must_stop and not changed.backup.has_stopped:
+                self._replace_all(tx, volume, now)
+            changed = replace(changed, backup=replace(changed.backup, has_stopped=must_stop))
         if changed != volume:
             tx.update(changed)
             return  # the event of this write brings the volume back

@@ -149,6 +149,9 @@ def test_backup_in_the_mode_stop_replaces_the_task_once(cluster):
     cluster.change_leader()
     cluster.follow()
     assert [task.status.state for task in cluster.tasks(db.id)] == [TaskState.SHUTDOWN, TaskState.RUNNING]
+    cluster.report_volumes(cluster.volume().node_id, jobs=())  # the node restarts, and repeats the job
+    cluster.answer(Job.BACKUP, is_ready=True)
+    assert len(cluster.tasks(db.id)) == 3
 
 
 def test_restore_replaces_a_lost_home(cluster):

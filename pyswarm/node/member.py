@@ -131,7 +131,9 @@ class Member:
         self._renewer = Renewer(credentials, keychain.save, self._ask, WallClock(), Random())
 
     def _new_volumes(self) -> VolumeServices:
-        return VolumeServices(self._config.engine, self._state, lambda task_id: self._agent.find_task(task_id))
+        return VolumeServices(
+            self._config.engine, self._state, self._credentials, lambda task_id: self._agent.find_task(task_id)
+        )
 
     def _new_attachments(self, engine: LocalEngine) -> NodeAttachments:
         return NodeAttachments(

@@ -23,7 +23,8 @@ CONNECTION = 3
 _UNSHARE = ("unshare", "--mount", "--propagation=slave", "--net", "--pid", "--kill-child")
 _LONGEST_LINE = 1024 * 1024
 
-Calls = Mapping[str, Callable[[Message], Awaitable[Message | None]]]
+Call = Callable[[Message], Awaitable[Message | None]]
+Calls = Mapping[str, Call]
 """The functions that a child may call, by name. A PyswarmError that they raise is raised in the child."""
 
 

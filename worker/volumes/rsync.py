@@ -20,12 +20,8 @@ class NoSpace(VolumeError):
     """The destination's disk is full."""
 
 
-def is_installed() -> bool:
-    return shutil.which("rsync") is not None
-
-
 def check_installed() -> None:
-    if not is_installed():
+    if shutil.which("rsync") is None:
         raise VolumeError("rsync is not installed on the node: install the package rsync there")
 
 

@@ -93,7 +93,7 @@ async def _send(request: Message, daemon: Daemon) -> None:
                 if time.monotonic() - began < SHORT_ROUND:
                     break
             await destination.call("finish", at)
-            await daemon.call("sent", total=scan.length)
+            await daemon.call("progress", copied=scan.length, total=scan.length)
 
 
 async def _receive(request: Message, daemon: Daemon) -> None:

@@ -1,0 +1,58 @@
+"""Observes and slows down the copies of volumes between the lab's hosts."""
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from pyswarm.dev import Host
+from tests.support.lab import Cluster, patiently
+from tests.support.waiting import PATIENCE, wait_for
+from worker.volumes.disk import COPIES
+
+
+def inspect(cluster: Cluster, name: str, manager: str = "m1") -> Any:
+    return wait_for(f"{manager} shows {name}", patiently(lambda: cluster.api(manager).get(f"/pyswarm/volumes/{name}")))
+
+
+def wait_for_end(cluster: Cluster, name: str, manager: str = "m1", patience: float = 3 * PATIENCE) -> Any:
+    """Wait until the volume's move is done or has failed, and return the volume."""
+
+    def ended() -> Any:
+        volume = inspect(cluster, name, manager)
+        return volume.get("Transfer", {}).get("Step") in ("done", "failed") and volume
+
+    return wait_for(f"the move of {name} ends", ended, patience)
+
+
+def data_folder(host: Host, name: str) -> Path:
+    return host.disk / "docker/volumes" / name / "_data"
+
+
+def copy_folder(host: Host, name: str, copy_id: str) -> Path:
+    return host.disk / "docker" / COPIES / name / copy_id
+
+
+def receives(host: Host) -> bool:
+    return any("rsync --server --daemon" in command for command in host.processes().values())
+
+
+def catch(what: str, condition: Callable[[], object]) -> None:
+    """Do the same as `wait_for` for a condition that holds only briefly."""
+    end = time.monotonic() + 3 * PATIENCE
+    while not condition():
+        assert time.monotonic() < end, f"{what}: did not happen"
+        time.sleep(0.005)
+
+
+@contextmanager
+def limited(host: Host, megabits: int) -> Iterator[None]:
+    """Limit what the host sends per second."""
+    limit = ("tbf", "rate", f"{megabits}mbit", "burst", "1mb", "latency", "50ms")
+    host.run("tc", "qdisc", "replace", "dev", "eth0", "root", *limit)
+    try:
+        yield
+    finally:
+        if host.pid is not None:
+            host.run("tc", "qdisc", "del", "dev", "eth0", "root", check=False)

@@ -61,3 +61,14 @@ def test_new_deployment_waits_for_the_old_container_and_starts_empty_only_after_
     wait_for_explanation(hosts, "db", "missing on w1")
     for name in ("m1", "w1"):
         assert not hosts.host(name).path("/var/lib/docker/volumes/db").exists()
+
+
+def test_two_unknown_copies_need_an_adoption(hosts):
+    for name in ("m1", "w1"):
+        hosts.api(name).post("/volumes/create", {"Name": "twice"})
+    hosts.host("w1").path("/var/lib/docker/volumes/twice/_data/log").write_text("earlier\n")
+    wait_for("both are reported", lambda: hosts.pyswarm("m1", "volume", "ls", "--all").count("twice") == 2)
+    deploy(hosts, "twice")
+    wait_for_explanation(hosts, "twice", "volume adopt")
+    hosts.pyswarm("m1", "volume", "adopt", "twice", "--node", "w1")
+    wait_for_log(hosts, "twice", "earlier", "start")

@@ -164,6 +164,26 @@ async def test_removal_by_a_user_is_reported_across_restarts_until_the_leader_ha
         assert (await node.order(home)).named(home.name).state is LocalState.PRESENT
 
 
+async def test_prune_reports_only_the_volumes_that_it_has_removed(engine, node, home):
+    kept = replace(home, volume_id=new_id(), name=f"kept-{new_id()}")
+    await node.order(replace(home, labels={"prune": ""}), kept)
+    async with node.keeper.user_removal(""):
+        engine.request("POST", '/v1.41/volumes/prune?filters={"label":["prune"]}')
+    await node.until_volume(home.name, lambda volume: volume.state is LocalState.REMOVED)
+    assert node.reports[-1].named(kept.name).state is LocalState.PRESENT
+
+
+async def test_orders_are_applied_when_the_engine_returns(engine, node, home):
+    await node.order()
+    engine.stop(signal.SIGTERM)
+    ordering = asyncio.create_task(node.order(home))
+    running = asyncio.create_task(node.tasks.run(task_on(home)))
+    await asyncio.sleep(0.1)
+    await asyncio.to_thread(engine.start)
+    assert (await ordering).named(home.name).volume_id == home.volume_id
+    assert (await running).state is TaskState.RUNNING
+
+
 async def test_successor_waits_for_the_end_of_its_predecessor_but_others_share(node, home):
     await node.order(home)
     first, successor = task_on(home), task_on(home)

@@ -149,9 +149,9 @@ class Disk:
         _rename(self.copy_folder(name, by), folder)
         self._discard(replaced)
 
-    def discard(self, name: str, copy_id: str) -> None:
-        """Move the copy to the trash, if it exists."""
-        self._discard(self.copy_folder(name, copy_id))
+    def discard(self, name: str, copy_id: str) -> Path:
+        """Move the copy to the trash if it exists, and return its new path."""
+        return self._discard(self.copy_folder(name, copy_id))
 
     def trash(self) -> list[Path]:
         return [self._trash / entry for entry in _entries(self._trash)]
@@ -208,12 +208,14 @@ class Disk:
         _write(folder / _COPY_FILE, copy._asdict())
         return folder
 
-    def _discard(self, folder: Path) -> None:
+    def _discard(self, folder: Path) -> Path:
+        target = self._trash / secrets.token_hex(8)
         if folder.exists():
             _make_folder(self._trash)
-            _rename(folder, self._trash / secrets.token_hex(8))
+            _rename(folder, target)
             if not _entries(folder.parent):
                 folder.parent.rmdir()
+        return target
 
     def _new_id(self, name: str, now: int) -> str:
         seconds = now // SECOND

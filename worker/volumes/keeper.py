@@ -22,7 +22,7 @@ from worker.volumes.disk import Content, Disk
 from worker.volumes.engine import EngineUnavailable
 from worker.volumes.interfaces import RunJob, VolumeError
 from worker.volumes.jobs import Jobs
-from worker.volumes.report import report_of
+from worker.volumes.report import MAX_VOLUMES, report_of
 from worker.volumes.rules import Marker, Step
 from worker.volumes.sizes import Sizes
 from worker.volumes.storage import Inventory, LocalStorage
@@ -181,6 +181,8 @@ class VolumeKeeper:
         being_removed = set(self._being_removed)
         inventory = await self._storage.inventory()
         being_removed |= self._being_removed.keys()
+        if len(inventory.volumes) > MAX_VOLUMES >= len(self._inventory.volumes if self._inventory else ()):
+            log.warning("too many volumes to report all; remove unused ones", limit=MAX_VOLUMES)
         has_changed = await self._clean_up(orders, inventory)
         deleted = {job.name for job in orders.jobs if job.kind is VolumeJobKind.REMOVE and not job.copy_id}
         for home in orders.homes:

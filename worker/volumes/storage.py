@@ -48,7 +48,6 @@ class LocalStorage:
         self._thread = ThreadPoolExecutor(1, "volumes")
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._holds: Counter[str] = Counter()
-        self._emptying = asyncio.Lock()
 
     async def close(self) -> None:
         await asyncio.to_thread(self._thread.shutdown)
@@ -86,8 +85,7 @@ class LocalStorage:
         await self._change(lambda disk: disk.replace(name, copy_id, by))
 
     async def delete_copy(self, name: str, copy_id: str) -> None:
-        await self._change(lambda disk: disk.discard(name, copy_id))
-        await self.empty_trash()
+        await self._delete(await self._change(lambda disk: disk.discard(name, copy_id)))
 
     async def containers(self, name: str) -> Sequence[str]:
         async with self.lock(name):  # so that the result includes a container that is being started
@@ -150,9 +148,15 @@ class LocalStorage:
         return True
 
     async def empty_trash(self) -> None:
-        async with self._emptying:
-            for folder in await self.on_disk(Disk.trash):
-                await trees.delete(folder)
+        """Delete all that can be deleted, and then raise the first error."""
+        errors = []
+        for folder in await self.on_disk(Disk.trash):
+            try:
+                await self._delete(folder)
+            except VolumeError as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
 
     async def on_disk(self, work: Callable[[Disk], T]) -> T:
         """Return the result of `work`, which runs in a thread."""
@@ -174,6 +178,10 @@ class LocalStorage:
             return await self.on_disk(work)
         finally:
             self.on_change()
+
+    async def _delete(self, folder: Path) -> None:
+        async with self.lock(str(folder)):  # a job and `empty_trash` may both try it
+            await trees.delete(folder)
 
     async def _is_in_use(self, name: str) -> bool:
         running = [user for user in await self.engine.users(name) if user.is_running]

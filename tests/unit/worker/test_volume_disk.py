@@ -13,9 +13,11 @@ import pytest
 from core.model import CopyKind
 from tests.support.file_operations import Died, counted
 from worker.volumes.disk import COPIES, Content, Disk
-from worker.volumes.engine import VolumesFolder
+from worker.volumes.engine import EngineVolume, VolumesFolder
 from worker.volumes.interfaces import VolumeError
+from worker.volumes.report import MAX_VOLUMES, report_of
 from worker.volumes.rules import Marker
+from worker.volumes.storage import Found, Inventory
 
 OLD, NEW = Marker("v", 1), Marker("v", 2)
 NOW = 1_700_000_000 * 10**9
@@ -164,6 +166,13 @@ def test_invalid_names_are_refused_and_change_nothing(tmp_path, name):
         with pytest.raises(VolumeError, match="invalid name"):
             change()
     assert sorted(tmp_path.rglob("*")) == before
+
+
+def test_report_is_limited_and_prefers_marked_volumes(tmp_path):
+    contents = {f"a{number}": Content(exists=True) for number in range(MAX_VOLUMES)} | {"z": Content(OLD, exists=True)}
+    volumes = {name: Found(EngineVolume(name), content) for name, content in contents.items()}
+    report = report_of(Inventory(volumes, (), {}, False, disk_in(tmp_path)), {}, lambda path: 0, ())
+    assert (len(report.volumes), report.volumes[0].name) == (MAX_VOLUMES, "z")
 
 
 def test_only_volumes_that_are_gone_count_as_removed(tmp_path):

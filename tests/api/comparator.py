@@ -81,6 +81,8 @@ class Comparator:
         return list(self._compare(endpoint, recorded, ours))
 
     def _compare(self, path: str, recorded: Any, ours: Any) -> Iterator[str]:
+        if recorded is None and _warns_of_volumes(path, ours):
+            return
         if _listed(path, OTHER_VALUES):
             if type(recorded) is not type(ours):
                 yield f"{path}: {ours!r} is not of the type of {recorded!r}"
@@ -104,7 +106,7 @@ class Comparator:
             inner = f"{path}.{key}"
             if key in recorded and key in ours:
                 yield from self._compare(inner, recorded[key], ours[key])
-            elif not _listed(inner, OTHER_KEYS):
+            elif not _listed(inner, OTHER_KEYS) and not _warns_of_volumes(inner, ours.get(key)):
                 yield f"{inner}: is {'missing' if key in recorded else 'not in the recorded answer'}"
 
     def _compare_lists(self, path: str, recorded: list[Any], ours: list[Any]) -> Iterator[str]:
@@ -150,6 +152,11 @@ def _match_key(item: Any) -> str | None:
         return str(item["NetworkID"])
     name: str | None = item.get("Spec", {}).get("Name") or item.get("Status", {}).get("Addr") or item.get("Addr")
     return name or item.get("Name") or item.get("Network", {}).get("Spec", {}).get("Name")
+
+
+def _warns_of_volumes(path: str, value: Any) -> bool:
+    """Return whether `value` has only warnings about the placement of volumes, which Docker does not give."""
+    return path == "services.Warnings" and bool(value) and all(text.startswith("WARNING: volume ") for text in value)
 
 
 def _listed(path: str, rules: dict[str, str]) -> bool:

@@ -24,10 +24,12 @@ from core.model import (
     VolumeRuns,
 )
 from core.volumes import BACKUP, HOMES, PLACEMENT, RESTIC, RSYNC
+from manager.recovery import with_first_node
 from manager.volumes.orders import orders_for
 from pyswarm.engineapi.routes import VOLUME_ACTIONS
 from pyswarm.engineapi.wire.json_types import show_time
 from tests.support.memory_cluster import START, MemoryCluster
+from tests.unit.engineapi.specs import every_damage
 
 VOLUMES, TARGETS = "/pyswarm/volumes", "/pyswarm/backup-targets"
 DATA = f"{VOLUMES}/data"
@@ -180,6 +182,20 @@ async def test_forget_needs_the_confirmation_that_the_node_is_off(api: Api):
     assert (shown["NodeID"], shown["Hostname"], shown["NodeState"], shown["Generation"]) == ("", "", "", 2)
 
 
+async def test_restored_cluster_finds_the_home_when_its_node_joins_again(api: Api):
+    await api.add_target()
+    before, targets, marked = api.volume, await api.get(TARGETS), api.node("w1").volumes.volumes
+    await api.cluster.write(lambda tx: with_first_node(tx, replace(api.node("vm"), id="first"), START))
+    assert (await api.get(DATA)).items() >= {"ID": before.id, "Hostname": "w1", "NodeState": "removed"}.items()
+    await api.add_node("w2")
+    assert [task.node_id for task in api.cluster.store.tasks()] == [""]
+    await api.add_node("w1")
+    await api.report("w1", volumes=marked)
+    assert (await api.get(DATA)).items() >= {"NodeID": api.node("w1").id, "Generation": 1, "Problems": []}.items()
+    assert [task.node_id for task in api.cluster.store.tasks()] == [api.node("w1").id]
+    assert await api.get(TARGETS) == targets
+
+
 async def test_unbound_volume_is_adopted(api: Api):
     await api.report("w2", volumes=(LocalVolume("old"),))
     shown = await api.post(f"{VOLUMES}/old/adopt", {"Node": "w2"})
@@ -249,6 +265,26 @@ async def test_keys_that_an_action_would_ignore_are_refused(api: Api, action: st
     for key in ("Nod", "Node" if action == "update" else "RemovedLabels"):
         assert f"{key} is not a key of this request" in await api.post(f"{DATA}/{action}", {key: "w2"}, 400)
     assert api.cluster.store.index == before
+
+
+@pytest.mark.parametrize(
+    ("path", "body"),
+    [
+        (f"{TARGETS}/create", {**TARGET, "Name": "second"}),
+        (f"{DATA}/update", {"Labels": {BACKUP: "offsite"}, "RemovedLabels": ["a"]}),
+        (f"{DATA}/restore", {"Node": "w2", "Snapshot": "abcd", "Target": "offsite", "NewName": "trial"}),
+    ],
+)
+async def test_body_with_one_invalid_value_causes_no_internal_error(api: Api, session, path: str, body: Any):
+    await api.add_target()
+    statuses = set()
+    for sent in (*every_damage(body), body):
+        async with session.post(f"http://socket{path}", json=sent) as response:
+            assert response.status < 500, sent
+            statuses.add(response.status)
+    assert 400 in statuses
+    assert min(statuses) < 300
+    await api.get(VOLUMES)
 
 
 async def test_settings_are_checked_and_can_be_removed(api: Api):

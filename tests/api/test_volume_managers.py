@@ -1,0 +1,67 @@
+"""Volumes and backup targets on real managers: forwarding, older versions, and the cluster's backup."""
+
+import base64
+from pathlib import Path
+
+import pytest
+
+from core.volumes import PLACEMENT
+from pyswarm.cli.errors import ApiError
+from tests.api.test_mixed_versions import daemons
+from tests.support.versions import LAST_RELEASE, PROJECT, Daemon, unpack
+from tests.support.waiting import wait_for
+
+pytestmark = pytest.mark.timeout(300)
+VOLUMES, TARGETS = "/pyswarm/volumes", "/pyswarm/backup-targets"
+TARGET = {"Name": "offsite", "Labels": {}, "URL": "/mnt/backups", "Secret": "keys"}
+PASSPHRASE = "correct horse battery staple"
+
+
+def add_secret(manager: Daemon) -> None:
+    manager.client.post("/secrets/create", {"Name": "keys", "Data": base64.b64encode(b"RESTIC_PASSWORD=x").decode()})
+
+
+def test_follower_forwards_and_a_restored_cluster_keeps_volumes_and_targets(tmp_path: Path) -> None:
+    with daemons(tmp_path, leader=PROJECT, follower=PROJECT, later=PROJECT) as (leader, follower, later):
+        leader.init()
+        follower.join(leader)
+        add_secret(follower)
+        wanted = {**TARGET, "URL": str(tmp_path / "backups")}
+        follower.client.post(f"{TARGETS}/create", wanted)
+        # These nodes have no engines, so no task gets a volume. A restore stores one, too.
+        wait_for(
+            "the nodes are ready",
+            lambda: {node["Status"]["State"] for node in leader.client.get("/nodes")} == {"ready"},
+        )
+        follower.client.post(f"{VOLUMES}/data/restore", {"Target": "offsite"})
+        volume = follower.client.post(f"{VOLUMES}/data/update", {"Labels": {PLACEMENT: "move"}})
+        assert volume["Placement"] == "move"
+        assert leader.leads()
+        targets = leader.client.get(TARGETS)
+        assert [target["Spec"] for target in targets] == [wanted]
+
+        file = str(tmp_path / "cluster.backup")
+        follower.pyswarm("backup", "--passphrase-file", "-", file, stdin=PASSPHRASE)
+        own = ("--advertise-addr", later.addr, "--listen-addr", later.addr)
+        later.pyswarm("restore", "--passphrase-file", "-", *own, file, stdin=PASSPHRASE)
+        assert later.client.get(TARGETS) == targets
+        (restored,) = later.client.get(VOLUMES)
+        kept = ("ID", "Name", "Generation", "Labels")
+        assert [restored[key] for key in kept] == [volume[key] for key in kept]
+
+
+def test_follower_of_an_older_leader_explains_what_is_missing(tmp_path: Path) -> None:
+    with daemons(tmp_path, old=unpack(LAST_RELEASE, tmp_path / "released"), new=PROJECT) as (old, new):
+        old.init()
+        new.join(old)
+        for path, body in ((f"{TARGETS}/create", TARGET), (f"{VOLUMES}/data/forget", {})):
+            with pytest.raises(ApiError, match=f"the leader, {old.addr}, does not have this feature: update it"):
+                new.client.post(path, body)
+        with pytest.raises(ApiError, match="no volumes until all managers run"):
+            new.client.get(f"{VOLUMES}/data")
+        assert new.client.get(VOLUMES) == new.client.get(TARGETS) == []
+        # Secrets and networks still use the RPCs that the older leader has.
+        add_secret(new)
+        new.client.post("/networks/create", {"Name": "back", "Driver": "overlay"})
+        new.client.delete("/secrets/keys")
+        new.client.delete("/networks/back")

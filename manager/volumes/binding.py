@@ -24,6 +24,8 @@ from manager.store.level import level_of
 from manager.tasks import is_live, is_wanted, must_leave, replicas_of
 from manager.volumes.mounts import Mounted, has_named_volumes, mounted_by
 
+_SLOT_DIGITS = 6
+
 
 class Binding(NamedTuple):
     """A volume on whose home a slot's task must run."""
@@ -132,21 +134,30 @@ def slots_using(view: View, name: str) -> Iterator[tuple[Service, int, Mounted]]
 
     If all slots of a service mount the volume, the slot is 1.
     """
-    plain, templated = view.find(Service, "volume", name), view.find(Service, "volume", TEMPLATED)
-    for service in sorted({item.id: item for item in (*plain, *templated)}.values(), key=lambda item: item.spec.name):
-        first = mounted_by(service, 1)
-        slots = [1]
-        if any(mounted.is_per_slot for mounted in first):
-            volume = view.named(Volume, name)
-            is_known = volume is not None and volume.service_name == service.spec.name
-            slots += [volume.slot] if volume is not None and is_known else range(2, size_of(service) + 1)
-        for slot in slots:
+    templated = {service.id: service for service in view.find(Service, "volume", TEMPLATED)}
+    services = {service.id: service for service in view.find(Service, "volume", name)} | templated
+    slots = _likely_slots(view, name) if templated else []
+    for service in sorted(services.values(), key=lambda service: service.spec.name):
+        for slot in slots if service.id in templated else (1,):
             mounted = next((mounted for mounted in mounted_by(service, slot) if mounted.name == name), None)
-            if mounted is None:
-                continue
-            if not mounted.is_per_slot or slot <= size_of(service):
-                yield service, slot, mounted
-            break
+            if mounted is not None:
+                if not mounted.is_per_slot or slot <= size_of(service):
+                    yield service, slot, mounted
+                break
+
+
+def _likely_slots(view: View, name: str) -> list[int]:
+    """Return the slots for which a template may give this name. Trying all slots would be slow for large services."""
+    volume = view.named(Volume, name)
+    numbers = {
+        int(name[start:end])
+        for start in range(len(name))
+        for end in range(start + 1, min(start + _SLOT_DIGITS, len(name)) + 1)
+        if name[start:end].isdecimal()
+    }
+    # The tasks of jobs number their slots from 0.
+    slots = {1, *numbers, *(number + 1 for number in numbers), volume.slot if volume is not None else 1}
+    return sorted(slots - {0})
 
 
 def users_of(view: View, name: str) -> list[Service]:

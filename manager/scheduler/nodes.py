@@ -74,10 +74,6 @@ class Nodes:
         found = list(islice(suitable, wanted))
         return found if len(found) == wanted else []
 
-    @property
-    def has_changes(self) -> bool:
-        return bool(self._changed)
-
     def drain_changes(self) -> "Changes":
         changes = Changes(self._changed, self._pools)
         self._changed = set()

@@ -159,15 +159,21 @@ class Scheduler:
         Tasks with mounts come first, because other tasks could take the room on their only node.
         """
         while True:
-            if self._bound.waiting and self._nodes.has_changes:
-                self._bound.wake()
+            if self._bound.waiting:
+                self._wake()
             while self._bound.due:
                 yield self._bound.due.pop()
             yield from self._queue.due()
-            changes = self._nodes.drain_changes()
-            if not changes and not self._bound.due:
+            if not self._wake() and not self._bound.due:
                 return
+
+    def _wake(self) -> bool:
+        """Let waiting tasks try the nodes that have changed. Return whether any has."""
+        changes = self._nodes.drain_changes()
+        if changes:
             self._queue.wake(changes)
+            self._bound.wake()
+        return bool(changes)
 
     def _next_wake_up(self, now: int) -> int | None:
         """Return the time (ns) of the next step that is necessary even without an event."""

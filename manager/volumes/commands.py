@@ -11,6 +11,7 @@ from core.model import (
     BackupTarget,
     BackupTargetSpec,
     CopyKind,
+    LocalState,
     Node,
     NodeState,
     Volume,
@@ -135,7 +136,9 @@ def _origin(node: Node, volume: Volume, copy_id: str) -> str:
     local = node.volumes.named(name)
     if local is not None and local.options:
         raise FailedPrecondition(f"volume {name} on {host} has a driver or driver options, so it cannot be bound")
-    if local is not None and not local.state:
+    if local is not None and local.state is LocalState.MISSING:
+        return ""  # the user may have created and filled the volume again; the node does not report that
+    if local is not None and local.state is LocalState.PRESENT:
         if local.volume_id == volume.id and local.generation < volume.generation:
             raise FailedPrecondition(f"{host} is setting its copy of {name} aside: try again in a moment")
         return ""

@@ -25,6 +25,7 @@ from core.volumes import PLACEMENT, options_digest
 from manager.control import nodes
 from manager.control.counts import count_tasks
 from manager.control.validation import validate_service_spec
+from manager.scheduler.scheduler import MAX_TASKS
 from manager.volumes import problems
 from tests.support.volume_cluster import VolumeCluster, mount, using
 
@@ -342,3 +343,19 @@ def test_volume_that_is_bound_again_stays_where_its_task_runs(cluster):
     task = cluster.only_task(db)
     cluster.update(db.id, using(placement=on("b")))
     assert (cluster.only_task(db).id, cluster.volume().node_id, cluster.volume().left.hostname) == (task.id, "b", "a")
+
+
+def test_volume_that_was_filled_again_by_hand_can_be_adopted(cluster):
+    db = cluster.deploy(using())
+    home = cluster.volume().node_id
+    lose_volume(cluster, db, LocalState.MISSING)
+    cluster.command(VolumeAction.ADOPT, node=home)
+    assert (cluster.only_task(db).node_id, cluster.volume().has_data, cluster.volume().origin) == (home, True, "")
+
+
+def test_more_waiting_tasks_than_one_step_handles_come_to_rest(cluster):
+    db = cluster.create(using(mount("data-{{.Task.Slot}}"), replicas=MAX_TASKS + 10, placement=on("a")))
+    cluster.report_all_running(db.id)
+    cluster.set_availability("a", Availability.DRAIN)
+    cluster.set_state("b", NodeState.DOWN)
+    assert all("which is drained" in task.status.err for task in cluster.live(db.id))

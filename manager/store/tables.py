@@ -121,15 +121,16 @@ class Tables:
 
     def _reindex(self, kind: Kind, old: StoreObject | None, new: StoreObject | None) -> None:
         for name, keys_of in STORED[kind].indexes.items():
-            index = self._indexes[kind, name]
-            if old is not None:
-                for key in set(keys_of(old)):
-                    del index[key][old.id]
-                    if not index[key]:
-                        del index[key]
-            if new is not None:
-                for key in keys_of(new):
-                    index.setdefault(key, {})[new.id] = None
+            before, after = keys_of(old) if old is not None else (), keys_of(new) if new is not None else ()
+            if before == after:
+                continue
+            index, item_id = self._indexes[kind, name], cast(StoreObject, new or old).id
+            for key in set(before):
+                del index[key][item_id]
+                if not index[key]:
+                    del index[key]
+            for key in after:
+                index.setdefault(key, {})[item_id] = None
 
     def _put_task(self, task: Task, old: Any) -> None:
         if task.node_id:

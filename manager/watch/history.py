@@ -1,16 +1,19 @@
 """Keeps the last changes of the store, so that watchers can resume after an interruption."""
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from dataclasses import fields
+from functools import cache
 from heapq import merge
 from itertools import groupby, takewhile
+from operator import attrgetter
+from typing import Any, cast
 
 from core.codec import encode
 from core.errors import FailedPrecondition
 from core.model import StoreObject, Task, TaskSpec
 from core.records import dataclass
 from manager.store import STORED, Commit, Event, EventKind, Kind
-from manager.store.stamp import changed
 from manager.watch.selector import ALL_KINDS
 
 KEPT = 8192
@@ -147,9 +150,18 @@ def _watched(event: Event) -> Event | None:
     if watched is None:
         return event
     new, old = watched(event.object), event.old and watched(event.old)
+    if new is event.object and old is event.old:
+        return event
     is_hidden = event.kind is EventKind.UPDATE and _is_same(new, old) and not _is_same(event.object, event.old)
     return None if is_hidden else Event(event.kind, new, old)
 
 
 def _is_same(new: StoreObject, old: StoreObject | None) -> bool:
-    return old is not None and changed(new, meta=old.meta) == old
+    """Return whether two versions of an object differ at most in `meta`."""
+    values = _values(cast(Any, type(new)))
+    return values(new) == values(old)
+
+
+@cache
+def _values(kind: Any) -> Callable[[Any], object]:
+    return attrgetter(*(field.name for field in fields(kind) if field.name != "meta"))

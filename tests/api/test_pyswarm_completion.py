@@ -17,6 +17,8 @@ COMPLETED = {
     "service rm w\t": "service rm web",
     "exec -it w\tsh": "exec -it web sh",
     "stack rollback sh\t": "stack rollback shop",
+    "volume move sh\t--to v\t": "volume move shop_data --to vm",
+    "volume update --placement pi\t": "volume update --placement pin",
     "node ps v\t": "node ps vm",
     "node update --role=wor\t": "node update --role=worker",
     "service create --restart-c\t": "service create --restart-condition",
@@ -47,7 +49,7 @@ async def folder(session, node, engine, socket_path, tmp_path):
     await pyswarm("init")
     await node.cluster.run("web")
     stack = ("stack", "deploy", "--detach", "--resolve-image=never", "-c", "-", "shop")
-    await pyswarm(*stack, stdin="services: {api: {image: nginx}}")
+    await pyswarm(*stack, stdin="services: {api: {image: nginx, volumes: ['data:/d']}}\nvolumes: {data: }")
     engine.answers = {"/containers/json": [{"Names": ["/db"]}, {"Names": ["/cache"]}]}
     await pyswarm("secret", "create", "db-pass", "-", stdin="x")
     await pyswarm("config", "create", "settings", "-", stdin="x")

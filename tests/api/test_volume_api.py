@@ -333,6 +333,14 @@ async def test_swarm_spec_has_the_default_placement(api: Api):
     assert await update() == await update(VolumePlacement="") == await update(400, VolumePlacement="stay") == "move"
 
 
+async def test_new_cluster_gets_the_requested_placement(session: aiohttp.ClientSession):
+    api = Api(session, None)
+    refusal = await api.post("/swarm/init", {"Spec": {"VolumePlacement": "stay"}}, 400)
+    assert refusal == "invalid Spec.VolumePlacement 'stay': use pin, move, prefer or any"
+    await api.post("/swarm/init", {"Spec": {"VolumePlacement": "any"}})
+    assert (await api.get("/swarm"))["Spec"]["VolumePlacement"] == "any"
+
+
 async def test_node_description_has_the_version_if_it_is_known(api: Api):
     assert (await api.get("/nodes/w1"))["Description"]["PyswarmVersion"] == "0.3.0"
     await api.change(api.node("w1"), description=replace(api.node("w1").description, version=""))

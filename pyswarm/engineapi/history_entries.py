@@ -23,9 +23,10 @@ _MAX_TASKS = 6
 
 
 class Place(NamedTuple):
-    """The task that an event concerns."""
+    """The task that an event concerns, or the volume whose backup has failed."""
 
     task_id: str
+    """Empty for a volume."""
     slot: str
     """Such as `web.1`. A task and the tasks that replace it have the same slot."""
     shown: str

@@ -1,14 +1,19 @@
-"""Describes what happened to a service, in order: its changes, its tasks, and the nodes of its tasks."""
+"""Describes what happened to a service, in order: its changes, its tasks, their nodes and their volumes."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from core.model import Availability, Node, NodeState, Service, Task, TaskState, TaskStatus
+from core.clock import SECOND
+from core.model import Availability, DataLeft, MountType, Node, NodeState, Service, Task, TaskState, TaskStatus, Volume
 from manager.store import Event, EventKind
 from manager.tasks import is_wanted
-from manager.watch import Changes
+from manager.watch import NEVER, Changes
 from pyswarm.engineapi.history_entries import ENDS, STARTED, STOPPED, Entry, Occurrence, Place, grouped
 from pyswarm.engineapi.service_changes import Step, created, removed, steps
+from pyswarm.engineapi.volume_changes import failed_runs, left_step, stop_reason, volume_steps
+
+_REPLACED_WITHIN = 5 * SECOND
+"""If a task with volumes is not stopped within this time (ns) after its node went down, it waits for the node."""
 
 
 class Stored(NamedTuple):
@@ -18,6 +23,7 @@ class Stored(NamedTuple):
     """None if the service was removed."""
     tasks: Sequence[Task]
     nodes: Sequence[Node]
+    volumes: Sequence[Volume]
     network_names: Mapping[str, str]
     """Maps the networks' ids to their names."""
 
@@ -25,14 +31,15 @@ class Stored(NamedTuple):
 def history(service_id: str, changes: Sequence[Changes], stored: Stored, since: int) -> list[Entry]:
     """Return what happened since the time `since` (ns).
 
-    `changes` are the latest changes of the service, its tasks and all nodes. For tasks that are not in
-    `changes`, use the times in `stored`.
+    `changes` are the latest changes of the service, its tasks, all nodes and all volumes. For tasks and volumes
+    that are not in `changes`, use the times in `stored`.
     """
     past = _Past(service_id, changes, stored)
     for at, task, step in sorted(_of_stored(changes, stored, since), key=lambda item: item[0]):
         past.add(at, step, task)
     for entry in changes:
-        for event in entry.events:
+        # A change of a volume is the cause of the other changes in its entry.
+        for event in sorted(entry.events, key=lambda event: not isinstance(event.object, Volume)):
             past.take(entry.at, event)
     return grouped(past.occurrences)
 
@@ -49,6 +56,13 @@ class _Past:
         self._hosts = {node.id: _host_of(node) for node in stored.nodes}
         self._used = {task.node_id for task in stored.tasks}
         """Ids of the nodes that had a task of the service."""
+        self._claimants = {task.id: task for task in stored.tasks if task.volumes}
+        """The tasks with bound volumes."""
+        self._claimed = {claim.name for task in stored.tasks for claim in task.volumes}
+        """The names of the volumes that a task of the service has used."""
+        self._volumes: dict[str, Volume] = {}
+        """The volumes that have changed, by name."""
+        self._stopped_at = _stop_times(changes)
         for event in reversed([event for entry in changes for event in entry.events]):
             self._undo(event)
 
@@ -65,12 +79,22 @@ class _Past:
                 self._service = event.old if isinstance(event.old, Service) else None
             case Task() as task:
                 self._used.add(task.node_id)
+                self._claimed.update(claim.name for claim in task.volumes)
+                self._put_task(task.id, event.old if isinstance(event.old, Task) else None)
+
+    def _put_task(self, task_id: str, task: Task | None) -> None:
+        if task is not None and task.volumes:
+            self._claimants[task_id] = task
+        else:
+            self._claimants.pop(task_id, None)
 
     def take(self, at: int, event: Event) -> None:
         match event.object:
             case Node() as node:
                 for step in _node_steps(event, node) if node.id in self._used else ():
                     self.add(at, step)
+                if isinstance(event.old, Node) and _goes_down(event.old, node):
+                    self._add_waiting(at, node)
                 if event.kind is EventKind.DELETE:
                     self._nodes.pop(node.id, None)
                 else:
@@ -82,6 +106,31 @@ class _Past:
             case Task() as task if event.kind is not EventKind.DELETE:
                 for step in self._task_steps(event.old if isinstance(event.old, Task) else Task(), task):
                     self.add(at, step, task)
+                self._put_task(task.id, task)
+            case Task() as task:
+                self._put_task(task.id, None)
+            case Volume() as volume if self._uses(volume.spec.name):
+                old = event.old if isinstance(event.old, Volume) else None
+                for step in volume_steps(old, None if event.kind is EventKind.DELETE else volume, self._hosts):
+                    self.add(at, step)
+                for step in failed_runs(old or volume, volume):
+                    self.occurrences.append(Occurrence(at, step, Place("", volume.spec.name, volume.spec.name)))
+                self._volumes[volume.spec.name] = volume
+
+    def _uses(self, name: str) -> bool:
+        """Return whether the service exists and uses the volume `name`."""
+        if self._service is None:
+            return False
+        mounts = self._service.spec.task.container.mounts
+        return name in self._claimed or any(item.type is MountType.VOLUME and item.source == name for item in mounts)
+
+    def _add_waiting(self, at: int, node: Node) -> None:
+        """Add the tasks that stay with their volumes on a node that has gone down."""
+        for task in self._claimants.values():
+            is_replaced = self._stopped_at.get(task.id, NEVER) <= at + _REPLACED_WITHIN
+            if task.node_id == node.id and is_wanted(task) and not is_replaced:
+                names = ", ".join(claim.name for claim in task.volumes)
+                self.add(at, Step("waiting", f"the node is down, and has the data of {names}"), task)
 
     def add(self, at: int, step: Step, task: Task | None = None) -> None:
         self.occurrences.append(Occurrence(at, step, None if task is None else self._place(task)))
@@ -117,6 +166,9 @@ class _Past:
             return "the node was removed"
         if node is not None and node.status.state is NodeState.DOWN:
             return "the node is down"
+        for claim in task.volumes:
+            if claim.name in self._volumes and (reason := stop_reason(self._volumes[claim.name])):
+                return reason
         if node is not None and node.spec.availability is Availability.DRAIN:
             return "the node is drained"
         if task.spec_version != service.spec_version and task.spec != service.spec.task:
@@ -126,9 +178,25 @@ class _Past:
         return "fewer tasks are wanted" if task.desired_state is TaskState.REMOVE else ""
 
 
-def _of_stored(changes: Sequence[Changes], stored: Stored, since: int) -> Iterator[tuple[int, Task, Step]]:
-    """Yield the start and the end of each stored task that is not in `changes`."""
+def _stop_times(changes: Sequence[Changes]) -> dict[str, int]:
+    """Return when the managers stopped each task."""
+    return {
+        event.object.id: entry.at
+        for entry in changes
+        for event in entry.events
+        if isinstance(event.object, Task) and isinstance(event.old, Task)
+        if is_wanted(event.old) and not is_wanted(event.object)
+    }
+
+
+def _of_stored(changes: Sequence[Changes], stored: Stored, since: int) -> Iterator[tuple[int, Task | None, Step]]:
+    """Yield the starts and ends of stored tasks, and the starts without data, that are not in `changes`."""
     seen = {event.object.id for entry in changes for event in entry.events}
+    claimed = {claim.volume_id for task in stored.tasks for claim in task.volumes}
+    known = {left for entry in changes for event in entry.events if (left := _new_left(event)) is not None}
+    for volume in stored.volumes:
+        if volume.id in claimed and volume.left is not None and volume.left.at >= since and volume.left not in known:
+            yield volume.left.at, None, left_step(volume, volume.left)
     for task in stored.tasks:
         if task.id in seen:
             continue
@@ -137,6 +205,12 @@ def _of_stored(changes: Sequence[Changes], stored: Stored, since: int) -> Iterat
             yield status.started_at, task, Step(STARTED)
         if status.state in ENDS and status.timestamp >= since:
             yield status.timestamp, task, _end(status)
+
+
+def _new_left(event: Event) -> DataLeft | None:
+    """Return the record of a start without data, if the event has added one."""
+    before = event.old.left if isinstance(event.old, Volume) else None
+    return event.object.left if isinstance(event.object, Volume) and event.object.left != before else None
 
 
 def _end(status: TaskStatus) -> Step:
@@ -150,12 +224,16 @@ def _node_steps(event: Event, node: Node) -> Iterator[Step]:
     if not isinstance(event.old, Node) or event.kind is EventKind.DELETE:
         return
     before, now = event.old.status.state, node.status.state
-    if now is NodeState.DOWN and before is not NodeState.DOWN:
+    if _goes_down(event.old, node):
         yield Step("node", ": ".join(filter(None, (f"{host} is down", node.status.message))))
     if before is NodeState.DOWN and now is NodeState.READY:
         yield Step("node", f"{host} is ready again")
     if node.spec.availability is not event.old.spec.availability:
         yield Step("node", f"the availability of {host} is now {node.spec.availability.name.lower()}")
+
+
+def _goes_down(old: Node, new: Node) -> bool:
+    return new.status.state is NodeState.DOWN and old.status.state is not NodeState.DOWN
 
 
 def _host_of(node: Node) -> str:

@@ -15,7 +15,7 @@ from pyswarm.cli.template import dump_json
 from pyswarm.cli.words import seconds_of
 
 
-@command("history", "Show what happened to a service: changes, failed tasks, lost nodes.")
+@command("history", "Show what happened to a service: changes, failed tasks, lost nodes, volumes.")
 @service_argument
 @click.option("--since", default="1h", show_default=True, help="Begin at a time (2013-01-02T13:23:37Z) or age (42m).")
 @explain_format_option

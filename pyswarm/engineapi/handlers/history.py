@@ -6,7 +6,7 @@ from aiohttp import web
 
 from core.clock import SECOND
 from core.errors import NotFound
-from core.model import Node, Service, Task
+from core.model import Network, Node, Service, Task, Volume
 from manager.control.api import ControlApi
 from manager.watch import Selector
 from pyswarm.engineapi.answer import answer
@@ -35,13 +35,14 @@ async def _history(cluster: ControlApi, ref: str, since: int, now: int) -> Json:
     selectors = [
         Selector(kinds=frozenset({Service}), id=service_id),
         Selector(kinds=frozenset({Task}), service_id=service_id),
-        Selector(kinds=frozenset({Node})),
+        Selector(kinds=frozenset({Node, Volume})),
     ]
     changes, _ = await ask(cluster.past(selectors, since))
     tasks = await ask(cluster.list_tasks({"service": [service_id]})) if service is not None else []
-    names = {network.id: network.spec.name for network in await ask(cluster.list_networks({}))}
+    names = {network.id: network.spec.name for network in await ask(cluster.list_objects(Network, {}))}
     names |= {network_id(name): name for name in NODE_NETWORKS}
-    stored = Stored(service, tasks, await ask(cluster.list_nodes({})), names)
+    nodes, volumes = await ask(cluster.list_nodes({})), await ask(cluster.list_objects(Volume, {}))
+    stored = Stored(service, tasks, nodes, volumes, names)
     complete_since = min(await cluster.complete_since(selectors), now)
     return {
         **omit_zero(CompleteSince=complete_since > since and show_time(complete_since)),
@@ -68,5 +69,5 @@ def _show(entry: Entry) -> Json:
         "LastTime": show_time(entry.last_at),
         "Event": entry.step.event,
         "Details": entry.details,
-        **omit_zero(Tasks=[place.task_id for place in entry.places]),
+        **omit_zero(Tasks=[place.task_id for place in entry.places if place.task_id]),
     }

@@ -59,3 +59,43 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "node {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory"
+
+      - alert: SwarmVolumeHomeUnavailable
+        expr: min by (volume) (swarm_volume_home_up) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the node with the data of {{ $labels.volume }} is unavailable; see `pyswarm volume inspect {{ $labels.volume }}`"
+
+      - alert: SwarmVolumeMissing
+        expr: max by (volume, home) (swarm_volume_missing) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the volume {{ $labels.volume }} is missing on {{ $labels.home }}; see `pyswarm volume inspect {{ $labels.volume }}`"
+
+      - alert: SwarmVolumeStartedWithoutData
+        expr: max by (volume, home) (swarm_volume_started_without_data) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "a task has started on {{ $labels.home }} without the data of {{ $labels.volume }}; `pyswarm volume inspect {{ $labels.volume }}` shows where it is"
+
+      - alert: SwarmVolumeBackupFailed
+        expr: max by (volume) (swarm_volume_backup_failures) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "the last backup of {{ $labels.volume }} has failed; `pyswarm volume inspect {{ $labels.volume }}` shows why"
+
+      - alert: SwarmVolumeBackupOverdue
+        expr: max by (volume) (swarm_volume_backup_overdue) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the backup of {{ $labels.volume }} is overdue; see `pyswarm volume inspect {{ $labels.volume }}`"
+
+      - alert: SwarmVolumeStandbyTooOld
+        expr: max by (volume) (swarm_volume_standby_overdue) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the standby copy of {{ $labels.volume }} is too old; see `pyswarm volume inspect {{ $labels.volume }}`"

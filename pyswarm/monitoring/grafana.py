@@ -100,6 +100,15 @@ PANELS: Sequence[Panel] = (
         ],
         maximum=1,
     ),
+    Panel("Size of volumes", "bytes", [("max by (volume) (swarm_volume_size_bytes)", "{{volume}}")]),
+    Panel(
+        "Age of backups and standby copies",
+        "s",
+        [
+            (f"time() - max by (volume) (swarm_volume_{kind}_data_timestamp_seconds > 0)", f"{{{{volume}}}} {kind}")
+            for kind in ("backup", "standby")
+        ],
+    ),
 )
 
 

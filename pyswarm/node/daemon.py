@@ -26,7 +26,13 @@ _NICENESS = -10
 
 _LOAD_DELAY = 60.0
 """In seconds."""
-_LATE_MODULES = ("manager.manager", "pyswarm.node.founding", "pyswarm.node.recovery", *handler_modules())
+_LATE_MODULES = (
+    "manager.manager",
+    "pyswarm.node.founding",
+    "pyswarm.node.recovery",
+    "pyswarm.node.volume_metrics",
+    *handler_modules(),
+)
 
 log = logs.logger("node")
 

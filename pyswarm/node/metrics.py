@@ -136,3 +136,6 @@ class _NodeCollector(Collector):
         for task_state, count in Counter(task.status.state for task in manager.store.tasks()).items():
             tasks.add_metric([task_state.name.lower()], count)
         yield tasks
+        from pyswarm.node.volume_metrics import volume_metrics
+
+        yield from volume_metrics(manager.store, time.time_ns())

@@ -7,6 +7,24 @@ import sys
 
 import yaml
 
+VOLUME_GAUGES = [
+    ("home_up", 1, 0),
+    ("missing", 0, 1),
+    ("started_without_data", 0, 1),
+    ("backup_failures", 0, 2),
+    ("backup_overdue", 0, 1),
+    ("standby_overdue", 0, 1),
+]
+"""Each metric with a good and a bad value."""
+INSPECT = "`pyswarm volume inspect db`"
+VOLUME_ALERTS = {
+    "SwarmVolumeHomeUnavailable": f"the node with the data of db is unavailable; see {INSPECT}",
+    "SwarmVolumeMissing": f"the volume db is missing on w1; see {INSPECT}",
+    "SwarmVolumeStartedWithoutData": f"a task has started on w1 without the data of db; {INSPECT} shows where it is",
+    "SwarmVolumeBackupFailed": f"the last backup of db has failed; {INSPECT} shows why",
+    "SwarmVolumeBackupOverdue": f"the backup of db is overdue; see {INSPECT}",
+    "SwarmVolumeStandbyTooOld": f"the standby copy of db is too old; see {INSPECT}",
+}
 SERIES = {
     'swarm_manager_nodes{state="down",instance="m1"}': "0x10 1x60",
     'container_memory_working_set_bytes{name="full"}': "95x70",
@@ -16,6 +34,12 @@ SERIES = {
     'swarm_agent_early_task_ends_total{service_name="loop",instance="m1"}': "0+0.3x70",
     'swarm_agent_early_task_ends_total{service_name="loop",instance="w1"}': "0+0.3x70",
     'swarm_agent_early_task_ends_total{service_name="once",instance="m1"}': "0x30 50x40",
+    **{
+        f'swarm_volume_{metric}{{volume="{volume}",home="w1",instance="{manager}"}}': values
+        for manager in ("m1", "m2")
+        for metric, good, bad in VOLUME_GAUGES
+        for volume, values in (("fine", f"{good}x70"), ("db", f"{good}x10 {bad}x60"))
+    },
 }
 EXPECTED = {
     (5, "SwarmNodeDown"): [],
@@ -25,6 +49,8 @@ EXPECTED = {
         (minute, "SwarmServiceRestarts"): ["tasks of loop end again and again; see `pyswarm service ps`"]
         for minute in (40, 45, 46, 47, 60)
     },
+    **{(5, name): [] for name in VOLUME_ALERTS},
+    **{(20, name): [text] for name, text in VOLUME_ALERTS.items()},
 }
 SERVICE = "container_label_com_docker_swarm_service_name"
 
@@ -63,6 +89,15 @@ def test_panels_of_services_leave_out_whole_nodes(tmp_path):
     check(tmp_path, series, promql_expr_test=cases)
 
 
+def test_panel_shows_the_age_only_of_backups_that_exist(tmp_path):
+    (panel,) = (item for item in json.loads(printed("grafana"))["panels"] if item["title"].startswith("Age of backups"))
+    metric = "swarm_volume_backup_data_timestamp_seconds"
+    series = {f'{metric}{{volume="db"}}': "60x10", f'{metric}{{volume="new"}}': "0x10"}
+    ages = [{"labels": '{volume="db"}', "value": 540}]
+    case = {"expr": panel["targets"][0]["expr"], "eval_time": "10m", "exp_samples": ages}
+    check(tmp_path, series, promql_expr_test=[case])
+
+
 def test_alerts_fire_only_for_what_is_wrong(tmp_path):
     rules = printed("alerts")
     (tmp_path / "alerts.yml").write_text(rules)
@@ -70,6 +105,7 @@ def test_alerts_fire_only_for_what_is_wrong(tmp_path):
     own = {
         "SwarmTaskNearMemoryLimit": {"name": "full"},
         "SwarmServiceRestarts": {"service_name": "loop"},
+        **{name: {"volume": "db"} | ({"home": "w1"} if "w1" in text else {}) for name, text in VOLUME_ALERTS.items()},
     }
     cases = [
         {

@@ -66,6 +66,7 @@ async def test_manager_exports_metrics_of_the_cluster() -> None:
         services=lambda: [Service(id="s")],
         secrets=lambda: [Secret(id="s")],
         configs=list,
+        all=lambda kind: [],
         nodes=lambda: [Node(id=str(n), status=NodeStatus(state=NodeState.READY)) for n in range(3)],
         tasks=lambda: [Task(id=str(n), status=TaskStatus(state=TaskState.RUNNING)) for n in range(2)],
     )

@@ -1,0 +1,61 @@
+"""The metrics of the cluster's volumes, which each manager exports."""
+
+from collections.abc import Iterator
+
+from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.metrics_core import Metric
+
+from core.clock import SECOND
+from core.model import NodeState, Volume
+from core.volumes import Policy, settings_of
+from manager.store import View
+from manager.volumes.binding import policy_of
+from manager.volumes.homes import OTHER_COPY, is_missing, report_of
+from manager.volumes.runs import is_overdue
+
+_OF_RUNS = {
+    "data_timestamp_seconds": "Time of the data in the newest complete {}; 0 if there is none",
+    "interval_seconds": "Interval of the volume's {}",
+    "failures": "How often in a row the {} has failed",
+    "overdue": "Whether the {} is overdue",
+}
+_HELP = {
+    "home_up": "Whether the node with the volume's data is ready",
+    "missing": "Whether the volume's home has lost the data",
+    "size_bytes": "Size of the volume",
+    "started_without_data": "Whether a task has started with an empty volume while the data is on another node",
+    "transfer_active": "Whether the volume is being moved or restored",
+    **{f"backup_{name}": text.format("backup") for name, text in _OF_RUNS.items()},
+    **{f"standby_{name}": text.format("standby copy") for name, text in _OF_RUNS.items()},
+}
+
+
+def volume_metrics(view: View, now: int) -> Iterator[Metric]:
+    """Yield the metrics of all bound volumes at the time `now` (ns)."""
+    families: dict[str, GaugeMetricFamily] = {}
+    for volume in view.all(Volume):
+        if volume.removed or policy_of(view, volume.labels) is Policy.ANY:
+            continue
+        for name, value in _values(view, volume, now):
+            if name not in families:
+                families[name] = GaugeMetricFamily(f"swarm_volume_{name}", _HELP[name], labels=["volume", "home"])
+            families[name].add_metric([volume.spec.name, volume.hostname if volume.node_id else ""], value)
+    yield from families.values()
+
+
+def _values(view: View, volume: Volume, now: int) -> Iterator[tuple[str, float]]:
+    home = view.node(volume.node_id)
+    if volume.has_data:
+        yield "home_up", home is not None and home.status.state is NodeState.READY
+    yield "missing", is_missing(view, volume)
+    if (local := report_of(view, volume)) is not None:
+        yield "size_bytes", local.size
+    yield "started_without_data", volume.left is not None and volume.left.reason != OTHER_COPY
+    yield "transfer_active", volume.transfer is not None and volume.transfer.is_active
+    settings = settings_of(volume.labels)
+    for kind, plan, runs in (("backup", settings.backup, volume.backup), ("standby", settings.standby, volume.standby)):
+        if plan is not None:
+            yield f"{kind}_data_timestamp_seconds", runs.data_at / SECOND
+            yield f"{kind}_interval_seconds", plan.every / SECOND
+            yield f"{kind}_failures", runs.failures
+            yield f"{kind}_overdue", is_overdue(runs, plan.every, now)

@@ -4,21 +4,26 @@ import re
 import shlex
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
-from core.words import agreeing
+from core.volumes import Policy, Sharing, settings_of
+from core.words import agreeing, shortened
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.buttons import digest, fingerprint
+from pyswarm.dashboard.views.reasons import with_commands
 from pyswarm.dashboard.views.settings import difference
 from pyswarm.dashboard.views.tasks import counts_of, is_wanted, node_name
 from pyswarm.dashboard.views.trouble import explanation_of
+from pyswarm.dashboard.views.volume_table import volumes_of, volumes_on
 
 _IMAGE = re.compile(r"[a-zA-Z0-9][\w.:/@-]{0,999}", re.ASCII)
 _MAX_DIGITS = 7
 _MAX_EXPLAINED = 20
 _MAX_NAMED = 5
 """The plan for draining a node names at most this many of the services that no other node can run."""
+_MAX_NAMES = 200
+"""The maximum length of a list of volumes, in bytes."""
 _DETACH = ("--detach",)
 
 
@@ -32,16 +37,21 @@ class Plan:
     """Whether tasks may stop without a replacement."""
     flags: Sequence[str] = ()
     """Further arguments, which the page does not show, such as `--detach`."""
+    notes: Sequence[str] = ()
+    """What happens to volumes."""
 
     def show(self) -> Json:
-        return {"command": shlex.join(["pyswarm", *self.command]), "effect": self.effect, "risky": self.is_risky}
+        shown = {"command": shlex.join(["pyswarm", *self.command]), "effect": self.effect, "risky": self.is_risky}
+        return shown | ({"notes": [with_commands(note) for note in self.notes]} if self.notes else {})
 
 
 def reads_for_plan(cluster: Cluster, request: Json) -> list[str]:
     """Return the paths of API calls whose answers `plan` needs."""
     if request.get("action") != "drain":
         return []
-    return [explanation_of(service_id) for service_id in list(_tasks_on(cluster, request.get("id")))[:_MAX_EXPLAINED]]
+    node_id = str(request.get("id"))
+    explanations = [explanation_of(service_id) for service_id in list(_tasks_on(cluster, node_id))[:_MAX_EXPLAINED]]
+    return [*explanations, *([_drain_of(node_id)] if volumes_on(cluster, node_id) else [])]
 
 
 def plan(cluster: Cluster, request: Json) -> Plan:
@@ -137,7 +147,29 @@ def _drain(cluster: Cluster, node: Json, value: str) -> Plan:
     if unchecked:
         services = f"{unchecked} {agreeing(unchecked, 'service')}"
         effect += f" For {services}, it was not checked whether another node is suitable."
-    return _availability(cluster, node, "drain", effect, is_risky=bool(stuck or unchecked))
+    drain = _availability(cluster, node, "drain", effect, is_risky=bool(stuck or unchecked))
+    return _with_volumes(cluster, node, drain, moves_volumes=bool(value))
+
+
+def _with_volumes(cluster: Cluster, node: Json, drain: Plan, moves_volumes: bool) -> Plan:
+    """Return the plan for a drain with its effect on the node's volumes."""
+    volumes = [volume for volume in volumes_on(cluster, node["ID"]) if volume["Placement"] != Policy.ANY]
+    if not volumes:
+        return drain
+    if moves_volumes:
+        names = shortened(", ".join(sorted(volume["Name"] for volume in volumes)), _MAX_NAMES)
+        note = f"Moves {names} to other nodes. Tasks keep running until most of their data is copied."
+        *command, reference = drain.command
+        return replace(drain, command=(*command, "--move-volumes", reference), flags=_DETACH, notes=[note])
+    answer = cluster.answers.get(_drain_of(node["ID"]))
+    notes = answer["Drain"] if answer else ["It was not checked what happens to the node's volumes."]
+    has_users = any(volume["Services"] and volume["Placement"] != Policy.MOVE for volume in volumes)
+    return replace(drain, is_risky=drain.is_risky or has_users, notes=notes)
+
+
+def _drain_of(node_id: str) -> str:
+    """Return the path of the API's call that describes what a drain means for volumes."""
+    return f"/pyswarm/nodes/{node_id}/volumes"
 
 
 def _activate(cluster: Cluster, node: Json, value: str) -> Plan:
@@ -168,11 +200,19 @@ def _replacement(cluster: Cluster, service: Json) -> str:
     config, counts = service["Spec"].get("UpdateConfig") or {}, counts_of(cluster, service)
     at_once = config.get("Parallelism", 1)
     pace = f"{at_once} at a time" if at_once else "all at once"
-    order = ", each new one before the old one stops" if config.get("Order") == "start-first" else ""
+    starts_first = config.get("Order") == "start-first" and not any(
+        map(_has_one_writer, volumes_of(cluster, [service]))
+    )
+    order = ", each new one before the old one stops" if starts_first else ""
     return f"Replaces {counts.desired} {agreeing(counts.desired, 'task')}, {pace}{order}."
 
 
-def _tasks_on(cluster: Cluster, node_id: Json) -> Counter[str]:
+def _has_one_writer(volume: Json) -> bool:
+    """Return whether the volume makes an update stop the old task first."""
+    return Policy(volume["Placement"]).waits and settings_of(volume["Labels"]).sharing is Sharing.ONE
+
+
+def _tasks_on(cluster: Cluster, node_id: str) -> Counter[str]:
     """Count the tasks on a node by the ID of their service."""
     tasks = (task for task in cluster.tasks.values() if task.get("NodeID") == node_id and is_wanted(task))
     return Counter(task["ServiceID"] for task in tasks)

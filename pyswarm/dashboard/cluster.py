@@ -14,6 +14,7 @@ class Cluster:
     services: dict[str, Json] = field(default_factory=dict)
     nodes: dict[str, Json] = field(default_factory=dict)
     networks: dict[str, Json] = field(default_factory=dict)
+    volumes: dict[str, Json] = field(default_factory=dict)
     tasks: dict[str, Json] = field(default_factory=dict)
     tasks_of: dict[str, dict[str, Json]] = field(default_factory=dict)
     """The tasks of each service, by the service's ID."""

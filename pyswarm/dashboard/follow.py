@@ -10,6 +10,7 @@ from core.errors import InvalidArgument, PyswarmError
 from core.logs import logger
 from pyswarm.cli.client import path_to
 from pyswarm.cli.errors import DAEMON_PREFIX
+from pyswarm.cli.volume.words import is_active
 from pyswarm.dashboard.answers import Answers
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.daemon import Daemon
@@ -22,6 +23,8 @@ _RETRY_SECONDS = 1.0
 _LIST_SECONDS = 5.0
 """The lists are read again after this time even without a change, because some changes of a node's state cause no
 event."""
+_PROGRESS_SECONDS = 1.0
+"""Replaces `_LIST_SECONDS` while a volume is moved or restored, because its progress causes no event."""
 _USAGE_SECONDS = 5
 """Seconds between two measurements of services and nodes."""
 _LINGER_SECONDS = 30.0
@@ -31,6 +34,7 @@ _LISTS: dict[str, tuple[str, Json, str]] = {
     "services": ("/services", None, "ID"),
     "nodes": ("/nodes", None, "ID"),
     "networks": ("/networks", _SWARM, "Id"),
+    "volumes": ("/pyswarm/volumes", None, "ID"),
 }
 """Path, query and the field with the ID for each list of objects."""
 
@@ -168,8 +172,9 @@ class Follower:
                 await self._report_loss("lists", error)
             else:
                 self._report_success("lists")
+            has_progress = any(is_active(volume.get("Transfer")) for volume in self.cluster.volumes.values())
             with suppress(TimeoutError):
-                async with asyncio.timeout(_LIST_SECONDS):
+                async with asyncio.timeout(_PROGRESS_SECONDS if has_progress else _LIST_SECONDS):
                     await self._outdated.wait()
             await asyncio.sleep(_RETRY_SECONDS / 4)
 

@@ -1,5 +1,6 @@
-"""Services, nodes and tasks in the JSON of the API, for tests of the dashboard's views."""
+"""Services, nodes, tasks and volumes in the JSON of the API, for tests of the dashboard's views."""
 
+from collections.abc import Sequence
 from typing import Any
 
 from pyswarm.dashboard.cluster import Cluster
@@ -22,7 +23,15 @@ def service(name: str, replicas: int = 1, **fields: Json) -> Json:
 def node(name: str, state: str = "ready", **fields: Json) -> Json:
     spec = {"Role": "worker", "Availability": "active"}
     description = {"Hostname": name, "Resources": {"NanoCPUs": 4 * 10**9, "MemoryBytes": 8 << 30}}
-    return {"ID": f"id-{name}", "Spec": spec, "Description": description, "Status": {"State": state}, **fields}
+    status = {"State": state}
+    return {
+        "ID": f"id-{name}",
+        "UpdatedAt": JUST_NOW,
+        "Spec": spec,
+        "Description": description,
+        "Status": status,
+        **fields,
+    }
 
 
 def task(service_name: str, slot: int, state: str = "running", node_name: str = "w1", **fields: Json) -> Json:
@@ -39,9 +48,17 @@ def task(service_name: str, slot: int, state: str = "running", node_name: str = 
     }
 
 
-def cluster(services: list[Json], nodes: list[Json], tasks: list[Json]) -> Cluster:
+def volume(name: str, *services: str, node_name: str = "w1", **fields: Json) -> Json:
+    place = {"NodeID": f"id-{node_name}", "Hostname": node_name, "NodeState": "ready"}
+    state = {"Bound": True, "Size": 10 << 20, "Placement": "pin", "Labels": {}, "Removing": False}
+    lists = {"Services": list(services), "Problems": [], "Snapshots": [], "Copies": []}
+    return {"ID": f"id-{name}", "Name": name, **place, **state, **lists, **fields}
+
+
+def cluster(services: list[Json], nodes: list[Json], tasks: list[Json], volumes: Sequence[Json] = ()) -> Cluster:
     found = Cluster(
         services={item["ID"]: item for item in services}, nodes={item["ID"]: item for item in nodes}, is_complete=True
     )
+    found.volumes = {item["ID"]: item for item in volumes}
     found.put_tasks(tasks)
     return found

@@ -11,6 +11,7 @@ const AREAS = [
   ["nodes", "Nodes", "/nodes"],
   ["stacks", "Stacks", "/stacks"],
   ["networks", "Networks", "/networks"],
+  ["volumes", "Volumes", "/volumes"],
 ];
 const REDRAW = 5000;
 

@@ -1,6 +1,6 @@
 // The buttons that change the cluster. A dialog shows the equal command and its effect before it runs.
 
-import { command } from "./copy.js";
+import { command, withCommands } from "./copy.js";
 import { openDialog } from "./dialog.js";
 import { draw, h } from "./dom.js";
 import { post } from "./live.js";
@@ -83,6 +83,8 @@ class Change {
         { onsubmit: (event) => this.run(event) },
         field && h("label", {}, field.label, this.input()),
         h("p", {}, plan?.effect ?? ""),
+        plan?.notes &&
+          h("ul", { class: "notes" }, plan.notes.map(({ text, spans }) => h("li", {}, text ?? withCommands(spans)))),
         plan && command(plan.command),
         error && h("p", { class: "tone bad", role: "alert" }, error),
         h(
@@ -97,7 +99,7 @@ class Change {
 
   input() {
     const change = ({ target }) => {
-      this.value = target.value;
+      this.value = target.type === "checkbox" ? (target.checked ? "on" : "") : target.value;
       this.update();
     };
     const fill = (element) => (element.value = this.value);

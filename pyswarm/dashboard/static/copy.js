@@ -12,3 +12,8 @@ export function command(text) {
   const button = h("button", { type: "button", onclick: copy, "aria-label": `Copy ${text}`, title: "Copy" });
   return h("span", { class: "command" }, h("code", {}, text), button);
 }
+
+/** Draw a text that contains commands. `spans` are texts, and objects with a command. */
+export function withCommands(spans) {
+  return spans.map((span) => (span.command ? command(span.command) : span));
+}

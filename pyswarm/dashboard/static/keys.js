@@ -4,13 +4,14 @@ import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 
 const ROWS = "#main tbody td:first-child a, #main .troubles strong a";
-const PLACES = { s: "/", n: "/nodes", k: "/stacks", w: "/networks" };
+const PLACES = { s: "/", n: "/nodes", k: "/stacks", w: "/networks", v: "/volumes" };
 const HELP = [
   ["/", "Find"],
   ["↓ ↑", "Next and previous row, from Find or a row"],
   ["Enter", "Open the row"],
   ["g s, g n", "Go to services, to nodes"],
   ["g k, g w", "Go to stacks, to networks"],
+  ["g v", "Go to volumes"],
   ["l", "Logs"],
   ["s", "Command for a shell"],
   ["?", "This help"],

@@ -1,7 +1,7 @@
 // Draws the parts of a view: headings, tables, troubles.
 
 import { buttons } from "./change.js";
-import { command } from "./copy.js";
+import { command, withCommands } from "./copy.js";
 import { h } from "./dom.js";
 import { log } from "./log.js";
 import { plot, record } from "./plots.js";
@@ -38,7 +38,7 @@ export function cell(value) {
   if (typeof value === "string") return value;
   if (value.list) return h("ul", {}, value.list.map((item) => h("li", {}, cell(item))));
   if (value.plot) return [small(value), h("span", { class: "figure" }, value.text)];
-  const text = value.text || (value.at ? time(value.at) : "");
+  const text = value.spans ? withCommands(value.spans) : value.text || (value.at ? time(value.at) : "");
   const content = value.to ? h("a", { href: value.to }, text) : text;
   return [
     value.tone ? h("span", { class: `tone ${value.tone}` }, content) : content,
@@ -86,7 +86,7 @@ function troubles({ items, more }) {
   );
 }
 
-function trouble({ key, title, text, at, reasons, logs }) {
+function trouble({ key, title, text, spans, at, reasons, logs }) {
   const since = at ? time(at) : null;
   // On the page of the object itself, the title is left out.
   return h(
@@ -97,7 +97,7 @@ function trouble({ key, title, text, at, reasons, logs }) {
     h(
       "div",
       { class: "reasons" },
-      h("p", {}, title ? text : [cell({ text, tone: "bad" }), " ", since]),
+      h("p", {}, title ? cell({ text, spans }) : [cell({ text, spans, tone: "bad" }), " ", since]),
       reasons.length > 0 && h("ul", {}, reasons.map((reason) => h("li", {}, cell(reason)))),
     ),
   );

@@ -40,10 +40,12 @@ def service_buttons(service: Json) -> Json:
     return _with_target("services", service["Spec"]["Name"], service, shown)
 
 
-def node_buttons(node: Json) -> Json:
+def node_buttons(node: Json, has_volumes: bool = False) -> Json:
     """Return the buttons for a node."""
-    is_active = node["Spec"]["Availability"] == "active"
-    button = {"name": "drain", "text": "Drain"} if is_active else {"name": "activate", "text": "Activate"}
+    drain: Json = {"name": "drain", "text": "Drain"}
+    if has_volumes:
+        drain["field"] = {"label": "Move its volumes to other nodes", "value": "", "kind": "checkbox"}
+    button = drain if node["Spec"]["Availability"] == "active" else {"name": "activate", "text": "Activate"}
     return _with_target("nodes", node_name({node["ID"]: node}, node["ID"]), node, [button])
 
 

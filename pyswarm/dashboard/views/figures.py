@@ -16,7 +16,8 @@ def show_size(size: int) -> str:
     """Return a size with three digits and a space before its unit, such as `1.21 GiB`."""
     text = format_size(size)
     unit = text.lstrip("0123456789.e+")
-    return f"{float(text.removesuffix(unit)):.3g} {unit}"
+    number = float(text.removesuffix(unit))
+    return f"{number:.3g} {unit}" if number < 100 else f"{number:.0f} {unit}"
 
 
 def usage_columns(figures: Mapping[str, Json], key: Callable[[T], str]) -> list[Column[T]]:

@@ -1,4 +1,4 @@
-"""Finds services, nodes and tasks by words."""
+"""Finds services, nodes, volumes and tasks by words."""
 
 from collections.abc import Iterable
 
@@ -9,20 +9,23 @@ from pyswarm.dashboard.views.parts import Context
 from pyswarm.dashboard.views.services import image_of, services_table
 from pyswarm.dashboard.views.task_table import tasks_table
 from pyswarm.dashboard.views.tasks import Slot, is_wanted, name_of, node_name
+from pyswarm.dashboard.views.volume_table import volumes_tables
 
 
 def find_page(context: Context) -> Json:
-    """Return the services, nodes and tasks whose names, states or other texts contain all words of the query `q`."""
+    """Return the objects whose names, states or other texts contain all words of the query `q`."""
     cluster, text = context.cluster, context.page.query.get("q", "")
     words = text.lower().split()
     services = [item for item in cluster.services.values() if _has(words, (item["Spec"]["Name"], image_of(item)))]
     names = {node_id: node_name(cluster.nodes, node_id) for node_id in cluster.nodes}
     nodes = [node for node in cluster.nodes.values() if _has(words, _of_node(node, names))]
     nodes.sort(key=lambda node: natural_sort_key(names[node["ID"]]))
+    volumes = [item for item in cluster.volumes.values() if _has(words, (item["Name"], item["Hostname"]))]
     tasks = [Slot(task) for task in cluster.tasks.values() if _has(words, _of_task(cluster, task, names))]
     parts = [
         *([services_table(context, services)] if services else []),
         *([nodes_table(context, nodes)] if nodes else []),
+        *volumes_tables(context, volumes),
         *([tasks_table(context, tasks)] if tasks else []),
     ]
     nothing = {"kind": "empty", "text": f"Nothing contains “{text}”.", "clear": True}

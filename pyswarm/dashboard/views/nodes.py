@@ -1,4 +1,4 @@
-"""The list of nodes, and the page of a node with its tasks."""
+"""The list of nodes, and the page of a node with its tasks and volumes."""
 
 from collections import Counter
 
@@ -9,6 +9,7 @@ from pyswarm.dashboard.views.figures import plots, show_size, usage_columns
 from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, facts, link, missing, table
 from pyswarm.dashboard.views.task_table import tasks_table
 from pyswarm.dashboard.views.tasks import Slot, is_wanted, node_name
+from pyswarm.dashboard.views.volume_table import volumes_on, volumes_tables
 
 _AVAILABILITIES = {"pause": "paused", "drain": "drained"}
 
@@ -49,14 +50,17 @@ def node_page(context: Context) -> Json:
         return {**missing("node", name), "area": "nodes"}
     tasks = [Slot(task) for task in cluster.tasks.values() if task.get("NodeID") == node["ID"] and is_wanted(task)]
     message = node["Status"].get("Message", "")
+    volumes = volumes_on(cluster, node["ID"])
+    buttons = node_buttons(node, has_volumes=bool(volumes))
     return {
         "title": _name(node),
         "area": "nodes",
-        "heading": {"facts": _facts(node), "actions": None if context.is_read_only else node_buttons(node)},
+        "heading": {"facts": _facts(node), "actions": None if context.is_read_only else buttons},
         "parts": [
             *([{"kind": "text", "text": message, "tone": "bad"}] if message else []),
             *plots(context.usage.nodes.get(node["ID"]), node["ID"]),
             tasks_table(context, tasks, empty="No task runs on this node."),
+            *volumes_tables(context, volumes),
         ],
     }
 
@@ -90,6 +94,7 @@ def _facts(node: Json) -> list[Json]:
         CPUs=f"{resources.get('NanoCPUs', 0) / 10**9:g}",
         Memory=show_size(resources.get("MemoryBytes", 0)),
         Platform=f"{platform.get('OS', '')}/{platform.get('Architecture', '')}",
+        pyswarm=description.get("PyswarmVersion", ""),
         Engine=(description.get("Engine") or {}).get("EngineVersion", ""),
         Labels=labels,
     )

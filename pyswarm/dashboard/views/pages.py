@@ -5,21 +5,23 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.find import find_page
-from pyswarm.dashboard.views.home import home
+from pyswarm.dashboard.views.home import home, home_reads
 from pyswarm.dashboard.views.networks import network_page, networks_page
 from pyswarm.dashboard.views.nodes import node_page, nodes_page
 from pyswarm.dashboard.views.parts import Context, Page, cell, link
 from pyswarm.dashboard.views.service import find_service, service_page, service_reads
 from pyswarm.dashboard.views.services import pinned_image
-from pyswarm.dashboard.views.stacks import stack_page, stacks_page
+from pyswarm.dashboard.views.stacks import stack_page, stack_reads, stacks_page
 from pyswarm.dashboard.views.task import task_page, task_reads
 from pyswarm.dashboard.views.tasks import counts_of, node_name
 from pyswarm.dashboard.views.trouble import explanation_of, services_in_trouble
+from pyswarm.dashboard.views.volumes import volume_page, volumes_page
 
 _LISTS: Mapping[str, Callable[[Context], Json]] = {
     "nodes": nodes_page,
     "stacks": stacks_page,
     "networks": networks_page,
+    "volumes": volumes_page,
     "find": find_page,
 }
 _OBJECTS: Mapping[str, Callable[[Context], Json]] = {
@@ -28,8 +30,10 @@ _OBJECTS: Mapping[str, Callable[[Context], Json]] = {
     "node": node_page,
     "stack": stack_page,
     "network": network_page,
+    "volume": volume_page,
 }
 """The pages of single objects. The second part of their path is the object's name or ID."""
+_READS = {"service": service_reads, "task": task_reads, "stack": stack_reads}
 _EXPLAINED = 10
 """The maximum number of services whose trouble a page explains. Each explanation costs the manager some work."""
 
@@ -51,7 +55,7 @@ def read_page(address: str) -> Page:
 
 def reads_for(page: Page, cluster: Cluster, now: float) -> list[str]:
     """Return the paths of API calls whose answers the page needs, besides the state that all pages share."""
-    own = {"service": service_reads, "task": task_reads}.get(page.path[0]) if page.path else None
+    own = _READS.get(page.path[0]) if page.path else home_reads
     troubled = [] if page.path[:1] in (("task",), ("nodes",)) else services_in_trouble(cluster, now)
     return [*(own(cluster, page) if own else []), *map(explanation_of, troubled[:_EXPLAINED])]
 

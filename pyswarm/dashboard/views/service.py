@@ -10,12 +10,15 @@ from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
 from pyswarm.dashboard.views.home import show_troubles
 from pyswarm.dashboard.views.parts import Context, Page, age, cell, facts, link, missing, tabs
+from pyswarm.dashboard.views.reasons import with_commands
 from pyswarm.dashboard.views.services import image_of, pinned_image, ports_of, row_of, show_count, show_ports
 from pyswarm.dashboard.views.settings import settings_table
 from pyswarm.dashboard.views.task_table import tasks_table
 from pyswarm.dashboard.views.tasks import is_wanted, log_part, slots
-from pyswarm.dashboard.views.trouble import explanation_of, troubles
+from pyswarm.dashboard.views.trouble import explanation_of, troubles_of_services
 from pyswarm.dashboard.views.verdicts import verdicts_table
+from pyswarm.dashboard.views.volume_problems import volume_reads
+from pyswarm.dashboard.views.volume_table import volumes_of, volumes_tables
 
 TABS = {"": "Tasks", "logs": "Logs", "history": "History", "settings": "Settings", "placement": "Placement"}
 _LOADING: Json = {"kind": "loading"}
@@ -32,7 +35,8 @@ def service_reads(cluster: Cluster, page: Page) -> list[str]:
     service = find_service(cluster, page)
     if service is None:
         return []
-    return {"history": [history_of(service["ID"])], "placement": [explanation_of(service["ID"])]}.get(_tab(page), [])
+    reads = {"history": [history_of(service["ID"])], "placement": [explanation_of(service["ID"])]}
+    return reads.get(_tab(page), volume_reads([service]))
 
 
 def service_page(context: Context) -> Json:
@@ -73,12 +77,12 @@ def _facts(cluster: Cluster, service: Json) -> list[Json]:
 def _tasks(context: Context, service: Json) -> list[Json]:
     tasks = context.cluster.tasks_of.get(service["ID"], {}).values()
     shown = [slot for slot in slots(tasks) if is_wanted(slot.task) or slot.last_failure]
-    found = [item for item in troubles(context.cluster, context.now) if item.service_id == service["ID"]]
     return [
-        *show_troubles(found, are_named=False),
+        *show_troubles(context, troubles_of_services(context.cluster, [service], context.now)),
         *_newer_image(context.cluster, service),
         *plots(context.usage.services.get(service["ID"]), service["ID"]),
         tasks_table(context, shown, title="", empty="The service has no tasks."),
+        *volumes_tables(context, volumes_of(context.cluster, [service])),
     ]
 
 
@@ -104,7 +108,8 @@ def _placement(context: Context, service: Json) -> list[Json]:
     explanation = context.cluster.answers.get(explanation_of(service["ID"]))
     if explanation is None:
         return [_LOADING]
-    return [{"kind": "text", "text": explanation["Message"]}, verdicts_table(context, explanation)]
+    texts = [with_commands(text) for text in (explanation["Message"], *explanation.get("Volumes", ()))]
+    return [*({"kind": "text", **text} for text in texts), verdicts_table(context, explanation)]
 
 
 def _history(context: Context, service: Json) -> list[Json]:

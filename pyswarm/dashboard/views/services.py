@@ -8,7 +8,7 @@ from pyswarm.cli.words import natural_sort_key, seconds_of, short_image_name
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.figures import usage_columns
 from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, link, table
-from pyswarm.dashboard.views.tasks import Counts, counts_of, is_running, is_wanted
+from pyswarm.dashboard.views.tasks import Counts, counts_of, is_running
 
 _UPDATES: dict[str, tuple[str, Tone]] = {
     "updating": ("updating", "busy"),
@@ -56,7 +56,7 @@ def row_of(cluster: Cluster, service: Json) -> Row:
     counts = counts_of(cluster, service)
     if status.get("State") in _IN_PROGRESS:
         begin = seconds_of(status.get("StartedAt", ""))
-        new = sum(is_running(task) and seconds_of(task["CreatedAt"]) >= begin for task in tasks if is_wanted(task))
+        new = sum(is_running(cluster, task) and seconds_of(task["CreatedAt"]) >= begin for task in tasks)
         text = f"{text}, {new}/{counts.desired} new"
     return Row(service, counts, cell(text, tone=tone))
 

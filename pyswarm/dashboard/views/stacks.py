@@ -6,9 +6,11 @@ from core.labels import STACK
 from pyswarm.cli.words import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.home import show_troubles
-from pyswarm.dashboard.views.parts import Column, Context, cell, link, missing, table
+from pyswarm.dashboard.views.parts import Column, Context, Page, cell, link, missing, table
 from pyswarm.dashboard.views.services import row_of, services_table
-from pyswarm.dashboard.views.trouble import troubles
+from pyswarm.dashboard.views.trouble import troubles_of_services
+from pyswarm.dashboard.views.volume_problems import volume_reads
+from pyswarm.dashboard.views.volume_table import volumes_of, volumes_tables
 
 _FIRST_STACK = "pyswarm stack deploy -c docker-compose.yml shop"
 
@@ -35,18 +37,25 @@ def stacks_page(context: Context) -> Json:
     return {"title": "Stacks", "area": "stacks", "parts": [part]}
 
 
+def stack_reads(cluster: Cluster, page: Page) -> list[str]:
+    """Return the paths of further API calls that the page needs."""
+    return volume_reads(_stacks(cluster).get(page.path[1], ())) if len(page.path) > 1 else []
+
+
 def stack_page(context: Context) -> Json:
     name = context.page.path[1]
     services = _stacks(context.cluster).get(name)
     if services is None:
         return {**missing("stack", name), "area": "stacks"}
-    ids = {service["ID"] for service in services}
-    found = [item for item in troubles(context.cluster, context.now) if item.service_id in ids]
     return {
         "title": name,
         "area": "stacks",
         "heading": {"facts": []},
-        "parts": [*show_troubles(found), services_table(context, services)],
+        "parts": [
+            *show_troubles(context, troubles_of_services(context.cluster, services, context.now)),
+            services_table(context, services),
+            *volumes_tables(context, volumes_of(context.cluster, services)),
+        ],
     }
 
 

@@ -7,7 +7,7 @@ from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
 from pyswarm.dashboard.views.parts import Column, Context, Page, age, cell, facts, link, missing, table, tabs
 from pyswarm.dashboard.views.task_table import error_of, show_state
-from pyswarm.dashboard.views.tasks import Slot, is_running, is_wanted, log_part, name_of, node_name
+from pyswarm.dashboard.views.tasks import is_running, is_wanted, log_part, name_of, node_name, state_since
 from pyswarm.dashboard.views.verdicts import verdicts_table
 
 TABS = {"": "Task", "logs": "Logs"}
@@ -27,13 +27,14 @@ def task_page(context: Context) -> Json:
     if task is None:
         return {**missing("task", short_id(task_id)), "area": "services"}
     is_log = context.page.path[2:] == ("logs",)
+    has_shell = is_running(cluster, task) and not context.is_read_only
     return {
         "title": name_of(cluster, task),
         "area": "services",
         "heading": {
             "facts": _facts(cluster, task),
             "tabs": tabs(context.page, ("task", task_id), TABS),
-            "actions": task_buttons(name_of(cluster, task)) if is_running(task) and not context.is_read_only else None,
+            "actions": task_buttons(name_of(cluster, task)) if has_shell else None,
         },
         "parts": [log_part(cluster.services.get(task["ServiceID"]), f"/tasks/{task_id}/logs")]
         if is_log
@@ -47,13 +48,13 @@ def _facts(cluster: Cluster, task: Json) -> list[Json]:
     service = cluster.services.get(task["ServiceID"])
     name = service["Spec"]["Name"] if service else ""
     return facts(
-        State=show_state(Slot(task)),
-        Since=age(seconds_of(status["Timestamp"])),
+        State=show_state(cluster, task),
+        Since=age(state_since(cluster, task)),
         Service=cell(name, to=link("service", name)) if name else "",
         Node=cell(node, to=link("node", task["NodeID"])) if node else "",
         Image=short_image_name(task["Image"]),
         Container=short_id(container.get("ContainerID", "")),
-        Exit_code="" if is_running(task) or not container else str(container.get("ExitCode", 0)),
+        Exit_code="" if status["State"] == "running" or not container else str(container.get("ExitCode", 0)),
         Created=age(seconds_of(task["CreatedAt"])),
     )
 
@@ -82,7 +83,7 @@ def _others(context: Context, task: Json) -> list[Json]:
     nodes = context.cluster.nodes
     columns: list[Column[Json]] = [
         Column("Task", lambda other: cell(short_id(other["ID"]), to=link("task", other["ID"]))),
-        Column("State", lambda other: show_state(Slot(other))),
+        Column("State", lambda other: show_state(context.cluster, other)),
         Column("Since", lambda other: age(seconds_of(other["Status"]["Timestamp"])), is_minor=True),
         Column("Node", lambda other: node_name(nodes, other.get("NodeID", ""))),
         Column("Error", error_of),

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from functools import lru_cache
 
 from pyswarm.cli.words import natural_sort_key, seconds_of
-from pyswarm.dashboard.cluster import Json
+from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.figures import usage_columns
 from pyswarm.dashboard.views.parts import Column, Context, age, cell, link, table
-from pyswarm.dashboard.views.tasks import Slot, is_running, name_of, node_name, tone_of
+from pyswarm.dashboard.views.tasks import Slot, is_running, is_unreachable, name_of, node_name, state_since, tone_of
 
 _key = lru_cache(maxsize=4096)(natural_sort_key)
 
@@ -31,8 +31,8 @@ def tasks_table(context: Context, slots: Sequence[Slot], title: str = "Tasks", e
 
     columns: list[Column[Slot]] = [
         Column("Task", show_name, order),
-        Column("State", show_state, lambda slot: slot.task["Status"]["State"]),
-        Column("Since", lambda slot: age(_since(slot.task)), lambda slot: -_since(slot.task)),
+        Column("State", lambda slot: show_state(cluster, slot.task), lambda slot: slot.task["Status"]["State"]),
+        Column("Since", lambda slot: age(state_since(cluster, slot.task)), lambda s: -state_since(cluster, s.task)),
         *(
             []
             if context.page.path[:1] == ("node",)
@@ -41,12 +41,14 @@ def tasks_table(context: Context, slots: Sequence[Slot], title: str = "Tasks", e
         *usage_columns(context.usage.tasks, lambda slot: str(slot.task["ID"])),
         Column("Last error", _show_error, lambda slot: -_failed_at(slot), is_minor=True),
     ]
-    rows = sorted(slots, key=lambda slot: (is_running(slot.task), -_failed_at(slot), order(slot)))
+    rows = sorted(slots, key=lambda slot: (is_running(cluster, slot.task), -_failed_at(slot), order(slot)))
     return table(context.page, columns, rows, lambda slot: str(slot.task["ID"]), title=title, empty=empty)
 
 
-def show_state(slot: Slot) -> Json:
-    return cell(slot.task["Status"]["State"], tone=tone_of(slot.task))
+def show_state(cluster: Cluster, task: Json) -> Json:
+    if is_unreachable(cluster, task):
+        return cell("node is down", tone="bad")
+    return cell(task["Status"]["State"], tone=tone_of(task))
 
 
 def error_of(task: Json) -> str:

@@ -42,29 +42,46 @@ def is_wanted(task: Json) -> bool:
     return task["DesiredState"] in LIVE
 
 
-def is_running(task: Json) -> bool:
-    return is_wanted(task) and task["Status"]["State"] == "running"
+def is_running(cluster: Cluster, task: Json) -> bool:
+    return is_wanted(task) and task["Status"]["State"] == "running" and not is_unreachable(cluster, task)
+
+
+def is_unreachable(cluster: Cluster, task: Json) -> bool:
+    """Return whether the task should run on a node that is down.
+
+    Such a task keeps its last state. It is not replaced if it must stay with a volume.
+    """
+    node = cluster.nodes.get(task.get("NodeID", ""))
+    return (
+        node is not None and node["Status"]["State"] == "down" and is_wanted(task) and task["Status"]["State"] in LIVE
+    )
+
+
+def state_since(cluster: Cluster, task: Json) -> float:
+    """Return when the task got its state, or when its node went down, in seconds since 1970."""
+    is_lost = is_unreachable(cluster, task)
+    return seconds_of(cluster.nodes[task["NodeID"]]["UpdatedAt"] if is_lost else task["Status"]["Timestamp"])
 
 
 def counts_of(cluster: Cluster, service: Json) -> Counts:
     """Count the service's tasks."""
     service_id = service["ID"]
     if service_id not in cluster.counts:
-        cluster.counts[service_id] = _count(service, cluster.tasks_of.get(service_id, {}).values())
+        cluster.counts[service_id] = _count(cluster, service)
     counts: Counts = cluster.counts[service_id]
     return counts
 
 
-def _count(service: Json, tasks: Iterable[Json]) -> Counts:
-    mode = service["Spec"]["Mode"]
+def _count(cluster: Cluster, service: Json) -> Counts:
+    mode, tasks = service["Spec"]["Mode"], cluster.tasks_of.get(service["ID"], {}).values()
     if "ReplicatedJob" in mode or "GlobalJob" in mode:
-        return _count_job(service, mode.get("ReplicatedJob"), tasks)
+        return _count_job(cluster, service, mode.get("ReplicatedJob"), tasks)
     wanted = [task for task in tasks if is_wanted(task)]
     desired = len(wanted) if "Global" in mode else int((mode.get("Replicated") or {}).get("Replicas", 1))
-    return Counts(sum(map(is_running, wanted)), desired)
+    return Counts(sum(is_running(cluster, task) for task in wanted), desired)
 
 
-def _count_job(service: Json, replicated: Json, tasks: Iterable[Json]) -> Counts:
+def _count_job(cluster: Cluster, service: Json, replicated: Json, tasks: Iterable[Json]) -> Counts:
     """Count the tasks of the present run. `replicated` is None for a global job. `desired` is 0 for a finished job."""
     run = ((service.get("JobStatus") or {}).get("JobIteration") or {}).get("Index", 0)
     own = [task for task in tasks if (task.get("JobIteration") or {}).get("Index", 0) == run]
@@ -73,7 +90,7 @@ def _count_job(service: Json, replicated: Json, tasks: Iterable[Json]) -> Counts
     desired = len(unfinished)
     if replicated is not None:
         desired = min(replicated["MaxConcurrent"], max(0, replicated["TotalCompletions"] - completed))
-    return Counts(sum(map(is_running, unfinished)), desired, completed)
+    return Counts(sum(is_running(cluster, task) for task in unfinished), desired, completed)
 
 
 def slots(tasks: Iterable[Json]) -> list[Slot]:

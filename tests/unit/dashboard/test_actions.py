@@ -6,7 +6,7 @@ from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from pyswarm.dashboard.actions import plan, reads_for_plan
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.buttons import fingerprint, node_buttons, service_buttons
-from tests.support.dashboard_data import cluster, node, service, task
+from tests.support.dashboard_data import cluster, node, service, task, volume
 
 Json = Any
 
@@ -124,6 +124,26 @@ def test_drain_names_services_that_no_other_node_can_run(found: Cluster):
     drained = plan(found, asked)
     assert drained.effect == "3 tasks of 2 services must leave the node. No other node can run: db."
     assert drained.is_risky
+
+
+def test_drain_with_volumes_is_risky_unless_they_move(found: Cluster):
+    found.volumes = {"id-data": volume("data", "db"), "id-cache": volume("cache", "web", Placement="any")}
+    asked = request(found, "drain", name="w1")
+    for path in reads_for_plan(found, asked):
+        found.answers[path] = {"Nodes": [{"ID": "id-w2", "Objections": []}], "Drain": ["db stops"]}
+    stays, moves = plan(found, asked), plan(found, {**asked, "value": "on"})
+    assert (stays.notes, stays.is_risky, moves.is_risky) == (["db stops"], True, False)
+    assert moves.show()["command"] == "pyswarm node update --availability drain --move-volumes w1"
+    assert moves.notes[0].startswith("Moves data to other nodes.")
+    found.answers.clear()
+    assert "not checked" in plan(found, asked).notes[0]
+
+
+@pytest.mark.parametrize(("labels", "starts_first"), [({}, False), ({"pyswarm.volume.sharing": "all"}, True)])
+def test_restart_promises_start_first_only_if_the_volumes_allow_it(found: Cluster, labels: Json, starts_first: bool):
+    found.services["id-db"]["Spec"]["UpdateConfig"] = {"Order": "start-first"}
+    found.volumes = {"id-data": volume("data", "db", Labels=labels)}
+    assert ("before the old one stops" in plan(found, request(found, "restart", name="db")).effect) is starts_first
 
 
 def test_buttons_fit_the_object(found: Cluster):

@@ -1,0 +1,93 @@
+"""The table of volumes on the pages Volumes and Find, and on the pages of services, stacks and nodes."""
+
+from collections.abc import Iterable
+
+from pyswarm.cli.volume.words import is_active, status_of
+from pyswarm.cli.words import natural_sort_key, seconds_of
+from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.dashboard.views.figures import show_size
+from pyswarm.dashboard.views.parts import Column, Context, age, cell, link, table
+
+_STEPS = {"copying": "copying", "stopping": "stopping the tasks", "finishing": "copying the last changes"}
+
+
+def volumes_tables(context: Context, volumes: Iterable[Json]) -> list[Json]:
+    """Return a table of volumes, those with problems first. Return no table if there are no volumes."""
+    cluster = context.cluster
+    columns: list[Column[Json]] = [
+        Column("Volume", lambda item: cell(item["Name"], to=link("volume", item["Name"])), _by_name, is_long=True),
+        Column("State", show_state, lambda item: show_state(item)["text"]),
+        Column("Node", lambda item: show_node(cluster, item), lambda item: natural_sort_key(item["Hostname"])),
+        Column("Size", show_volume_size, lambda item: item["Size"], is_number=True),
+        Column("Placement", lambda item: item["Placement"], lambda item: item["Placement"], is_minor=True),
+        _runs_column("Backup"),
+        _runs_column("Standby"),
+        Column("Used by", show_users, is_minor=True),
+    ]
+    rows = sorted(volumes, key=lambda item: (not item["Problems"], _by_name(item)))
+    return [table(context.page, columns, rows, lambda item: str(item["ID"]), title="Volumes")] if rows else []
+
+
+def volumes_of(cluster: Cluster, services: Iterable[Json]) -> list[Json]:
+    """Return the volumes that the services use."""
+    names = {service["Spec"]["Name"] for service in services}
+    return [volume for volume in cluster.volumes.values() if not names.isdisjoint(volume["Services"])]
+
+
+def volumes_on(cluster: Cluster, node_id: str) -> list[Json]:
+    """Return the volumes whose home is the node."""
+    return [volume for volume in cluster.volumes.values() if volume["NodeID"] == node_id]
+
+
+def show_state(volume: Json) -> Json:
+    text = status_of(volume)
+    if is_active(volume.get("Transfer")):
+        return cell(f"{text}: {_progress(volume['Transfer'])}", tone="busy")
+    if volume["Problems"]:
+        return cell(text, tone="bad")
+    is_settled = volume["NodeState"] == "ready" and not volume["Removing"]
+    return cell(text, tone="idle" if not volume["Services"] else "good" if is_settled else "busy")
+
+
+def show_node(cluster: Cluster, item: Json) -> Json:
+    """Return the cell with the node of a volume or copy. A removed node has no link."""
+    return cell(item["Hostname"], to=link("node", item["NodeID"]) if item["NodeID"] in cluster.nodes else "")
+
+
+def show_volume_size(item: Json) -> str:
+    """Return the size of a volume, copy or snapshot; empty if it was not measured."""
+    return show_size(item["Size"]) if item.get("Size") else ""
+
+
+def show_users(volume: Json) -> Json:
+    users = [cell(name, to=link("service", name)) for name in volume["Services"]]
+    return {"list": users} if users else ""
+
+
+def show_runs(runs: Json) -> Json:
+    """Return the cell with the age of the newest backup or standby copy. `runs` is None if there are none."""
+    if not runs:
+        return ""
+    at = _data_at(runs)
+    if runs.get("Error") or runs["Overdue"]:
+        text = "failed" if runs.get("Error") else "overdue"
+        return cell(f"{text}, data from" if at else text, tone="bad", at=at)
+    return age(at, tone="good") or cell("running" if runs["Running"] else "none yet", tone="busy")
+
+
+def _runs_column(key: str) -> Column[Json]:
+    return Column(key, lambda item: show_runs(item.get(key)), lambda item: _data_at(item.get(key)), is_minor=True)
+
+
+def _data_at(runs: Json) -> float:
+    return seconds_of((runs or {}).get("DataAt", ""))
+
+
+def _progress(transfer: Json) -> str:
+    if transfer["Step"] == "copying" and transfer.get("Total"):
+        return f"{min(100, 100 * transfer.get('Copied', 0) // transfer['Total'])} %"
+    return _STEPS[transfer["Step"]]
+
+
+def _by_name(volume: Json) -> tuple[tuple[str, int], ...]:
+    return natural_sort_key(volume["Name"])

@@ -1,0 +1,117 @@
+"""The list of the cluster's volumes, and the page of a volume with its copies and backups."""
+
+import shlex
+
+from core.units import format_duration
+from pyswarm.cli.words import seconds_of
+from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.dashboard.views.home import show_troubles
+from pyswarm.dashboard.views.parts import Column, Context, age, cell, facts, missing, table
+from pyswarm.dashboard.views.services import services_table
+from pyswarm.dashboard.views.trouble import troubles_of_volumes
+from pyswarm.dashboard.views.volume_table import show_node, show_runs, show_state, show_volume_size, volumes_tables
+
+_NO_VOLUMES = "The cluster tracks no volume yet. It does so when a service with one replica uses a named volume:"
+_FIRST_VOLUME = "pyswarm service create --name store --mount source=store_data,target=/data redis"
+_COPIES = {
+    "set-aside": "earlier data, set aside",
+    "incoming": "being filled by a move or restore",
+    "standby": "standby copy",
+    "mirror": "local copy for backups",
+    "volume": "another volume with this name",
+}
+_SHORT_ID = 8
+"""The length of a snapshot's id in restic's output."""
+
+
+def volumes_page(context: Context) -> Json:
+    volumes = context.cluster.volumes.values()
+    parts = [*show_troubles(context, troubles_of_volumes(volumes)), *volumes_tables(context, volumes)]
+    nothing = {"kind": "empty", "text": _NO_VOLUMES, "command": _FIRST_VOLUME}
+    return {"title": "Volumes", "area": "volumes", "parts": parts or [nothing]}
+
+
+def volume_page(context: Context) -> Json:
+    cluster, name = context.cluster, context.page.path[1]
+    volume = next((item for item in cluster.volumes.values() if name in (item["Name"], item["ID"])), None)
+    if volume is None:
+        return {**missing("volume", name), "area": "volumes"}
+    users = [service for service in cluster.services.values() if service["Spec"]["Name"] in volume["Services"]]
+    return {
+        "title": volume["Name"],
+        "area": "volumes",
+        "heading": {"facts": _facts(cluster, volume)},
+        "parts": [
+            *show_troubles(context, troubles_of_volumes([volume])),
+            services_table(context, users, title="Used by", empty="No service uses this volume."),
+            _copies(context, volume),
+            _backups(context, volume),
+        ],
+    }
+
+
+def _facts(cluster: Cluster, volume: Json) -> list[Json]:
+    backup, standby = volume.get("Backup"), volume.get("Standby")
+    return facts(
+        State=show_state(volume),
+        Node=show_node(cluster, volume),
+        Size=show_volume_size(volume),
+        Placement=volume["Placement"],
+        Backups=backup and _schedule(backup, backup["Target"]),
+        Last_backup=show_runs(backup),
+        Standby=standby and _schedule(standby, standby["Hostname"]),
+        Last_copy=show_runs(standby),
+    )
+
+
+def _schedule(runs: Json, place: str) -> str:
+    if not runs["Every"]:
+        return "off"
+    every = format_duration(runs["Every"]).replace("m0s", "m").replace("h0m", "h")
+    return f"every {every}" + (f" to {place}" if place else "")
+
+
+def _copies(context: Context, volume: Json) -> Json:
+    def show_kind(copy: Json) -> str:
+        kind, hours = _COPIES[copy["Kind"]], (seconds_of(copy.get("ExpiresAt", "")) - context.now) / 3600
+        return f"{kind}; will be deleted in {max(1, round(hours))} h" if copy.get("ExpiresAt") else kind
+
+    columns: list[Column[Json]] = [
+        Column("Node", lambda copy: show_node(context.cluster, copy)),
+        Column("Copy", lambda copy: copy["ID"], is_minor=True),
+        Column("Age", lambda copy: age(seconds_of(copy.get("At", "")))),
+        Column("Size", show_volume_size, is_number=True),
+        Column("Kind", show_kind),
+    ]
+    return table(
+        context.page,
+        columns,
+        volume["Copies"],
+        lambda copy: f"{copy['NodeID']} {copy['ID']}",
+        title="Copies",
+        empty="No node has a copy of this volume.",
+    )
+
+
+def _backups(context: Context, volume: Json) -> Json:
+    def show_trial(snapshot: Json) -> Json:
+        name, short = volume["Name"], snapshot["ID"][:_SHORT_ID]
+        command = ("pyswarm", "volume", "restore", name, "--from", short, "--as", f"{name}-{short}")
+        return cell("", command=shlex.join(command))
+
+    columns: list[Column[Json]] = [
+        Column("Snapshot", lambda snapshot: snapshot["ID"][:_SHORT_ID]),
+        Column("Age", lambda snapshot: age(seconds_of(snapshot.get("At", "")))),
+        Column("Size", show_volume_size, is_number=True),
+        Column("Data", lambda item: "" if item["Current"] else "from before a new start", is_minor=True),
+        Column("Restore under another name", show_trial, is_minor=True),
+    ]
+    newest_first = volume["Snapshots"][::-1]
+    return table(
+        context.page,
+        columns,
+        newest_first,
+        lambda snapshot: str(snapshot["ID"]),
+        title="Backups",
+        empty="This volume has no backup.",
+    )

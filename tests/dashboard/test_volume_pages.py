@@ -1,0 +1,96 @@
+"""The pages about volumes in a browser, with a cluster in memory."""
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+from axe_playwright_python.async_playwright import Axe
+from axe_playwright_python.base import AXE_SCRIPT
+from playwright.async_api import Browser, Page, expect
+
+from core.model import CopyKind, NodeState, VolumeAction, VolumeCopy
+from tests.dashboard.test_pages import CHECKS_OF_COLORS, EVERY_CHECK, MARKUP, open_without_reload
+from tests.support.browser import start_browser, visit
+from tests.support.dashboards import Dashboard, run_dashboard
+from tests.support.volume_agents import MIB, run_database
+from tests.support.volume_cluster import mount
+
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def browser() -> AsyncIterator[Browser]:
+    async with start_browser() as browser:
+        yield browser
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def dashboard(tmp_path: Path) -> AsyncIterator[Dashboard]:
+    async with run_dashboard(tmp_path) as dashboard:
+        yield dashboard
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def page(browser: Browser, dashboard: Dashboard) -> AsyncIterator[Page]:
+    """The page Home. The test fails if the browser has reported a problem."""
+    async with visit(browser, base_url=dashboard.base) as tab:
+        await tab.page.goto(dashboard.address())
+        await tab.shows("No service runs yet")
+        await tab.page.evaluate(AXE_SCRIPT)
+        yield tab.page
+        assert tab.problems == []
+
+
+async def check_accessibility(page: Page) -> None:
+    for theme, options in (("light", EVERY_CHECK), ("dark", CHECKS_OF_COLORS)):
+        await page.emulate_media(color_scheme=theme)
+        found = await Axe(axe_script="").run(page, options=options)
+        assert found.violations_count == 0, f"{theme}: {found.generate_report()}"
+    for width in (400, 1000, 1280):
+        await page.set_viewport_size({"width": width, "height": 800})
+        assert await page.evaluate("document.documentElement.scrollWidth") <= width
+
+
+async def test_lost_home_and_failed_backup_need_attention_with_their_commands(page: Page, dashboard: Dashboard):
+    agents = await run_database(dashboard.cluster, mount(placement="pin", backup="nas every=10s"))
+    await agents.follow_orders()
+    await agents.report("w2", copies=(VolumeCopy("data", "c1", CopyKind.SET_ASIDE, MIB, agents.cluster.clock.now()),))
+    await agents.follow_orders(error=MARKUP)
+    troubles = page.locator(".troubles")
+    await expect(troubles).to_contain_text(MARKUP)
+    await agents.set_state("w1", NodeState.DOWN)
+    await expect(page.locator("tbody tr", has_text="db")).to_contain_text("0/1")
+    await expect(troubles).to_contain_text("db.1 waits for its data")
+    await expect(troubles.locator("code").first).to_have_text("pyswarm volume restore data --node-is-off")
+    await troubles.get_by_role("link", name="data").click()
+    await expect(page.locator("tbody tr", has_text="set aside")).to_contain_text("1 MiB")
+    await expect(page.locator("tbody tr", has_text="4f2a9c1e")).to_contain_text("10 MiB")
+    await check_accessibility(page)
+    await open_without_reload(page, "/volumes")
+    await check_accessibility(page)
+    await agents.set_state("w1", NodeState.READY)
+    await agents.command(VolumeAction.BACKUP)
+    await agents.follow_orders()
+    await expect(troubles).to_have_count(0)
+
+
+async def test_drain_moves_the_volumes_on_request_and_shows_the_progress(page: Page, dashboard: Dashboard):
+    agents = await run_database(dashboard.cluster, mount(placement="pin"))
+    await open_without_reload(page, "/node/w1")
+    row = page.locator("tbody tr", has_text="10 MiB")
+    await expect(row).to_contain_text("in use")
+    await expect(page.locator(".heading")).to_contain_text("pyswarm0.3.0")
+    await page.get_by_role("button", name="Drain").click()
+    dialog = page.get_by_role("dialog")
+    await expect(dialog).to_contain_text("volume data stays on w1, so db stops")
+    await check_accessibility(page)
+    await dialog.get_by_label("Move its volumes").check()
+    await expect(dialog).to_contain_text("pyswarm node update --availability drain --move-volumes w1")
+    await dialog.get_by_role("button", name="Drain", exact=True).click()
+    await expect(page.locator("#result")).to_contain_text("Done")
+    await agents.follow_orders(2, is_done=False, copied=62, total=100)
+    await expect(row).to_contain_text("moving to w2: 62 %")
+    await agents.follow_orders(3)
+    await open_without_reload(page, "/volume/data")
+    await expect(page.locator(".heading").get_by_role("link", name="w2")).to_be_visible()

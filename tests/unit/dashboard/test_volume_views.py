@@ -1,0 +1,106 @@
+"""What the pages show about volumes."""
+
+from typing import Any
+
+import pytest
+
+from core.labels import STACK
+from pyswarm.dashboard.cluster import Cluster
+from pyswarm.dashboard.views.pages import read_page, reads_for
+from tests.support.dashboard_data import JUST_NOW, LONG_AGO, NOW, cluster, node, service, task, volume
+from tests.unit.dashboard.test_views import rows, view
+
+Json = Any
+RUNS = {"Every": 3600 * 10**9, "Running": False, "Error": "", "Overdue": False}
+MOVE = {"Kind": "move", "Hostname": "w2", "Step": "copying", "Copied": 620, "Total": 1000}
+DOWN = "volume data is on w1, which is down. Run `pyswarm volume forget data`, or wait"
+
+
+def shop(state: str = "ready", **fields: Json) -> Cluster:
+    """Return a cluster in which `db` of the stack `shop` has the volume `data` on w1. w2 has an unused volume."""
+    db = service("db")
+    db["Spec"]["Labels"] = {STACK: "shop"}
+    db["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"] = [{"Type": "volume", "Source": "data"}]
+    volumes = [volume("data", "db", **fields), volume("attic", node_name="w2")]
+    return cluster([db], [node("w1", state), node("w2")], [task("db", 1)], volumes)
+
+
+def troubles(shown: Json) -> dict[str, Json]:
+    """Return the items under "Needs attention" by their names; the page's own object has an empty name."""
+    items = (item for part in shown["parts"] if part["kind"] == "troubles" for item in part["items"])
+    return {item["title"] and item["title"]["text"]: item for item in items}
+
+
+@pytest.mark.parametrize("address", ["/service/db", "/stack/shop", "/node/w1", "/find?q=dat"])
+def test_pages_list_only_their_own_volumes(address: str):
+    assert rows(view(shop(), address), "Volumes") == {
+        "data": {
+            "Volume": {"text": "data", "to": "/volume/data"},
+            "State": {"text": "in use", "tone": "good"},
+            "Node": {"text": "w1", "to": "/node/id-w1"},
+            "Size": "10 MiB",
+            "Placement": "pin",
+            "Used by": {"list": [{"text": "db", "to": "/service/db"}]},
+        }
+    }
+
+
+@pytest.mark.parametrize(
+    ("fields", "column", "expected"),
+    [
+        ({"Transfer": MOVE}, "State", {"text": "moving to w2: 62 %", "tone": "busy"}),
+        ({"Transfer": {**MOVE, "Total": 0}}, "State", {"text": "moving to w2: copying", "tone": "busy"}),
+        ({"Transfer": {**MOVE, "Step": "done"}}, "State", {"text": "in use", "tone": "good"}),
+        ({"NodeID": "id-gone"}, "Node", {"text": "w1"}),
+        ({"Size": 1010 << 20}, "Size", "1010 MiB"),
+        ({"Backup": RUNS}, "Backup", {"text": "none yet", "tone": "busy"}),
+        ({"Backup": {**RUNS, "Error": "no space"}}, "Backup", {"text": "failed", "tone": "bad"}),
+        ({"Standby": {**RUNS, "DataAt": JUST_NOW}}, "Standby", {"text": "", "tone": "good", "at": NOW - 5}),
+        (
+            {"Standby": {**RUNS, "DataAt": JUST_NOW, "Overdue": True}},
+            "Standby",
+            {"text": "overdue, data from", "tone": "bad", "at": NOW - 5},
+        ),
+    ],
+)
+def test_list_shows_the_state_of_a_volume(fields: Json, column: str, expected: Json):
+    assert rows(view(shop(**fields), "/volumes"), "Volumes")["data"][column] == expected
+
+
+def test_task_on_a_node_that_is_down_does_not_count_as_running():
+    found = shop("down", NodeState="down", Problems=[DOWN])
+    (path,) = [path for path in reads_for(read_page("/"), found, NOW) if path.endswith("/volumes")]
+    found.answers[path] = {"Problems": [f"db.1 waits for its data: {DOWN}"]}
+    home = view(found, "/")
+    assert rows(home, "Services")["db"]["Running"] == {"text": "0/1", "tone": "bad"}
+    assert rows(view(found, "/service/db"))["db.1"]["State"] == {"text": "node is down", "tone": "bad"}
+    assert list(rows(view(found, "/volumes"), "Volumes")) == ["data", "attic"]
+    of_node, of_volume, of_service = troubles(home).values()
+    assert of_node["text"].endswith("except those that stay with its volumes")
+    assert of_volume["spans"][1:] == [{"command": "pyswarm volume forget data"}, ", or wait"]
+    assert (of_service["at"], of_service["reasons"]) == (NOW - 5, [{"text": "db.1 waits for its data"}])
+    assert list(troubles(view(found, "/service/db"))) == ["", "data"]
+
+
+@pytest.mark.parametrize(("address", "name"), [("/", "db"), ("/stack/shop", "db"), ("/service/db", "")])
+def test_running_service_with_other_driver_options_needs_attention(address: str, name: str):
+    found = shop()
+    assert troubles(view(found, address)) == {}
+    (path,) = reads_for(read_page(address), found, NOW)
+    found.answers[path] = {"Problems": ["volume data has other driver_opts"]}
+    assert troubles(view(found, address))[name]["text"] == "volume data has other driver_opts"
+
+
+def test_page_of_a_volume_shows_its_copies_and_the_newest_backup_first():
+    snapshots = [
+        {"ID": "a" * 64, "At": LONG_AGO, "Size": 1024, "Current": False},
+        {"ID": "b" * 64, "At": JUST_NOW, "Size": 2048, "Current": True},
+    ]
+    copy = {"NodeID": "id-w2", "Hostname": "w2", "ID": "c1", "Kind": "set-aside", "ExpiresAt": "2026-12-21T04:13:15Z"}
+    shown = view(shop(Snapshots=snapshots, Copies=[copy], Backup={**RUNS, "Target": "nas"}), "/volume/data")
+    assert {"label": "Backups", "value": "every 1h to nas"} in shown["heading"]["facts"]
+    assert list(rows(shown, "Used by")) == ["db"]
+    assert rows(shown, "Copies")["w2"]["Kind"] == "earlier data, set aside; will be deleted in 24 h"
+    newest, oldest = rows(shown, "Backups").values()
+    assert (newest["Snapshot"], newest["Data"], bool(oldest["Data"])) == ("bbbbbbbb", "", True)
+    assert "There is no volume none" in view(shop(), "/volume/none")["parts"][0]["text"]

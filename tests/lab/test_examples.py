@@ -1,8 +1,6 @@
 """Deploys the applications in examples/ on one cluster, and uses them like a person."""
 
 import json
-import re
-import socket
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -12,11 +10,9 @@ from urllib.error import URLError
 from urllib.parse import urlencode
 from urllib.request import Request, urlopen
 
-import aiohttp
 import pytest
-from aiohttp.abc import AbstractResolver, ResolveResult
 
-from pyswarm.dev import Host
+from tests.support.blog import POST, Browser, has_database, write_post
 from tests.support.images import EXAMPLES, build_images, load_images
 from tests.support.lab import PATIENT, Cluster, new_hosts, patiently
 from tests.support.waiting import wait_for
@@ -24,7 +20,6 @@ from tests.support.waiting import wait_for
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]  # the first run builds images, which takes minutes
 DAEMON = "setsid pyswarm daemon --metrics-addr 0.0.0.0:9377 >>/var/log/pyswarm.log 2>&1 &"
 VOTE, RESULT, PROMETHEUS = 8081, 8082, 9090
-BLOG = "http://blog.example:8080"
 PASSWORD = "correct horse battery staple"
 IMAGES = {"m1": ("programs", "mariadb"), "w1": ("programs", "wordpress"), "w2": ("programs", "wordpress")}
 """The hosts, and the images that each host needs."""
@@ -131,67 +126,12 @@ def wait_for_result(address: str, result: str) -> None:
     wait_for(f"{address} shows {result!r}", read)
 
 
-class Node(AbstractResolver):
-    """Resolves every name to the address of the node `self.host`. Tests may replace this node."""
-
-    def __init__(self, host: Host) -> None:
-        self.host = host
-
-    async def resolve(self, host: str, port: int = 0, family: int = socket.AF_INET) -> list[ResolveResult]:
-        address = self.host.address
-        return [ResolveResult(hostname=host, host=address, port=port, family=family, proto=0, flags=0)]
-
-    async def close(self) -> None:
-        pass
-
-
-class Browser:
-    """Requests pages of the blog. Each request has its own connection, so any replica may answer."""
-
-    def __init__(self, host: Host) -> None:
-        self.node = Node(host)
-        connector = aiohttp.TCPConnector(resolver=self.node, use_dns_cache=False, force_close=True)
-        self.session = aiohttp.ClientSession(BLOG, connector=connector, timeout=aiohttp.ClientTimeout(60))
-
-    async def get(self, path: str) -> str:
-        async with self.session.get(path) as answer:
-            return await answer.text()
-
-    async def post(self, path: str, form: dict[str, str], **headers: str) -> str:
-        async with self.session.post(path, data=form, headers=headers) as answer:
-            return await answer.text()
-
-
 @pytest.fixture
 async def browser(applications: Cluster) -> AsyncIterator[Browser]:
     wait_for("the installation page finds the database", lambda: has_database(applications.host("m1")))
     opened = Browser(applications.host("m1"))
     async with opened.session:
         yield opened
-
-
-def has_database(host: Host) -> bool:
-    try:
-        with urlopen(f"http://{host.address}:8080/wp-admin/install.php", timeout=30) as page:
-            return b"Site Title" in page.read()
-    except OSError:
-        return False
-
-
-async def write_post(browser: Browser, hosts: list[Host]) -> str:
-    """Install the blog, log in, and return the path of a new post."""
-    site = {"weblog_title": "Five hosts", "user_name": "ada", "admin_email": "ada@blog.example"}
-    password = {"admin_password": PASSWORD, "admin_password2": PASSWORD}
-    assert "Success!" in await browser.post("/wp-admin/install.php?step=2", site | password)
-    await browser.get("/wp-login.php")
-    login = {"log": "ada", "pwd": PASSWORD, "testcookie": "1"}
-    assert "Dashboard" in await browser.post("/wp-login.php", login)
-    for browser.node.host in hosts:  # both replicas accept the login
-        assert "Dashboard" in await browser.get("/wp-admin/")
-    nonce = await browser.get("/wp-admin/admin-ajax.php?action=rest-nonce")
-    post = {"title": "Hello", "content": "Written through one node", "status": "publish"}
-    created = await browser.post("/?rest_route=/wp/v2/posts", post, **{"X-WP-Nonce": nonce})
-    return "/?p=" + re.search(r'"id":(\d+)', created)[1]
 
 
 async def test_votes_are_counted_and_posts_are_served_before_and_after_a_node_is_lost(
@@ -206,7 +146,7 @@ async def test_votes_are_counted_and_posts_are_served_before_and_after_a_node_is
     wait_for_result(hosts[0].address, "cats: 1, dogs: 1")
     path = await write_post(browser, hosts)
     for browser.node.host in hosts:
-        assert "Written through one node" in await browser.get(path)
+        assert POST in await browser.get(path)
 
     def nodes() -> list[str]:
         """Return the names of the nodes that run tasks which can move to another node."""
@@ -224,4 +164,4 @@ async def test_votes_are_counted_and_posts_are_served_before_and_after_a_node_is
     for host in remaining:
         wait_for_result(host.address, "cats: 1, dogs: 3")
     for browser.node.host in remaining:
-        assert "Written through one node" in await browser.get(path)
+        assert POST in await browser.get(path)

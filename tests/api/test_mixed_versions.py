@@ -1,4 +1,4 @@
-"""Clusters with managers of the first release and of the current version."""
+"""Clusters with managers of released versions and of the current version, and the state and backups of releases."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -9,11 +9,10 @@ import pytest
 
 from pyswarm.cli.errors import ApiError
 from tests.support.ports import free_port
-from tests.support.versions import PROJECT, Daemon, unpack
+from tests.support.versions import FIRST_RELEASE, LAST_RELEASE, PROJECT, RELEASES, Daemon, Release, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.timeout(900)
-FIRST_RELEASE = "68067bc"
 NEWER = {"Privileges": {"NoNewPrivileges": True}}
 """A container setting that the first release does not have."""
 
@@ -130,3 +129,63 @@ def test_manager_of_first_release_cannot_join_or_run_in_a_newer_cluster(tmp_path
         # The first release does not support networks. So it stops at the first log entry with a network.
         # It then restarts its manager, and a request during such a start fails with another message.
         wait_for("new2 has stopped", lambda: "the manager on this node has stopped" in refusal_of(new2, "web"))
+
+
+def test_volumes_are_adopted_once_the_managers_of_the_last_release_are_updated(tmp_path: Path) -> None:
+    last = unpack(LAST_RELEASE, tmp_path / "released")
+    with daemons(tmp_path, old=last, new1=PROJECT, new2=PROJECT) as managers:
+        old, new1, new2 = managers
+        old.init()
+        new1.join(old)
+        new2.join(old)
+        new1.pyswarm("node", "update", "--availability", "drain", "old")  # its simulated containers end with its daemon
+        create(old, "db", Mounts=[{"Type": "volume", "Source": "data", "Target": "/data"}])
+        assert old.addr in new1.pyswarm("update", "--volume-placement", "pin", check=False)
+
+        pass_leadership(old, new1, new2)
+        assert "Update pyswarm on old" in new1.pyswarm("update", "--volume-placement", "pin", check=False)
+        create(new1, "cache", Mounts=[{"Type": "volume", "Source": "cached", "Target": "/data"}])
+        before = wait_for("all tasks run", lambda: running_tasks(old))
+        assert services(old) == services(new1)
+        assert new1.client.get("/pyswarm/volumes") == []
+
+        old.stop()
+        old.source = PROJECT
+        old.start()
+        wait_for("both volumes have a home", lambda: len(homes(new1)) == 2)
+        assert homes(new1) == {"data": before["db"]["NodeID"], "cached": before["cache"]["NodeID"]}
+        assert {volume["Placement"] for volume in new1.client.get("/pyswarm/volumes")} == {"prefer"}
+        new1.pyswarm("update", "--volume-placement", "pin")
+        assert {volume["Placement"] for volume in old.client.get("/pyswarm/volumes")} == {"pin"}
+
+
+def running_tasks(manager: Daemon) -> dict[str, Any]:
+    """Return the running task of each service, by the service's name. Return nothing while a service has none."""
+    names = {service["ID"]: name for name, service in services(manager).items()}
+    tasks = manager.client.get("/tasks", {"filters": {"desired-state": {"running": True}}})
+    found = {names[task["ServiceID"]]: task for task in tasks if task["Status"]["State"] == "running"}
+    return found if len(found) == len(names) else {}
+
+
+def homes(manager: Daemon) -> dict[str, str]:
+    return {volume["Name"]: volume["NodeID"] for volume in manager.client.get("/pyswarm/volumes") if volume["NodeID"]}
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_state_and_backup_of_a_release_are_read(tmp_path: Path, release: Release) -> None:
+    backup = (str(tmp_path / "backup"), "--passphrase-file", "-")
+    passphrase = "correct horse battery staple"
+    with daemons(tmp_path, old=unpack(release, tmp_path / "released"), new=PROJECT) as (old, new):
+        old.init()
+        create(old, "db", Mounts=[{"Type": "volume", "Source": "data", "Target": "/data"}])
+        spec = services(old)["db"]["Spec"]
+        old.pyswarm("backup", *backup, stdin=passphrase)
+        old.stop()
+
+        new.pyswarm("restore", "--advertise-addr", new.addr, "--listen-addr", new.addr, *backup, stdin=passphrase)
+        old.source = PROJECT
+        old.start()
+        for manager in (old, new):
+            wait_for(f"{manager.name} leads", manager.leads)
+            assert services(manager)["db"]["Spec"] == spec
+            assert "VolumePlacement" not in manager.client.get("/swarm")["Spec"], "only new clusters pin volumes"

@@ -116,12 +116,11 @@ class Requests:
 
 
 def _update(cluster: Cluster, host: Host) -> None:
-    """Restart the daemon with this version. Wait until it has replaced a relay of the first release."""
+    """Restart the daemon with this version, and wait until it has replaced the relay."""
     old_relay = _relays(host)
     cluster.stop_daemon(host.name)
     cluster.start_daemons(host.name)
-    if VERSIONS[host.name] == FIRST_RELEASE:
-        wait_for(f"the relay of {host.name} is replaced", lambda: _relays(host) - old_relay)
+    wait_for(f"the relay of {host.name} is replaced", lambda: _relays(host) - old_relay)
 
 
 def _kernel_forwards(host: Host) -> bool:

@@ -9,6 +9,7 @@ from core.errors import PyswarmError
 from pyswarm.dev import Host
 from tests.support.engine_api import EngineApi
 from tests.support.lab import ENGINE_SOCKET, Cluster, new_hosts, patiently
+from tests.support.volumes import volumes
 from tests.support.waiting import wait_for
 
 State = dict[str, Any]
@@ -94,6 +95,9 @@ def _clean(cluster: Cluster, new: State) -> None:
             if "com.docker.swarm.service.name" not in container["Labels"]:  # a test has started it without a service
                 engine.request("DELETE", f"/containers/{container['Id']}?force=1")
     wait_for("all containers are removed", lambda: not any(_containers(cluster)))
+    for name in volumes(cluster):
+        api.delete(f"/pyswarm/volumes/{name}")
+    wait_for("all bound volumes are removed", lambda: not volumes(cluster))
     for engine in engines:
         for volume in engine.request("GET", "/volumes")["Volumes"] or ():
             engine.request("DELETE", f"/volumes/{volume['Name']}")

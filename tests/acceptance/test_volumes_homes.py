@@ -66,6 +66,8 @@ def cluster(hosts: Cluster) -> Iterator[Cluster]:
     wait_for("all containers are removed", lambda: not any(hosts.containers(h.name, all=True) for h in hosts.hosts))
     for name in volumes(hosts):
         hosts.pyswarm("m1", "volume", "rm", name)
+    for host in hosts.hosts:
+        host.run("sh", "-c", "docker volume ls --quiet | xargs --no-run-if-empty docker volume rm")
 
 
 @pytest.fixture(params=["pyswarm", "docker"])
@@ -226,8 +228,8 @@ def test_services_without_bound_volumes_fail_over(cluster: Cluster, client: Comm
             f"{name} runs on the other nodes",
             lambda name=name, count=count: [t["NodeID"] != lost for t in cluster.running(name)] == [True] * count,
         )
-    created = {name: max(task["CreatedAt"] for task in cluster.running(name)) for name in expected if name != "global"}
-    print("the new tasks were created at", created)
+    created = {task["CreatedAt"] for name in expected.keys() - {"global"} for task in cluster.running(name)}
+    assert len(created) == 1, "all tasks must be replaced together with that of the service without a volume"
     assert database.is_empty()
     assert volumes(cluster) == {}
     power_on(cluster, "w1")

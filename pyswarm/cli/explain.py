@@ -10,6 +10,7 @@ from pyswarm.cli.options import Choice
 from pyswarm.cli.output import aligned, print_text
 from pyswarm.cli.service.flags import service_argument
 from pyswarm.cli.template import dump_json
+from pyswarm.cli.volume.words import without_repeats
 
 explain_format_option = click.option(
     "--format", "shown_as", type=Choice(["table", "json"]), default="table", show_default=True
@@ -47,7 +48,7 @@ def print_explanation(found: Json, shown_as: str = "table", planned: bool = Fals
         click.echo(dump_json(found, indent=4))
         return
     print_text(found["Message"])
-    for problem in () if planned else found.get("Volumes") or ():
+    for problem in () if planned else without_repeats(found.get("Volumes") or (), shown=found["Message"]):
         print_text(f"WARNING: {problem}")
     if found["Nodes"]:
         click.echo()

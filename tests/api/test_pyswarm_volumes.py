@@ -211,7 +211,7 @@ async def test_backup_is_listed_and_restored_after_the_loss_of_the_node(pyswarm,
     assert "--node-is-off" in (await pyswarm.run("volume", "restore", "shop_data")).stderr
     restored = await nodes.run("volume restore shop_data --node-is-off")
     assert restored.lines[-2] == "Restored shop_data on w2."
-    assert restored.lines[-1].startswith("Old data on w1 is set aside")
+    assert restored.lines[-1].startswith("Old data on w1 is set aside when the node is back")
 
 
 async def test_failed_backup_exits_with_the_reason_and_shows_in_ls(pyswarm, nodes):
@@ -309,6 +309,15 @@ async def test_task_on_a_node_that_is_down_does_not_count_as_running(pyswarm, no
     async with pyswarm.on_a_terminal("service", "update", "--force", "shop_db") as terminal:
         await terminal.shows("is on w1, which is down")
         await terminal.shows("pyswarm volume forget shop_data")
+
+
+async def test_reason_for_waiting_is_given_once(pyswarm, nodes):
+    await pyswarm("service", "create", "-d", "--name=web", "--replicas=2", "--mount=src=shop_data,dst=/d", "busybox")
+    await pyswarm("node", "update", "--availability", "drain", "w1")
+    scaled = await pyswarm("service", "scale", "-d", "web=2")
+    assert "WARNING: web.1, web.2 wait for their data: volume shop_data is on w1, which is drained" in scaled.stderr
+    for line in ("service explain web", "stack explain shop"):
+        assert (await pyswarm(*line.split())).stdout.count("which is drained") == 1
 
 
 async def test_no_command_claims_plain_success_after_a_start_without_the_data(pyswarm, nodes):

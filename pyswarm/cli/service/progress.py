@@ -15,6 +15,7 @@ from pyswarm.cli.output import print_text, print_warnings
 from pyswarm.cli.retry import INTERVAL, ask_again
 from pyswarm.cli.service.report import VERIFY, VOLUME, VOLUMES_NEED_ATTENTION, Line, Report
 from pyswarm.cli.volume.notes import print_problems_of, problems_of
+from pyswarm.cli.volume.words import without_repeats
 
 _BAR = 50
 _UP, _CLEAR_DOWN = "\x1b[{}A", "\x1b[J"
@@ -152,7 +153,8 @@ def _read_state(client: Client, reference: str) -> tuple[Json, Sequence[Json], S
     """Return the service, its tasks with the current spec, the nodes, and the problems of its volumes."""
     service = client.get(path_to("/services", reference), {"insertDefaults": False})
     filters = {"service": {service["ID"]: True}, "_up-to-date": {"true": True}}
-    return service, client.get("/tasks", {"filters": filters}), client.get("/nodes"), problems_of(client, service)
+    tasks, nodes = client.get("/tasks", {"filters": filters}), client.get("/nodes")
+    return service, tasks, nodes, without_repeats(problems_of(client, service))
 
 
 def display_for(quiet: bool) -> Display:

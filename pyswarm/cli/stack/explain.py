@@ -15,6 +15,7 @@ from pyswarm.cli.service.report import VOLUMES_NEED_ATTENTION
 from pyswarm.cli.stack.progress import ServiceProgress, report_of
 from pyswarm.cli.stack.reasons import reasons
 from pyswarm.cli.stack.wanted import filters_for, objects_of, services_of, stack_argument
+from pyswarm.cli.volume.words import without_repeats
 from pyswarm.cli.words import natural_sort_key
 
 _OUTPUT_LINES = 5
@@ -53,7 +54,7 @@ def troubles(
         if reason or hints or problems or not progress.is_up:
             state = f"its tasks run, {VOLUMES_NEED_ATTENTION}" if problems and progress.is_up else line.text
             yield f"{name}: {reason or state}"
-            yield from (f"    {problem}" for problem in problems if problem not in reason)
+            yield from (f"    {problem}" for problem in without_repeats(problems, shown=reason))
             yield from hints
             if with_output and progress.failed_task:
                 yield from (f"    | {text}" for text in _last_output(client, progress.failed_task))

@@ -10,6 +10,7 @@ from pyswarm.cli.client import Json
 from pyswarm.cli.service.convergence import Convergence
 from pyswarm.cli.service.job import JobProgress
 from pyswarm.cli.service.report import MAX_IDLE_POLLS, VOLUME, VOLUMES_NEED_ATTENTION, Line, Report
+from pyswarm.cli.volume.words import without_repeats
 from pyswarm.cli.words import seconds_of
 
 _ROLLBACK = "rollback_started"
@@ -125,4 +126,4 @@ def report_of(
 def waiting_for_volumes(services: Sequence[ServiceProgress]) -> list[Line]:
     """Return lines with the volume problems of the services whose tasks do not all run."""
     problems = (problem for progress in services if not progress.is_up for problem in progress.volume_problems)
-    return [Line(VOLUME, problem) for problem in dict.fromkeys(problems)]
+    return [Line(VOLUME, problem) for problem in without_repeats(problems)]

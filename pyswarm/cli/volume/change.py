@@ -13,7 +13,8 @@ from pyswarm.cli.completion import complete_nodes
 from pyswarm.cli.node.listing import resolve
 from pyswarm.cli.options import Choice, Parsed
 from pyswarm.cli.output import print_text, print_warnings
-from pyswarm.cli.volume.calls import node_is_off_option, read_volume, send, volume_argument
+from pyswarm.cli.volume.calls import find_volume, node_is_off_option, send, volume_argument
+from pyswarm.cli.volume.words import set_aside
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -91,23 +92,15 @@ def adopt(client: Client, name: str, node: str, copy: str, node_is_off: bool) ->
 @node_is_off_option
 @click.pass_obj
 def forget(client: Client, name: str, node_is_off: bool) -> None:
-    before = read_volume(client, name)
-    send(client, name, "forget", NodeIsOff=node_is_off)
+    before = find_volume(client, name)
+    after = send(client, name, "forget", NodeIsOff=node_is_off)
     print_text(f"The next task starts with an empty volume {name}.")
-    if before["Hostname"]:
-        print_text(set_aside(name, before["Hostname"]))
-    if hosts := [copy["Hostname"] for copy in before["Copies"] if copy["Kind"] == "volume"]:
+    if before is not None and before["Hostname"]:
+        print_text(set_aside(before))
+    if hosts := [copy["Hostname"] for copy in (before or after)["Copies"] if copy["Kind"] == "volume"]:
         print_warnings(
             [f"another volume {name} exists on {', '.join(hosts)}. A task that starts there may use its data"]
         )
-
-
-def set_aside(name: str, hostname: str) -> str:
-    """Return the sentences that say what becomes of data that is no longer the volume."""
-    return (
-        f"Old data on {hostname} is set aside, and kept until you remove it. "
-        f"`pyswarm volume inspect --pretty {name}` lists the copies."
-    )
 
 
 @command(

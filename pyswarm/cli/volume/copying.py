@@ -13,13 +13,12 @@ from pyswarm.cli.volume.calls import (
     complete_targets,
     find_volume,
     node_is_off_option,
-    read_volume,
     send,
     volume_argument,
 )
-from pyswarm.cli.volume.change import set_aside
 from pyswarm.cli.volume.progress import backup_report, transfer_report
 from pyswarm.cli.volume.waiting import wait_for_volume
+from pyswarm.cli.volume.words import set_aside
 
 _detach_option = click.option("-d", "--detach", is_flag=True, help="Exit immediately instead of waiting for the end.")
 _to_option = partial(click.option, "--to", "node", default="", metavar="NODE", shell_complete=complete_nodes)
@@ -42,9 +41,9 @@ def move(client: Client, name: str, node: str, cancel: bool, detach: bool) -> No
         send(client, name, "cancel")
         print_text(f"Cancelled. The data of {name} is unchanged.")
         return
-    source = read_volume(client, name)["Hostname"]
+    before = find_volume(client, name)
     started = send(client, name, "move", Node=resolve(client, node))
-    destination = started["Transfer"]["Hostname"]
+    source, destination = (before or started)["Hostname"], started["Transfer"]["Hostname"]
     print_text(f"Moving {name} from {source} to {destination}")
     if not detach:
         wait_for_volume(client, name, partial(transfer_report, started))
@@ -107,4 +106,4 @@ def restore(
     if new_name:
         print_text(f"{name} is unchanged. A service that mounts {new_name} gets the restored data.")
     elif before is not None and before["Hostname"]:
-        print_text(set_aside(name, before["Hostname"]))
+        print_text(set_aside(before))

@@ -12,6 +12,7 @@ from pyswarm.cli.errors import unless_not_found
 from pyswarm.cli.mounts import named_volumes
 from pyswarm.cli.output import print_text, print_warnings
 from pyswarm.cli.volume.calls import VOLUMES, find_volume, print_problems
+from pyswarm.cli.volume.words import without_repeats
 
 _LONGEST_LIST = 200
 """The maximum length of a list of nodes, in bytes."""
@@ -25,7 +26,7 @@ def problems_of(client: Client, service: Json) -> list[str]:
 
 
 def print_problems_of(client: Client, services: Iterable[Json]) -> None:
-    print_warnings(problem for service in services for problem in problems_of(client, service))
+    print_warnings(without_repeats(problem for service in services for problem in problems_of(client, service)))
 
 
 def print_plan(client: Client, specs: Iterable[Json], err: bool = False) -> None:

@@ -55,7 +55,6 @@ class AllCalls(LeaderCalls):
     get_service = Call(Api.get_service, READ)
     read_state = Call(Api.read_state, READ)
     has_data = Call(Api.has_data, READ)
-    list_networks = Call(Api.list_networks, READ)
     list_tasks = Call(Api.list_tasks, READ)
     past = Call(Api.past, READ)
     complete_since = Call(Api.complete_since, READ)

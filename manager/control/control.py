@@ -231,9 +231,6 @@ class Control:
     async def remove_network(self, ref: str) -> None:
         await self._remove(Network, ref)
 
-    async def list_networks(self, filters: Filters) -> list[Network]:
-        return await self.list_objects(Network, filters)
-
     async def list_tasks(self, filters: Filters) -> list[Task]:
         return await self.list_objects(Task, filters)
 

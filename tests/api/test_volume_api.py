@@ -198,6 +198,7 @@ async def test_restored_cluster_finds_the_home_when_its_node_joins_again(api: Ap
 
 async def test_unbound_volume_is_adopted(api: Api):
     await api.report("w2", volumes=(LocalVolume("old"),))
+    assert "it exists on w2" in await api.get(f"{VOLUMES}/old", 404)
     shown = await api.post(f"{VOLUMES}/old/adopt", {"Node": "w2"})
     assert (shown["Name"], shown["Bound"], shown["Hostname"]) == ("old", True, "w2")
 
@@ -243,7 +244,7 @@ async def test_scheduled_backup_is_shown(api: Api):
 
 
 async def test_removal_lasts_until_the_node_has_deleted_the_data(api: Api):
-    assert "in use by db" in await api.call("DELETE", DATA, status=400)
+    assert (await api.call("DELETE", DATA, status=400)).startswith("volume data is in use by db")
     await api.call("DELETE", "/services/db")
     await api.call("DELETE", DATA, status=204)
     assert (await api.get(DATA))["Removing"]

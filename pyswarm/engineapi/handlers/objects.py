@@ -1,4 +1,7 @@
-"""List, inspect, create and remove for each kind of object that has a codec in `wire.kinds`."""
+"""List, inspect, create and remove for each kind of object that has a codec in `wire.kinds`.
+
+Only pyswarm's own kinds use `create` and `remove`, so their errors lack Docker's prefix (see `errors`).
+"""
 
 from types import SimpleNamespace
 from typing import Any
@@ -27,10 +30,10 @@ class _Handlers:
     async def create(self, request: web.Request) -> web.Response:
         cluster = control(request)
         item = self._kind(spec=self._codec.read_spec(await read_body(request)))
-        return answer({"ID": await ask(cluster.create_object(item, new_request_id()))}, status=201)
+        return answer({"ID": await cluster.create_object(item, new_request_id())}, status=201)
 
     async def remove(self, request: web.Request) -> web.Response:
-        await ask(control(request).remove_object(self._kind, request.match_info["ref"]))
+        await control(request).remove_object(self._kind, request.match_info["ref"])
         return done(204)
 
 

@@ -11,7 +11,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.support.lab import Cluster, new_hosts
+from tests.support.lab import HOST_NETWORK, Cluster, new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
@@ -94,9 +94,18 @@ def ask(api: str, path: str, **query: str) -> Any:
         return {}
 
 
+def add_volume_with_copies(cluster: Cluster) -> None:
+    """Run a service whose volume has a backup and a standby copy."""
+    cluster.pyswarm("m1", "secret", "create", "keys", "-", input=b"RESTIC_PASSWORD=x\n")
+    cluster.pyswarm("m1", "volume", "target", "create", "nas", "/var/lib/pyswarm-backups", "--secret", "keys")
+    mount = "source=data,target=/data,volume-label=pyswarm.volume.backup=nas,volume-label=pyswarm.volume.standby=1h"
+    cluster.pyswarm("m1", "service", "create", "-d", "--mount", mount, *HOST_NETWORK, "busybox", "sleep", "10000")
+
+
 def test_prometheus_answers_all_queries_of_dashboards_and_loads_the_alert_rules(
     cluster: Cluster, prometheus: str
 ) -> None:
+    add_volume_with_copies(cluster)
     board = json.loads(cluster.pyswarm("m1", "metrics", "grafana"))
     queries = [target["expr"] for panel in board["panels"] for target in panel["targets"]]
     assert len(queries) > len(board["panels"])

@@ -28,6 +28,7 @@ from manager.tasks import (
     want,
     was_placed,
 )
+from manager.volumes.binding import bindings_of
 from manager.worklist import Alarms
 
 DEFAULT_MONITOR = 5 * SECOND
@@ -111,12 +112,13 @@ class Rollout:
         if config.order is UpdateOrder.START_FIRST or spared <= 0 or busy >= config.parallelism:
             return None
         anywhere = replace(next(iter(self._unplaceable.values())), node_id="")
+        is_bound = bool(bindings_of(tx, service, anywhere.slot))  # then it cannot run in the place of another task
         seen = set()
         for slot in chain(self._unsettled, self.dirty):
             for old in filter(is_live, tx.tasks_of_slot(service.id, slot)):
                 if not was_placed(old):
                     return slot
-                if old.node_id not in seen:
+                if old.node_id not in seen and not is_bound:
                     seen.add(old.node_id)
                     if could_replace(tx, anywhere, old):
                         return slot
@@ -286,7 +288,7 @@ class Rollout:
 class OrderedRollout(Rollout):
     """The update of an ordered service: one slot at a time, from the highest slot downwards.
 
-    Slots whose task does not run yet are replaced at once. Otherwise a slot that never gets healthy could not be
+    Slots whose task does not run are replaced at once. Otherwise a slot that never gets healthy could not be
     repaired while a higher slot, which may depend on it, fails to start.
     """
 
@@ -310,6 +312,8 @@ class OrderedRollout(Rollout):
         super().update(tx, service, slot, config, now)
         if slot in self.dirty:
             heappush(self._heap, -int(slot))
+            if not any(is_live(task) and may_still_run(tx, task) for task in tx.tasks_of_slot(service.id, slot)):
+                self._unsettled[slot] = None  # its task waits for a node that is down
 
 
 def _is_disconnected(node: Node | None) -> bool:

@@ -37,8 +37,13 @@ class VolumePlacement:
                 return Route(reason=WAITS + reason)
         settled = [(item.volume, item.policy) for item in bindings if item.volume and _is_settled(tx, item.volume)]
         pinned = [volume for volume, policy in settled if policy.waits]
+        # The policy `prefer` must not abandon data that a user has just brought to another node than the task's others.
+        usable = [volume for volume, _ in settled if not advice.obstacle_of(tx, volume)]
+        brought = [volume for volume in usable if volume.origin]
         if pinned:
-            return _to_home(tx, pinned)
+            return _to_home(tx, [*pinned, *brought])
+        if brought and len({volume.node_id for volume in usable}) > 1:
+            return _to_home(tx, usable)
         for volume, _ in settled:
             obstacle = advice.obstacle_of(tx, volume)
             if obstacle == advice.NOT_CONNECTED:

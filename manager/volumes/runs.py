@@ -15,13 +15,13 @@ from core.model import (
     VolumeJobStatus,
     VolumeRuns,
 )
-from core.volumes import RESTIC, RSYNC, StandbyPlan, settings_of
+from core.volumes import BACKUP_MODE, RESTIC, RSYNC, StandbyPlan, settings_of
 from manager.store import View, lookup
 from manager.tasks import is_live, is_usable, must_leave
 from manager.volumes import advice
 from manager.volumes.binding import claimants
 from manager.volumes.homes import OTHER_COPY, hostname_of, is_missing
-from manager.volumes.transfers import choose_node, is_busy, lack_of, status_of
+from manager.volumes.transfers import choose_node, is_busy, lack_of, other_users, status_of
 
 FIRST_RETRY = 30 * SECOND
 """The pause (ns) after a failed run. It doubles with each failure, up to the interval of the runs."""
@@ -46,6 +46,8 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         status = backup_status(view, volume)
         if status.is_done and status.snapshots:
             volume = replace(volume, snapshots=status.snapshots[-MAX_SNAPSHOTS:])
+        if status.is_ready and (error := _why_no_stop(view, volume)):
+            status = VolumeJobStatus(is_done=True, error=error)
         runs = _continued(view, volume, runs, status, now)
     due = _due_time(view, volume, runs, plan.every)
     if due is not None and due <= now:
@@ -65,6 +67,13 @@ def why_no_backup(view: View, volume: Volume, target: str) -> str:
     if home is not None and (lacks := lack_of(home, RESTIC)):
         return f"{volume.hostname} cannot make backups: {lacks}"
     return why_no_target(view, target)
+
+
+def _why_no_stop(view: View, volume: Volume) -> str:
+    """Return why the backup cannot stop all users of the volume. The bound tasks would then be stopped in vain."""
+    home = view.node(volume.node_id)
+    other = next(other_users(view, volume, home), "") if home is not None else ""
+    return other and f"{other}, or set {BACKUP_MODE} to `pause`"
 
 
 def why_no_target(view: View, name: str) -> str:

@@ -92,10 +92,10 @@ def _why_immovable(view: View, volume: Volume) -> str:
         return f"{volume.hostname} cannot send volume {name}: {lacks}"
     if not volume.is_installed:
         return f"{volume.hostname} has not prepared volume {name} yet: try again in a moment"
-    return next(_other_users(view, volume, home), "")
+    return next(other_users(view, volume, home), "")
 
 
-def _other_users(view: View, volume: Volume, node: Node) -> Iterator[str]:
+def other_users(view: View, volume: Volume, node: Node) -> Iterator[str]:
     """Yield a message for each task that uses the node's volume of this name, but does not follow the volume."""
     for task, _ in tasks_using(view, volume.spec.name):
         if task.node_id == node.id and is_live(task) and all(claim.volume_id != volume.id for claim in task.volumes):
@@ -143,7 +143,7 @@ def _why_unsuitable(view: View, group: Sequence[Volume], node: Node, feature: st
     if lacks := lack_of(node, feature):
         return lacks
     for volume in group:
-        if reason := next(_other_users(view, volume, node), ""):
+        if reason := next(other_users(view, volume, node), ""):
             return reason
         for service in users_of(view, volume.spec.name) if node.id != volume.node_id else ():
             if objections := objections_on(view, example_task(service), node):

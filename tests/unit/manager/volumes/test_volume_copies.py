@@ -17,6 +17,7 @@ from core.model import (
     RestartCondition,
     RestartPolicy,
     Secret,
+    ServiceMode,
     TaskState,
     TransferStep,
     Volume,
@@ -100,7 +101,7 @@ def test_move_to_an_unsuitable_node_is_refused(cluster):
 
 
 @pytest.mark.parametrize(("policy", "labels"), [("move", {}), ("pin", {MOVE_ON_DRAIN: "true"})])
-def test_drain_moves_the_volume_and_retries_with_a_pause(cluster, policy, labels):
+def test_SCH_03_REP_07_drain_moves_the_volume_and_retries_with_a_pause(cluster, policy, labels):
     db = cluster.deploy(using(mount(placement=policy)))
     task = cluster.only_task(db)
     cluster.set_availability(task.node_id, Availability.DRAIN, labels=labels)
@@ -152,6 +153,27 @@ def test_backup_in_the_mode_stop_replaces_the_task_once(cluster):
     cluster.report_volumes(cluster.volume().node_id, jobs=())  # the node restarts, and repeats the job
     cluster.answer(Job.BACKUP, is_ready=True)
     assert len(cluster.tasks(db.id)) == 3
+
+
+def test_backup_in_the_mode_stop_fails_at_once_if_it_cannot_stop_all_tasks(cluster):
+    db = cluster.deploy(using(mount(backup="offsite", backup_mode="stop")))
+    task = cluster.only_task(db)
+    cluster.deploy(using(mount(read_only=True), name="reader", mode=ServiceMode.GLOBAL, replicas=None))
+    cluster.answer(Job.BACKUP, is_ready=True)
+    assert (cluster.jobs(), cluster.only_task(db)) == ([], task)
+    assert "but is not bound to it: stop that task first, or set pyswarm.volume.backup-mode" in cluster.problems(db)
+
+
+@pytest.mark.parametrize("policy", ["pin", "prefer"])
+def test_prefer_does_not_abandon_a_volume_that_was_restored_on_another_node(cluster, policy):
+    db = cluster.deploy(using(mount("log", placement=policy), mount(backup="offsite", placement="prefer")))
+    back_up(cluster)
+    target = cluster.other_node()
+    cluster.command(VolumeAction.RESTORE, node=target)
+    cluster.answer(Job.RESTORE)
+    cluster.follow()
+    assert (cluster.volume().node_id, cluster.volume().left, cluster.volume("log").left) == (target, None, None)
+    assert "Run `pyswarm volume move " in cluster.only_task(db).status.err
 
 
 def test_restore_replaces_a_lost_home(cluster):

@@ -66,7 +66,7 @@ def test_updates_crashes_and_a_new_deployment_keep_the_node(cluster):
     assert cluster.volume().generation == 1
 
 
-def test_pinned_task_is_left_alone_while_its_node_is_down(cluster):
+def test_REP_05_REP_07_DSP_11_pinned_task_is_left_alone_while_its_node_is_down(cluster):
     db = cluster.deploy(using())
     task = cluster.only_task(db)
     cluster.set_state(task.node_id, NodeState.DOWN)
@@ -88,7 +88,7 @@ def test_placement_any_releases_a_task_that_waits_for_its_node(cluster):
     assert cluster.only_task(db).node_id not in ("", home)
 
 
-def test_drain_stops_a_pinned_task_until_the_node_is_active(cluster):
+def test_REP_07_drain_stops_a_pinned_task_until_the_node_is_active(cluster):
     db = cluster.deploy(using())
     home = cluster.volume().node_id
     assert "so db stops" in problems.of_drain(cluster.store, cluster.node(home))[0]
@@ -148,7 +148,7 @@ def test_volumes_on_two_nodes_make_their_task_wait(cluster):
     assert "pyswarm volume move y --to a" in cluster.only_task(both).status.err
 
 
-def test_successor_waits_for_the_real_end_also_with_start_first(cluster):
+def test_RST_09_UPD_08_successor_waits_for_the_real_end_also_with_start_first(cluster):
     spec = replace(using(), update=START_FIRST)
     db = cluster.deploy(spec)
     assert "updates stop the old task first" in problems.of_spec(cluster.store, spec)[0]
@@ -168,7 +168,7 @@ def test_sharing_all_lets_old_and_new_task_overlap(cluster):
     assert found == 2 * [(cluster.volume().node_id, TaskState.RUNNING)]
 
 
-def test_each_slot_returns_to_its_own_volume(cluster):
+def test_REP_03_each_slot_returns_to_its_own_volume(cluster):
     spec = using(mount("data-{{.Task.Slot}}"), replicas=5)
     db = cluster.deploy(spec)
     before = places(cluster, db)
@@ -179,7 +179,7 @@ def test_each_slot_returns_to_its_own_volume(cluster):
     assert {slot: cluster.volume(f"data-{slot}").node_id for slot in before} == before
 
 
-def test_first_replica_keeps_its_volume_when_the_service_is_scaled(cluster):
+def test_REP_03_first_replica_keeps_its_volume_when_the_service_is_scaled(cluster):
     db = cluster.deploy(using())
     first = cluster.only_task(db)
     cluster.update(db.id, using(replicas=4))
@@ -207,14 +207,14 @@ def test_volume_without_data_follows_a_corrected_constraint(cluster):
     assert (cluster.only_task(db).node_id, cluster.volume().left) == ("b", None)
 
 
-def test_constraint_that_excludes_the_home_makes_the_task_wait(cluster):
+def test_SCH_01_constraint_that_excludes_the_home_makes_the_task_wait(cluster):
     db = cluster.deploy(using(placement=on("a")))
     cluster.update(db.id, using(placement=on("b")))
     cluster.follow()
     assert "volume data is on a, which cannot take the task (node.id is a" in cluster.problems(db)
 
 
-def test_changed_settings_restart_no_task(cluster):
+def test_UPD_02_changed_settings_restart_no_task(cluster):
     db = cluster.deploy(using())
     task = cluster.only_task(db)
     cluster.update(db.id, using(mount(placement="move")))

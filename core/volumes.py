@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from enum import StrEnum
+from functools import lru_cache
 from typing import TypeVar
 
 from core.clock import SECOND
@@ -137,7 +138,12 @@ def check_labels(labels: Mapping[str, str]) -> None:
 
 def settings_of(labels: Mapping[str, str]) -> Settings:
     """Return the settings. Invalid labels are skipped, because earlier versions stored labels without a check."""
-    return _read({key: value for key, value in own_labels(labels).items() if _is_valid(key, value)})
+    return _valid_settings(tuple(own_labels(labels).items()))
+
+
+@lru_cache(maxsize=1024)
+def _valid_settings(labels: tuple[tuple[str, str], ...]) -> Settings:
+    return _read({key: value for key, value in labels if _is_valid(key, value)})
 
 
 def parse_policy(text: str) -> Policy:

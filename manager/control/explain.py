@@ -37,6 +37,7 @@ from manager.store import Transaction
 from manager.tasks import example_task, is_dead, is_live, neighbours
 from manager.turns import Turns
 from manager.volumes import problems
+from manager.volumes.placement import WAITS
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,13 +54,15 @@ def explain_service(scratch: Scratch, service: Service) -> Explanation:
     """Return why the service's tasks wait or fail, and whether each node can run one more task."""
     tasks = [task for task in scratch.tx.tasks_of_service(service.id) if is_live(task)]
     waiting = [task for task in tasks if _is_waiting(task)]
+    stranded = [task for task in tasks if task.volumes and _node_is_down(scratch, task)]
     failed = recent_failures(scratch.tx, service, scratch.now)
     unserved = unserved_ports(scratch.tx, service)
     unconnected = missing_networks(scratch.tx, service)
     message = "; ".join(
         part
         for part in (
-            _summary(service, waiting, len(tasks)),
+            _summary(service, waiting, len(tasks)) if waiting or not stranded else "",
+            _stranded(service, len(stranded), len(tasks)),
             _failing_dependencies(scratch, service),
             _blocking_task(scratch, waiting),
             describe(failed, scratch.now) if failed else "",
@@ -186,7 +189,13 @@ def _node_is_down(scratch: Scratch, task: Task) -> bool:
 
 
 def _verdicts(scratch: Scratch, task: Task) -> tuple[NodeVerdict, ...]:
-    return verdicts(scratch.tx, task, scratch.suspects)
+    found, service = verdicts(scratch.tx, task, scratch.suspects), scratch.tx.service(task.service_id)
+    if service is None or not task.spec.container.mounts:
+        return found
+    return tuple(
+        replace(item, objections=item.objections + problems.objections_to(scratch.tx, service, task, item.node_id))
+        for item in found
+    )
 
 
 def _with_failures(verdict: NodeVerdict, failed: Sequence[Task], problems: Iterable[str], now: int) -> NodeVerdict:
@@ -201,6 +210,13 @@ def _failing_dependencies(scratch: Scratch, service: Service) -> str:
     found = [(name, scratch.tx.service_by_name(name)) for name in names]
     failures = [(name, recent_failures(scratch.tx, other, scratch.now)) for name, other in found if other is not None]
     return "; ".join(f"{name}: {describe(failed, scratch.now)}" for name, failed in failures if failed)
+
+
+def _stranded(service: Service, number: int, total: int) -> str:
+    if not number:
+        return ""
+    tasks = f"{number} of {total} {agreeing(total, 'task')} of {service.spec.name}"
+    return f"{tasks} cannot be replaced, because the node with the data is down"
 
 
 def _unserved(service: Service, nodes: int) -> str:
@@ -228,8 +244,9 @@ def _summary(service: Service, waiting: Collection[Task], total: int, planned: b
         return f"{_summary(service, others, total)}; {order}" if others else order
     if not waiting:
         return f"every task of {name} would get a node" if planned else f"no task of {name} waits for a node"
+    reason = _main_reason(waiting).removeprefix(WAITS)
     wait = "would wait" if planned else "waits" if len(waiting) == 1 else "wait"
-    return f"{len(waiting)} of {total} {agreeing(total, 'task')} of {name} {wait} for a node: {_main_reason(waiting)}"
+    return f"{len(waiting)} of {total} {agreeing(total, 'task')} of {name} {wait} for a node: {reason}"
 
 
 def _main_reason(waiting: Iterable[Task]) -> str:

@@ -5,7 +5,7 @@ from functools import lru_cache
 
 from core.errors import FailedPrecondition
 from core.levels import LEVEL
-from core.model import Cluster, Meta, Service
+from core.model import Cluster, Meta, Node, Service, StoreObject
 from manager.store.entry import decode_entry, with_omitted_data
 from manager.store.events import Commit, Event, EventKind
 from manager.store.snapshot import Frozen, thaw
@@ -100,9 +100,20 @@ class Store(View):
         before = self._tables.get(type(item), item.id)
         item = with_omitted_data(item, before)
         created_at = before.meta.created_at if before is not None else now
-        stamped = changed(item, meta=_meta(index, created_at, now))
+        meta = before.meta if before is not None and _is_report(item, before) else _meta(index, created_at, now)
+        stamped = changed(item, meta=meta)
         return Event(change.kind, stamped, self._tables.put(stamped))
 
     def _notify(self, commit: Commit) -> None:
         for watcher in tuple(self._watchers):
             watcher(commit)
+
+
+def _is_report(item: StoreObject, before: StoreObject) -> bool:
+    """Return whether only a node's report on its volumes has changed.
+
+    Such a change keeps the node's version. Reports are frequent, and would make users' updates fail as out of sequence.
+    """
+    if not isinstance(item, Node) or not isinstance(before, Node) or item.volumes == before.volumes:
+        return False
+    return changed(item, meta=before.meta, volumes=before.volumes) == before

@@ -131,7 +131,7 @@ def _origin(node: Node, volume: Volume, copy_id: str) -> str:
     )
     if copy_id:
         if all(copy.id != copy_id for copy in copies):
-            raise NotFound(f"{host} has no set-aside copy {copy_id} of {name}: see `pyswarm volume inspect {name}`")
+            raise NotFound(f"{host} has no set-aside copy {copy_id} of {name}: see `pyswarm volume inspect --pretty`")
         return copy_id
     local = node.volumes.named(name)
     if local is not None and local.options:
@@ -197,7 +197,7 @@ def _copy_removal(view: View, volume: Volume, request: _Request) -> VolumeRemova
     name, copy_id, node = volume.spec.name, request.command.copy_id, lookup(view, Node, request.command.node)
     host = homes.hostname_of(node)
     if node.volumes is None or all(copy.id != copy_id for copy in node.volumes.copies_of(name)):
-        raise NotFound(f"{host} has no copy {copy_id} of volume {name}: see `pyswarm volume inspect {name}`")
+        raise NotFound(f"{host} has no copy {copy_id} of volume {name}: see `pyswarm volume inspect --pretty`")
     if node.status.state is not NodeState.READY:
         raise FailedPrecondition(f"{host} is not ready: start it first")
     if (node.id, copy_id) == (volume.node_id, volume.origin) and not volume.is_installed:

@@ -7,6 +7,7 @@ from core.clock import SECOND
 from core.model import (
     CopyKind,
     Node,
+    Objection,
     Service,
     ServiceSpec,
     Task,
@@ -25,6 +26,7 @@ from manager.volumes.binding import (
     bindings_of,
     can_bind,
     exclusive_volumes,
+    has_slot_volumes,
     leaves_with_drain,
     moves_on_drain,
     policy_of,
@@ -251,13 +253,13 @@ def of_drain(view: View, node: Node) -> list[str]:
         users = ", ".join(service.spec.name for service in users_of(view, name))
         move = f"To move it, run `pyswarm volume move {name}`"
         if moves_on_drain(view, volume, node):
-            found.append(f"volume {name} moves to another node" + (f"; {users} runs during the copy" if users else ""))
+            found.append(f"volume {name} moves to another node" + (f", with the tasks of {users}" if users else ""))
         elif not users:
             found.append(f"volume {name} stays on {volume.hostname}; no service uses it. {move}")
         elif policy.waits:
-            found.append(f"volume {name} stays on {volume.hostname}, so {users} stops until the node is active. {move}")
+            found.append(f"volume {name} stays on {volume.hostname}, so the tasks of {users} stop. {move}")
         else:
-            found.append(f"volume {name} stays on {volume.hostname}, and {users} starts elsewhere WITHOUT its data")
+            found.append(f"volume {name} stays on {volume.hostname}, and tasks of {users} start elsewhere WITHOUT it")
     return found
 
 
@@ -265,3 +267,13 @@ def homed_on(view: View, node_id: str) -> list[Volume]:
     """Return the bound volumes that have their data on the node."""
     volumes = (volume for volume in view.find(Volume, "node", node_id) if volume.node_id == node_id and volume.has_data)
     return [volume for volume in volumes if not volume.removed and policy_of(view, volume.labels) is not Policy.ANY]
+
+
+def objections_to(view: View, service: Service, task: Task, node_id: str) -> tuple[Objection, ...]:
+    """Return why its volumes keep a task from the node. A task without a slot stands for the service's next task."""
+    slot = task.slot or (size_of(service) + 1 if has_slot_volumes(view, service) else max(size_of(service), 1))
+    bindings = bindings_of(view, service, slot, task.spec) if can_bind(view, service) else []
+    volumes = (binding.volume for binding in bindings if binding.volume is not None and binding.policy.waits)
+    elsewhere = [volume for volume in volumes if volume.has_data and volume.node_id not in ("", node_id)]
+    reasons = tuple(f"volume {volume.spec.name} is on {volume.hostname}" for volume in elsewhere)
+    return (Objection("volumes", reasons),) if reasons else ()

@@ -18,8 +18,8 @@ PURE_MODULES = {
     "manager": "ingress_network outdated turns",
     "manager/allocator": "*",
     "manager/attachments": "changes",
-    "manager/control": "dependencies explain filters lookup networks nodes overlaps port_errors proxied_ports"
-    " references remedies services",
+    "manager/control": "dependencies explain filters kinds lookup networks nodes objects overlaps port_errors"
+    " proxied_ports references remedies services",
     "manager/control/validation": "*",
     "manager/dispatcher": "assignments change_log inbox info ingress_state network_entries network_log network_state"
     " nodes reports volumes",
@@ -44,6 +44,7 @@ PURE_MODULES = {
     "worker/executor/docker": "config describe health logs",
     "worker/network": "attempts names plan rules shortcuts state",
     "worker/usage": "counters report sample",
+    "worker/volumes": "rules",
 }
 """For each folder: its pure modules. `*` stands for all modules in the folder."""
 IMPURE = {"asyncio", "grpc", "pysyncobj", "random", "secrets", "socket", "subprocess", "threading", "time"}

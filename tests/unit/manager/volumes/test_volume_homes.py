@@ -24,6 +24,7 @@ from core.model import (
 from core.volumes import PLACEMENT, options_digest
 from manager.control import nodes
 from manager.control.counts import count_tasks
+from manager.control.explain import Scratch, explain_service
 from manager.control.validation import validate_service_spec
 from manager.scheduler.scheduler import MAX_TASKS
 from manager.volumes import problems
@@ -91,7 +92,7 @@ def test_placement_any_releases_a_task_that_waits_for_its_node(cluster):
 def test_REP_07_drain_stops_a_pinned_task_until_the_node_is_active(cluster):
     db = cluster.deploy(using())
     home = cluster.volume().node_id
-    assert "so db stops" in problems.of_drain(cluster.store, cluster.node(home))[0]
+    assert "so the tasks of db stop" in problems.of_drain(cluster.store, cluster.node(home))[0]
     cluster.set_availability(home, Availability.DRAIN)
     cluster.follow()
     assert "which is drained" in cluster.only_task(db).status.err
@@ -359,3 +360,21 @@ def test_more_waiting_tasks_than_one_step_handles_come_to_rest(cluster):
     cluster.set_availability("a", Availability.DRAIN)
     cluster.set_state("b", NodeState.DOWN)
     assert all("which is drained" in task.status.err for task in cluster.live(db.id))
+
+
+def test_explanation_names_the_volume_for_the_other_nodes(cluster):
+    db = cluster.deploy(using())
+    home = cluster.volume().node_id
+    cluster.set_state(home, NodeState.DOWN)
+    found = explain_service(Scratch(cluster.store.copy()(), (), cluster.now), cluster.service(db.id))
+    assert found.message == "1 of 1 task of db cannot be replaced, because the node with the data is down"
+    reasons = {verdict.objections[0].reasons[0] for verdict in found.nodes if verdict.node_id != home}
+    assert reasons == {f"volume data is on {home}"}
+
+
+def test_report_on_volumes_keeps_the_version_of_the_node(cluster):
+    before = cluster.node("a").meta
+    cluster.report_volumes("a", volumes=(LocalVolume("other"),))
+    assert (cluster.node("a").meta, cluster.follower.node("a")) == (before, cluster.node("a"))
+    cluster.set_availability("a", Availability.PAUSE)
+    assert cluster.node("a").meta.version > before.version

@@ -14,6 +14,7 @@ from core.model import (
     TaskState,
     TransferStep,
     Volume,
+    VolumeRuns,
     VolumeSpec,
 )
 from core.volumes import HOMES, Policy
@@ -124,12 +125,21 @@ def next_generation(volume: Volume, home: Node | None, *, has_data: bool, origin
 
 
 def with_other_data(volume: Volume, home: Node | None, now: int, *, has_data: bool, origin: str = "") -> Volume:
-    """Return the volume with the data that `home` has, or without data. A move in progress fails."""
+    """Return the volume with the data that `home` has, or without data.
+
+    A move in progress fails. The earlier backups and standby copies do not count as copies of this data.
+    """
     transfer = volume.transfer
     if transfer is not None and transfer.is_active and transfer.is_move:
         transfer = replace(transfer, step=TransferStep.FAILED, step_at=now, error="the volume got another home")
     changed = next_generation(volume, home, has_data=has_data, origin=origin)
-    return replace(changed, first_generation=changed.generation, transfer=transfer)
+    return replace(
+        changed,
+        first_generation=changed.generation,
+        transfer=transfer,
+        backup=VolumeRuns(place=volume.backup.place),
+        standby=VolumeRuns(place=volume.standby.place),
+    )
 
 
 def left_behind(volume: Volume, reason: str, now: int) -> DataLeft:

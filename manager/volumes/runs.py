@@ -135,7 +135,7 @@ def started(runs: VolumeRuns, run_id: str, now: int) -> VolumeRuns:
 
 
 def _disabled(runs: VolumeRuns) -> VolumeRuns:
-    return replace(runs, run_id="", enabled_at=0, error="", failures=0)
+    return replace(runs, run_id="", started_at=0, enabled_at=0, error="", failures=0)
 
 
 def _continued(view: View, volume: Volume, runs: VolumeRuns, status: VolumeJobStatus, now: int) -> VolumeRuns:

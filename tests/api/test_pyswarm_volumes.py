@@ -297,7 +297,7 @@ async def test_task_on_a_node_that_is_down_does_not_count_as_running(pyswarm, no
     await nodes.power_off("w1")
     waits = "shop_db.1 waits for its data: volume shop_data is on w1, which is down"
     explained = await pyswarm("stack", "explain", "shop")
-    assert explained.lines[0] == "shop_db: 0 out of 1 tasks"
+    assert explained.lines[0].endswith("cannot be replaced, because the node with the data is down")
     assert "is on w1, which is down" in explained.lines[1]
     (task,) = nodes.cluster.store.tasks()
     for line in ("service explain shop_db", f"task explain {task.id}"):

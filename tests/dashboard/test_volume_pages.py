@@ -83,7 +83,7 @@ async def test_drain_moves_the_volumes_on_request_and_shows_the_progress(page: P
     await expect(page.locator(".heading")).to_contain_text("pyswarm0.3.0")
     await page.get_by_role("button", name="Drain").click()
     dialog = page.get_by_role("dialog")
-    await expect(dialog).to_contain_text("volume data stays on w1, so db stops")
+    await expect(dialog).to_contain_text("volume data stays on w1, so the tasks of db stop")
     await check_accessibility(page)
     await dialog.get_by_label("Move its volumes").check()
     await expect(dialog).to_contain_text("pyswarm node update --availability drain --move-volumes w1")

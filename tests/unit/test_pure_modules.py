@@ -32,7 +32,7 @@ PURE_MODULES = {
     "pyswarm/check": "findings",
     "pyswarm/dashboard": "actions cluster usage",
     "pyswarm/dashboard/views": "*",
-    "pyswarm/engineapi": "container_networks history_entries service_changes service_history",
+    "pyswarm/engineapi": "container_networks history_entries service_changes service_history volume_changes",
     "pyswarm/monitoring": "*",
     "pyswarm/remote": "calls search terminal_size",
     "pyswarm/stack": "document interpolation merge mounts names normal output plan port_order section services"

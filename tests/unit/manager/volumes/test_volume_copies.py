@@ -239,7 +239,7 @@ def test_empty_start_displaces_neither_backups_nor_the_standby_copy(cluster):
     copy_to_standby(cluster)
     cluster.set_state(cluster.volume().node_id, NodeState.DOWN)
     cluster.follow()
-    cluster.wait(61)
+    assert cluster.volume().backup.data_at == 0
     assert [job.kind for _, job in cluster.jobs()] == [Job.BACKUP]
     assert cluster.jobs()[0][1].tag != tag
     assert "the copy of that data is not replaced" in cluster.problems(db)

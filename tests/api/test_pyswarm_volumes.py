@@ -262,6 +262,12 @@ async def test_drain_says_that_the_volume_stays(pyswarm, nodes):
     assert "volume shop_data stays on w1" in drained.stderr
 
 
+async def test_drain_warns_if_a_task_starts_elsewhere_without_its_data(pyswarm, nodes):
+    await pyswarm("update", "--volume-placement", "prefer")
+    drained = await pyswarm("node", "update", "--availability", "drain", "w1")
+    assert drained.stderr.startswith("WARNING: volume shop_data started on w2 without its data")
+
+
 async def test_drain_moves_the_volumes_on_request_and_only_this_time(pyswarm, nodes):
     drained = await nodes.run("node update --availability drain --move-volumes w1")
     assert (drained.exit, drained.lines[-2]) == (0, "shop_data: moved to w2")

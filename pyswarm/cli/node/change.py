@@ -53,12 +53,12 @@ def update(
         return True
 
     node_id = _read(client, reference)["ID"] if availability == "drain" else ""
-    volumes = volumes_on(client, node_id) if move_volumes and not detach else []
+    volumes = volumes_on(client, node_id) if node_id else []
     _update_node(client, reference, change)
     click.echo(reference)
-    if node_id:
-        print_drain(client, node_id)
     if volumes:
+        print_drain(client, node_id, volumes)
+    if volumes and move_volumes and not detach:
         wait_for_drain(client, volumes)
 
 

@@ -39,10 +39,13 @@ def print_plan(client: Client, specs: Iterable[Json], err: bool = False) -> None
     print_warnings(warning for answer in answers for warning in answer.get("Warnings") or ())
 
 
-def print_drain(client: Client, node_id: str) -> None:
-    """Print what the drain of a node means for its volumes."""
+def print_drain(client: Client, node_id: str, before: Iterable[Json]) -> None:
+    """Print what the drain of a node means for its volumes. `before` are the node's volumes before the drain."""
     for text in _texts(client, path_to("/pyswarm/nodes", node_id) + "/volumes", "Drain"):
         print_text(text, err=True)
+    # With the placement `prefer`, a task may have started elsewhere already.
+    staying = {volume["Name"] for volume in volumes_on(client, node_id)}
+    print_lost(client, (volume for volume in before if volume["Name"] not in staying))
 
 
 def volumes_on(client: Client, node_id: str) -> list[Json]:
@@ -71,7 +74,7 @@ def kept_volumes(volumes: Sequence[Json]) -> Iterator[str]:
 
 
 def print_lost(client: Client, volumes: Iterable[Json]) -> None:
-    """Print the remedies for volumes whose node was removed."""
+    """Print the remedies for volumes that have lost their node."""
     print_problems(filter(None, (find_volume(client, volume["Name"]) for volume in volumes)))
 
 

@@ -18,6 +18,7 @@ _STEPS = {
     "done": "complete",
     "failed": "failed",
 }
+_STILL_DRAINED = "The node stays drained, and the cluster repeats failed moves. Do not switch the node off yet."
 
 
 def transfer_report(started: Json, volume: Json | None) -> Report:
@@ -84,6 +85,8 @@ class DrainProgress:
     """Progress of the moves that a drain starts. `before` are the node's volumes before the drain."""
 
     before: Sequence[Json]
+    refusals: Mapping[str, str] = field(default_factory=dict)
+    """Why the daemon has refused to move a volume. The drain may have started that move itself."""
     _idle_polls: int = field(default=0, init=False)
 
     def report(self, volumes: Mapping[str, Json]) -> Report:
@@ -97,7 +100,7 @@ class DrainProgress:
             transfer, earlier = volume.get("Transfer"), old.get("Transfer")
             is_new = transfer is not None and (earlier is None or is_active(earlier) or transfer["ID"] != earlier["ID"])
             if volume["NodeID"] != old["NodeID"] and volume.get("Left") not in (None, old.get("Left")):
-                errors.append(_not_moved(volume))
+                errors.append(self._not_moved(volume))
             elif volume["NodeID"] != old["NodeID"]:
                 lines.append(Line(name, f"moved to {volume['Hostname']}"))
             elif is_new:
@@ -110,9 +113,9 @@ class DrainProgress:
         self._idle_polls = 0 if is_moving else self._idle_polls + 1
         if is_moving or (waiting and self._idle_polls < MAX_IDLE_POLLS):
             return Report(lines)
-        errors += map(_not_moved, waiting)
-        return Report(lines, done=not errors, error="\n".join(errors))
+        errors += map(self._not_moved, waiting)
+        return Report(lines, error="\n".join([*errors, _STILL_DRAINED])) if errors else Report(lines, done=True)
 
-
-def _not_moved(volume: Json) -> str:
-    return ": ".join(filter(None, [f"{volume['Name']} was not moved", " ".join(volume["Problems"])]))
+    def _not_moved(self, volume: Json) -> str:
+        reason = self.refusals.get(volume["Name"]) or " ".join(volume["Problems"])
+        return ": ".join(filter(None, [f"{volume['Name']} was not moved", reason]))

@@ -6,11 +6,12 @@ from collections.abc import Callable, Sequence
 import click
 
 from pyswarm.cli.client import Client, Json
+from pyswarm.cli.errors import ApiError
 from pyswarm.cli.output import print_text
 from pyswarm.cli.retry import INTERVAL, ask_again
 from pyswarm.cli.service.progress import display_for
 from pyswarm.cli.service.report import Report
-from pyswarm.cli.volume.calls import VOLUMES, find_volume
+from pyswarm.cli.volume.calls import VOLUMES, find_volume, send
 from pyswarm.cli.volume.progress import DrainProgress
 
 _CONTINUES = "The operation continues in the cluster. Check it with `pyswarm volume ls`."
@@ -23,9 +24,24 @@ def wait_for_volume(client: Client, name: str, report_on: Callable[[Json | None]
 
 def wait_for_drain(client: Client, volumes: Sequence[Json]) -> None:
     """Wait until the volumes of a drained node have moved. `volumes` were read before the drain."""
-    progress = DrainProgress(volumes)
+    progress = DrainProgress(volumes, _repeat_failed_moves(client, volumes))
     _wait(lambda: progress.report({volume["Name"]: volume for volume in client.get(VOLUMES)}))
     print_text(f"The old copies on {volumes[0]['Hostname']} are deleted after 24 hours.")
+
+
+def _repeat_failed_moves(client: Client, volumes: Sequence[Json]) -> dict[str, str]:
+    """Request the moves that have failed before, because the drain's own next attempt may be minutes away.
+
+    Return the daemon's refusals by the volumes' names.
+    """
+    refusals = {}
+    for volume in volumes:
+        if (volume.get("Transfer") or {}).get("Step") == "failed":
+            try:
+                send(client, volume["Name"], "move")
+            except ApiError as error:
+                refusals[volume["Name"]] = error.message
+    return refusals
 
 
 def _wait(poll: Callable[[], Report]) -> None:

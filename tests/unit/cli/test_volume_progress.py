@@ -89,12 +89,20 @@ def test_drain_ignores_an_earlier_failure_and_fails_if_no_move_begins():
     earlier = {**moving("failed", Error="long ago"), "Problems": ["no node has room."]}
     progress = DrainProgress([earlier])
     errors = [progress.report(by_name(earlier)).error for _ in range(MAX_IDLE_POLLS)]
-    assert errors == [""] * (MAX_IDLE_POLLS - 1) + ["data was not moved: no node has room."]
+    assert not any(errors[:-1])
+    assert errors[-1].startswith("data was not moved: no node has room.\nThe node stays drained")
+
+
+def test_drain_gives_the_reason_of_a_new_refusal_instead_of_the_earlier_failure():
+    earlier = {**moving("failed", Error="long ago"), "Problems": ["long ago"]}
+    progress = DrainProgress([earlier], {"data": "w2 is paused"})
+    *_, last = (progress.report(by_name(earlier)) for _ in range(MAX_IDLE_POLLS))
+    assert last.error.startswith("data was not moved: w2 is paused")
 
 
 def test_drain_fails_if_a_task_has_started_elsewhere_without_its_data():
     away = volume(node="w2", Left={"Hostname": "w1"}, Problems=["its data is on w1."])
-    assert DrainProgress([volume()]).report(by_name(away)).error == "data was not moved: its data is on w1."
+    assert DrainProgress([volume()]).report(by_name(away)).error.startswith("data was not moved: its data is on w1.")
 
 
 def test_log_has_each_of_several_problems_once():

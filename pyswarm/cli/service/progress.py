@@ -13,7 +13,7 @@ from core.text import printable
 from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.output import print_text, print_warnings
 from pyswarm.cli.retry import INTERVAL, ask_again
-from pyswarm.cli.service.report import VERIFY, VOLUME, VOLUMES_NEED_ATTENTION, Line, Report
+from pyswarm.cli.service.report import VERIFY, VOLUMES_NEED_ATTENTION, WARNING, Line, Report
 from pyswarm.cli.volume.notes import print_problems_of, problems_of
 from pyswarm.cli.volume.words import without_repeats
 
@@ -71,7 +71,7 @@ class Bars:
             filled = _BAR * line.progress // line.total if line.total else _BAR
             bar = f"[{'=' * filled}>{' ' * (_BAR - filled)}]"
             text = f"{text} {bar}" if len(text) + len(bar) < self._width else text
-        return text if line.label == VOLUME else text[: self._width - 1]  # a problem ends with the commands that help
+        return text if line.label == WARNING else text[: self._width - 1]
 
 
 def _text(line: Line) -> str:
@@ -124,7 +124,7 @@ def wait_until_done(client: Client, reference: str, begin: Callable[[Json], Wait
             report = wait.report(service, tasks, nodes, time.monotonic())
             has_ended = report.done or bool(report.error)
             lines = [line for line in report.lines if not (problems and report.done and line.label == VERIFY)]
-            lines += [Line(VOLUME, problem) for problem in problems if not (has_ended or wait.converged)]
+            lines += [Line(WARNING, problem) for problem in problems if not (has_ended or wait.converged)]
             click.echo(display.text_of([*_warnings(service), *lines]), nl=False)
             if has_ended:
                 return _conclude(reference, report, problems, quiet)
@@ -146,7 +146,7 @@ def _conclude(reference: str, report: Report, problems: Sequence[str], quiet: bo
 
 def _warnings(service: Json) -> list[Line]:
     """Return the service's error, such as a port that a node cannot publish. The tasks may run despite the error."""
-    return [Line("warning", service["Error"])] if service.get("Error") else []
+    return [Line(WARNING, service["Error"])] if service.get("Error") else []
 
 
 def _read_state(client: Client, reference: str) -> tuple[Json, Sequence[Json], Sequence[Json], Sequence[str]]:

@@ -17,8 +17,8 @@ polls more slowly."""
 OVERALL, JOB = "overall progress", "job progress"
 """The labels of the lines that count a service's tasks."""
 VERIFY = "verify"
-VOLUME = "volume"
-"""The label of a line with a problem of a volume."""
+WARNING = "warning"
+"""The label of a line that is never cut, because it may end with the commands that help."""
 VOLUMES_NEED_ATTENTION = "but its volumes need attention"
 _ERROR_WIDTH = 75
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pyswarm.cli.client import Json
 from pyswarm.cli.service.convergence import Convergence
 from pyswarm.cli.service.job import JobProgress
-from pyswarm.cli.service.report import MAX_IDLE_POLLS, VOLUME, VOLUMES_NEED_ATTENTION, Line, Report
+from pyswarm.cli.service.report import MAX_IDLE_POLLS, VOLUMES_NEED_ATTENTION, WARNING, Line, Report
 from pyswarm.cli.volume.words import without_repeats
 from pyswarm.cli.words import seconds_of
 
@@ -126,4 +126,4 @@ def report_of(
 def waiting_for_volumes(services: Sequence[ServiceProgress]) -> list[Line]:
     """Return lines with the volume problems of the services whose tasks do not all run."""
     problems = (problem for progress in services if not progress.is_up for problem in progress.volume_problems)
-    return [Line(VOLUME, problem) for problem in without_repeats(problems)]
+    return [Line(WARNING, problem) for problem in without_repeats(problems)]

@@ -30,7 +30,7 @@ def pretty_volume(volume: Json, now: float) -> Iterator[str]:
     yield f"Name:\t\t{volume['Name']}"
     yield f"Node:\t\t{volume['Hostname'] or '-'}"
     yield f"Status:\t\t{status_of(volume)}"
-    yield f"Size:\t\t{format_size(volume['Size'])}"
+    yield f"Size:\t\t{format_size(volume['Size']) if volume['Size'] else '-'}"
     yield f"Services:\t{', '.join(volume['Services']) or '-'}"
     yield f"Placement:\t{volume['Placement']}"
     yield f"Created at:\t{local_time(volume['CreatedAt'])}"

@@ -64,13 +64,9 @@ def volumes_used_by(client: Client, services: Sequence[Json]) -> list[Json]:
 def kept_volumes(volumes: Sequence[Json]) -> Iterator[str]:
     """Yield a line for each volume that stays after the removal of its services."""
     for name in sorted({volume["Name"] for volume in volumes}):
-        same = [volume for volume in volumes if volume["Name"] == name]
-        hosts = shortened(", ".join(sorted(volume["Hostname"] for volume in same)), _LONGEST_LIST)
-        how = (
-            f": pyswarm volume rm {name}" if any(item["Bound"] for item in same) else f" there: docker volume rm {name}"
-        )
-        if hosts:
-            yield f"Volume {name} stays on {hosts}. To delete its data{how}"
+        hosts = sorted(volume["Hostname"] for volume in volumes if volume["Name"] == name)
+        if listed := shortened(", ".join(hosts), _LONGEST_LIST):
+            yield f"Volume {name} stays on {listed}. To delete its data: pyswarm volume rm {name}"
 
 
 def print_lost(client: Client, volumes: Iterable[Json]) -> None:

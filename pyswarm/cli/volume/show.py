@@ -45,7 +45,7 @@ def _row(volume: Json, now: float) -> Row:
     row = Row(
         Name=volume["Name"],
         Node=volume["Hostname"] or "-",
-        Size=format_size(volume["Size"]) if volume["Bound"] else "-",
+        Size=format_size(volume["Size"]) if volume.get("Size") else "-",
         Services=",".join(volume["Services"]) or "-",
         Placement=volume.get("Placement") or "-",
         Backup=age_of_copy(volume.get("Backup"), now),

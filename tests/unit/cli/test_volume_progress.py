@@ -3,7 +3,7 @@
 import pytest
 
 from pyswarm.cli.service.progress import Bars, PlainLines
-from pyswarm.cli.service.report import MAX_IDLE_POLLS, VOLUME, Line
+from pyswarm.cli.service.report import MAX_IDLE_POLLS, WARNING, Line
 from pyswarm.cli.volume.progress import DrainProgress, backup_report, removal_report, transfer_report
 
 MIB = 1 << 20
@@ -106,11 +106,11 @@ def test_drain_fails_if_a_task_has_started_elsewhere_without_its_data():
 
 
 def test_log_has_each_of_several_problems_once():
-    display, lines = PlainLines(), [Line(VOLUME, "a waits"), Line(VOLUME, "b waits")]
-    assert [display.text_of(lines) for _ in range(2)] == ["volume: a waits\nvolume: b waits\n", ""]
+    display, lines = PlainLines(), [Line(WARNING, "a waits"), Line(WARNING, "b waits")]
+    assert [display.text_of(lines) for _ in range(2)] == ["warning: a waits\nwarning: b waits\n", ""]
 
 
 def test_terminal_shows_a_long_problem_whole_and_erases_all_its_rows():
     display, problem = Bars(40), "x" * 100
-    assert problem in display.text_of([Line("db", "pending"), Line(VOLUME, problem)])
+    assert problem in display.text_of([Line("db", "pending"), Line(WARNING, problem)])
     assert display.text_of([Line("db", "running")]).startswith("\x1b[4A")

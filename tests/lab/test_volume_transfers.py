@@ -139,6 +139,7 @@ async def test_move_keeps_all_attributes_and_late_writes(pair: Pair) -> None:
         assert status.copied == status.total > 20 * MEGABYTE
         assert [(copy.id, copy.is_complete) for copy in await pair.copies()] == [(INCOMING, False)]
         overwrite_secretly(pair.data / "link")
+        overwrite_secretly(pair.data / "holes")
 
         pair.engine.running = [User("c0ffee", "other", "", is_running=True)]
         with pytest.raises(VolumeError, match="container c0ffee uses volume data"):
@@ -189,6 +190,7 @@ async def test_standby_copy_shares_unchanged_files_and_survives_a_failed_run(pai
     assert first == describe(pair.data)
 
     overwrite_secretly(pair.data / "link")
+    overwrite_secretly(pair.data / "holes")
     (pair.data / "plain").chmod(0o600)
     os.lchown(pair.data / "absolute", 1, 1)
     async with pair.receiving(copy_id=STANDBY):
@@ -217,7 +219,7 @@ async def test_small_or_full_target_fails_and_keeps_no_copy(pair: Pair) -> None:
             await pair.send(VolumeJobKind.PRECOPY)
         assert await pair.copies() == []
 
-    (pair.data / "file").write_text("small")
+    (pair.data / "file").write_bytes(b"x" * 2 * MEGABYTE)
     async with pair.receiving() as receiver:
         await pair.send(VolumeJobKind.PRECOPY)
         (pair.data / "file").write_bytes(b"x" * 55 * MEGABYTE)

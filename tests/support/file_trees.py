@@ -31,7 +31,11 @@ def fill(folder: Path) -> None:
     (folder / "program").chmod(0o4750)
     os.setxattr(folder / "plain", "trusted.note", b"\x00value")
     subprocess.run(["setfacl", "-m", "u:4321:rw,d:g:4322:r", folder / "sub"], check=True)
-    subprocess.run(["setcap", "cap_net_bind_service=ep", folder / "program"], check=True)
+    add_capability(folder / "program")
+
+
+def add_capability(path: Path) -> None:
+    subprocess.run(["setcap", "cap_net_bind_service=ep", path], check=True)
 
 
 def describe(folder: Path) -> dict[str, object]:

@@ -7,8 +7,9 @@ import asyncio
 import errno
 import socket
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,7 @@ from worker.bulk.children import Daemon
 from worker.bulk.connection import Connection, connected
 from worker.bulk.messages import Message
 from worker.volumes import rsync_jail
+from worker.volumes.rsync_blocks import File
 from worker.volumes.rsync_destination import LocalDestination, disk_full
 from worker.volumes.rsync_source import Source
 
@@ -41,11 +43,18 @@ class RemoteDestination:
     async def store(self, stamps: Sequence[str], sync: bool) -> None:
         await self.call("store", stamps, sync)
 
-    async def has_hard_links(self) -> bool:
-        return bool(await self.call("has_hard_links"))
+    async def updatable(self, paths: Sequence[str]) -> Sequence[str]:
+        accepted = set(await self.call("updatable", paths))
+        return [path for path in paths if path in accepted]
+
+    async def update(self, sock: socket.socket, files: Sequence[File]) -> None:
+        await self._call_with_socket("update", sock, files)
 
     async def serve(self, sock: socket.socket) -> None:
-        self._connection.send({"call": "serve", "arguments": ()})
+        await self._call_with_socket("serve", sock)
+
+    async def _call_with_socket(self, name: str, sock: socket.socket, *arguments: object) -> None:
+        self._connection.send({"call": name, "arguments": arguments})
         await self._connection.forward(sock)
         await self._connection.receive()
 
@@ -114,15 +123,16 @@ async def _receive(request: Message, daemon: Daemon) -> None:
 
 
 async def _answer(connection: Connection, destination: LocalDestination, daemon: Daemon) -> None:
-    async def serve() -> None:
+    async def with_socket(method: Callable[..., Awaitable[None]], *arguments: object) -> None:
         ours, theirs = socket.socketpair()
-        await asyncio.gather(connection.forward(ours), destination.serve(theirs))
+        await asyncio.gather(connection.forward(ours), method(theirs, *arguments))
 
     async def finish(at: int) -> None:
         await daemon.call("finish", at=at)
 
-    methods = (destination.stamps, destination.store, destination.has_hard_links, destination.check_space)
-    calls: Message = {method.__name__: method for method in (*methods, serve, finish)}
+    methods = (destination.stamps, destination.store, destination.updatable, destination.check_space, finish)
+    calls: Message = {method.__name__: method for method in methods}
+    calls |= {method.__name__: partial(with_socket, method) for method in (destination.update, destination.serve)}
     while True:
         message = await connection.receive()
         connection.send({"result": await calls[message["call"]](*message["arguments"])})

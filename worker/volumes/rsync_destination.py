@@ -10,7 +10,8 @@ from typing import Protocol
 
 from core.errors import ResourceExhausted, Unavailable
 from core.units import format_size
-from worker.volumes import rsync_files, rsync_jail, rsync_output
+from worker.volumes import rsync_blocks, rsync_files, rsync_jail, rsync_output
+from worker.volumes.rsync_blocks import File
 
 STAMPS = "copied-files"
 
@@ -26,7 +27,13 @@ class Destination(Protocol):
         """Replace the stamps. New stamps need `sync`, which first writes the copy to disk."""
         ...
 
-    async def has_hard_links(self) -> bool: ...
+    async def updatable(self, paths: Sequence[str]) -> Sequence[str]:
+        """Return the paths of the files that `update` can change."""
+        ...
+
+    async def update(self, sock: socket.socket, files: Sequence[File]) -> None:
+        """Receive the changed blocks of the files (worker.volumes.rsync_blocks), and close the socket."""
+        ...
 
     async def serve(self, sock: socket.socket) -> None:
         """Receive files from the rsync at the other end of `sock`, and close the socket."""
@@ -79,8 +86,11 @@ class LocalDestination:
         self._stamps.unlink(missing_ok=True)
         self._stamps.write_text("\n".join(stamps))
 
-    async def has_hard_links(self) -> bool:
-        return await asyncio.to_thread(any, (status.st_nlink > 1 for _, status in rsync_files.files(self._data)))
+    async def updatable(self, paths: Sequence[str]) -> Sequence[str]:
+        return await asyncio.to_thread(rsync_blocks.updatable, self._data, paths)
+
+    async def update(self, sock: socket.socket, files: Sequence[File]) -> None:
+        await asyncio.to_thread(rsync_blocks.receive, sock, self._data, [File(*file) for file in files])
 
     async def serve(self, sock: socket.socket) -> None:
         rsync_jail.RECEIVER_LOG.write_bytes(b"")

@@ -38,8 +38,8 @@ _libc = ctypes.CDLL(None, use_errno=True)
 class Scan:
     """The regular files of a folder. Sizes are bytes on disk, and count hard links once."""
 
-    changed: dict[bytes, int] = field(default_factory=dict)
-    """The relative paths of the files to send, with their lengths."""
+    changed: dict[str, tuple[int, int]] = field(default_factory=dict)
+    """The relative paths of the files to send, with their lengths and modification times."""
     unchanged: list[str] = field(default_factory=list)
     """The stamps of the other files."""
     stable: list[str] = field(default_factory=list)
@@ -66,7 +66,7 @@ def scan(folder: Path, source_id: str, stored: Set[str]) -> Scan:
         if stamp in stored:
             found.unchanged.append(stamp)
         else:
-            found.changed[path] = status.st_size
+            found.changed[os.fsdecode(path)] = (status.st_size, status.st_mtime_ns)
             found.changed_size += size
         if is_tracked and not before - TIME_RESOLUTION < status.st_ctime_ns < time.time_ns() + TIME_RESOLUTION:
             found.stable.append(stamp)

@@ -2,12 +2,15 @@
 
 import asyncio
 import os
+import socket
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
 from subprocess import PIPE
 
 from core.errors import Unavailable
-from worker.volumes import rsync_files, rsync_jail, rsync_output
+from worker.volumes import rsync_blocks, rsync_files, rsync_jail, rsync_output
+from worker.volumes.rsync_blocks import LARGE, File
 from worker.volumes.rsync_destination import Destination
 from worker.volumes.rsync_files import Scan
 
@@ -37,23 +40,40 @@ class Source:
         if not is_last:
             await asyncio.to_thread(rsync_files.sync_filesystem, rsync_jail.SOURCE)
         await self._destination.store(scan.unchanged, sync=False)
-        # Writing in place is faster, but would also change the other names of a file.
-        forced = ["--ignore-times", *([] if await self._destination.has_hard_links() else ["--inplace"])]
-        if not scan.unchanged:
-            await self._run(scan, [*forced, "--delete"], may_change)
+        updated = await self._update_large_files(scan)
+        if not scan.unchanged and not updated:
+            await self._run(scan, ["--ignore-times", "--delete"], may_change)
         else:
-            if scan.changed:
-                await self._run(scan, [*forced, *_LISTED], may_change, scan.changed)
-            await self._run(scan, ["--delete"], may_change)
+            if others := [path for path in scan.changed if path not in updated]:
+                await self._run(scan, ["--ignore-times", *_LISTED], may_change, others)
+            # Large files that have changed again are left to the next round, which is faster at this.
+            await self._run(scan, ["--delete", *([f"--max-size={LARGE}"] if may_change else [])], may_change)
         if not is_last:
             await self._destination.store(scan.stable, sync=True)
 
-    async def _run(self, scan: Scan, flags: list[str], may_change: bool, paths: Iterable[bytes] = ()) -> None:
+    async def _update_large_files(self, scan: Scan) -> set[str]:
+        """Send the changed blocks of the large files that the copy has. Return the paths of these files."""
+        large = [path for path, (length, _) in scan.changed.items() if length > LARGE]
+        files = [File(path, *scan.changed[path]) for path in await self._destination.updatable(large)]
+        if not files:
+            return set()
+        ours, theirs = socket.socketpair()
+        sending = asyncio.create_task(asyncio.to_thread(rsync_blocks.send, ours, rsync_jail.SOURCE, files))
+        try:
+            await self._destination.update(theirs, files)
+        except (OSError, Unavailable):
+            with suppress(ConnectionError):
+                await sending  # its error may be the cause
+            raise
+        return {file.path for file in await sending}
+
+    async def _run(self, scan: Scan, flags: list[str], may_change: bool, paths: Iterable[str] = ()) -> None:
         source = f"/{rsync_jail.SOURCE.name}/"
         target = f"rsync://127.0.0.1:{self._listener.getsockname()[1]}/{rsync_jail.MODULE}/"
         command = [*rsync_jail.SENDER, *self._flags, *flags, source, target]
         with open(os.memfd_create("paths"), "w+b") as listed:  # noqa: ASYNC230 - the file is in memory
-            listed.writelines(b"./%b\0" % path for path in paths)  # rsync skips names that begin with `#` or `;`
+            # Without `./`, rsync would skip names that begin with `#` or `;`.
+            listed.writelines(b"./%b\0" % os.fsencode(path) for path in paths)
             listed.seek(0)
             environment = {"PATH": os.environ.get("PATH", os.defpath)}
             process = await asyncio.create_subprocess_exec(
@@ -72,7 +92,7 @@ class Source:
             raise Unavailable(f"rsync has failed: {reason}")
 
     async def _follow(self, output: asyncio.StreamReader, scan: Scan) -> None:
-        present = scan.length - sum(scan.changed.values())
+        present = scan.length - sum(length for length, _ in scan.changed.values())
         while data := await output.read(64 * 1024):
             if self._progress is not None:
                 await self._progress(min(scan.length, present + rsync_output.progress(data)), scan.length)

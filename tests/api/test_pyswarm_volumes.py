@@ -8,29 +8,15 @@ from dataclasses import replace
 
 import pytest
 
-from core.clock import SECOND
 from core.errors import Unavailable
-from core.model import (
-    BackupSnapshot,
-    CopyKind,
-    LocalVolume,
-    Node,
-    NodeState,
-    NodeVolumes,
-    Volume,
-    VolumeCopy,
-    VolumeJob,
-    VolumeJobKind,
-    VolumeJobStatus,
-)
-from core.volumes import HOMES, MOVE_ON_DRAIN, PLACEMENT, RESTIC, RSYNC, STANDBY
-from manager.volumes.orders import orders_for
+from core.model import CopyKind, LocalVolume, NodeState, Volume, VolumeCopy
+from core.volumes import MOVE_ON_DRAIN, PLACEMENT, STANDBY
 from tests.support.docker_cli import Result
 from tests.support.memory_cluster import START, MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.volume_agents import MIB, VolumeAgents
 from tests.support.waiting import eventually
 
-MIB = 1 << 20
 SHOP = """
 services:
   db:
@@ -42,49 +28,14 @@ volumes:
 """
 
 
-class Nodes:
-    """Writes the reports of the workers' agents, and runs commands."""
-
+class Nodes(VolumeAgents):
     def __init__(self, cluster: MemoryCluster, pyswarm: PyswarmCli) -> None:
-        self.cluster = cluster
+        super().__init__(cluster)
         self._pyswarm = pyswarm
-
-    def __getitem__(self, hostname: str) -> Node:
-        return next(node for node in self.cluster.store.nodes() if node.description.hostname == hostname)
 
     @property
     def volume(self) -> Volume | None:
         return self.cluster.store.named(Volume, "shop_data")
-
-    async def change(self, hostname: str, **fields) -> None:
-        await self.cluster.write(lambda tx: tx.update(replace(self[hostname], **fields)))
-
-    async def add(self, hostname: str) -> None:
-        node = await self.cluster.add_node(hostname)
-        description = replace(node.description, volume_features=(HOMES, RSYNC, RESTIC), version="0.3.0")
-        await self.change(hostname, description=description, volumes=NodeVolumes())
-
-    async def power_off(self, hostname: str) -> None:
-        await self.change(hostname, status=replace(self[hostname].status, state=NodeState.DOWN))
-
-    async def report(self, hostname: str, **fields) -> None:
-        await self.change(hostname, volumes=replace(self[hostname].volumes, **fields))
-
-    async def follow_orders(self, **result) -> None:
-        """Install the volumes on their homes, and end all jobs. `result` has fields for each job's status."""
-        self.cluster.clock.advance(SECOND)
-        for hostname in ("w1", "w2"):
-            orders = orders_for(self.cluster.store, self[hostname].id)
-            homes = (home for home in orders.homes if home.is_home)
-            volumes = tuple(LocalVolume(home.name, home.volume_id, home.generation, size=10 * MIB) for home in homes)
-            await self.report(hostname, volumes=volumes, jobs=tuple(self._status(job, result) for job in orders.jobs))
-
-    def _status(self, job: VolumeJob, result: dict) -> VolumeJobStatus:
-        if job.kind is VolumeJobKind.RECEIVE:
-            return VolumeJobStatus(job.id, is_ready=True)
-        now = self.cluster.clock.now()
-        snapshots = (BackupSnapshot("4f2a9c1e", now, 10 * MIB, job.tag),)
-        return replace(VolumeJobStatus(job.id, is_done=True, data_at=now, snapshots=snapshots), **result)
 
     async def run(self, line: str, **result) -> Result:
         """Run a command while the agents follow their orders."""
@@ -189,8 +140,7 @@ async def test_move_shows_a_bar_survives_a_lost_leader_and_continues_after_an_in
         nodes.cluster.error, reads = Unavailable("no leader"), nodes.cluster.read_barriers
         await eventually("two failed polls", lambda: nodes.cluster.read_barriers >= reads + 2)
         nodes.cluster.error = None
-        for _ in range(2):
-            await nodes.follow_orders(is_done=False, copied=5 * MIB, total=10 * MIB)
+        await nodes.follow_orders(2, is_done=False, copied=5 * MIB, total=10 * MIB)
         await terminal.shows(f"copied: 5MiB/10MiB [{'=' * 25}>")
         terminal.press(b"\x03")
         assert await terminal.ended() == 128 + signal.SIGINT
@@ -207,7 +157,7 @@ async def test_backup_is_listed_and_restored_after_the_loss_of_the_node(pyswarm,
     trial = await nodes.run("volume restore shop_data --as trial --from 4f2a9c1e --to w2")
     assert trial.lines[-2] == "Restored shop_data as trial on w2."
     assert nodes.volume.node_id == nodes["w1"].id
-    await nodes.power_off("w1")
+    await nodes.set_state("w1", NodeState.DOWN)
     assert "--node-is-off" in (await pyswarm.run("volume", "restore", "shop_data")).stderr
     restored = await nodes.run("volume restore shop_data --node-is-off")
     assert restored.lines[-2] == "Restored shop_data on w2."
@@ -216,7 +166,7 @@ async def test_backup_is_listed_and_restored_after_the_loss_of_the_node(pyswarm,
 
 async def test_failed_backup_exits_with_the_reason_and_shows_in_ls(pyswarm, nodes):
     await add_backups(pyswarm)
-    failed = await nodes.run("volume backup shop_data", error="wrong password", data_at=0)
+    failed = await nodes.run("volume backup shop_data", error="wrong password")
     assert (failed.exit, failed.stderr.splitlines()[0]) == (1, "the backup of shop_data failed: wrong password")
     listed = await pyswarm("volume", "ls", "--format", "{{.Backup}}|{{.Status}}")
     assert listed.stdout == "none yet (failed)|needs attention\n"
@@ -243,7 +193,7 @@ async def test_stack_rm_keeps_the_volume_and_volume_rm_deletes_it(pyswarm, nodes
 
 async def test_forced_rm_names_the_node_that_keeps_its_data(pyswarm, nodes):
     await pyswarm("stack", "rm", "shop")
-    await nodes.power_off("w1")
+    await nodes.set_state("w1", NodeState.DOWN)
     assert "Its data on w1 is not deleted" in (await pyswarm("volume", "rm", "--force", "shop_data")).stdout
 
 
@@ -251,7 +201,7 @@ async def test_forget_and_adopt_change_the_home(pyswarm, nodes):
     await nodes.report("w2", volumes=(LocalVolume("shop_data"),))
     await pyswarm("volume", "adopt", "shop_data", "--node", "w2")
     assert nodes.volume.node_id == nodes["w2"].id
-    await nodes.power_off("w2")
+    await nodes.set_state("w2", NodeState.DOWN)
     assert "Old data on w2 is set aside" in (await pyswarm("volume", "forget", "shop_data", "--node-is-off")).stdout
     assert nodes.volume.node_id == nodes["w1"].id
 
@@ -300,7 +250,7 @@ async def test_init_sets_the_placement(pyswarm, node):
 
 
 async def test_task_on_a_node_that_is_down_does_not_count_as_running(pyswarm, nodes):
-    await nodes.power_off("w1")
+    await nodes.set_state("w1", NodeState.DOWN)
     waits = "shop_db.1 waits for its data: volume shop_data is on w1, which is down"
     explained = await pyswarm("stack", "explain", "shop")
     assert explained.lines[0].endswith("cannot be replaced, because the node with the data is down")
@@ -328,7 +278,7 @@ async def test_reason_for_waiting_is_given_once(pyswarm, nodes):
 
 async def test_no_command_claims_plain_success_after_a_start_without_the_data(pyswarm, nodes):
     await pyswarm("update", "--volume-placement", "prefer")
-    await nodes.power_off("w1")
+    await nodes.set_state("w1", NodeState.DOWN)
     results = [
         await stack(pyswarm, "deploy", "--detach=false"),
         await pyswarm("service", "update", "--env-add", "A=1", "shop_db"),

@@ -30,6 +30,7 @@ PURE_MODULES = {
     "manager/volumes": "*",
     "manager/watch": "history selector",
     "pyswarm/check": "findings",
+    "pyswarm/cli/volume": "progress words",
     "pyswarm/dashboard": "actions cluster usage",
     "pyswarm/dashboard/views": "*",
     "pyswarm/engineapi": "container_networks history_entries service_changes service_history volume_changes",

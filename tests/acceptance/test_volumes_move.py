@@ -96,72 +96,6 @@ def test_move_keeps_attributes_and_writes_between_the_rounds(on_disk: bool) -> N
         assert describe(data_folder(target, NAME)) == files
 
 
-@pytest.fixture(scope="module")
-def managers() -> Iterator[tuple[Cluster, Database]]:
-    with postgres_cluster(3, 0, on_disk=True) as cluster:
-        database = create_postgres(cluster, "db", 5432, NAME)
-        database.fill(megabytes=20)
-        yield cluster, database
-
-
-def _field(path: Path, key: str) -> object:
-    with suppress(FileNotFoundError):
-        return json.loads(path.read_text()).get(key)
-    return None
-
-
-STEPS = ("copy", "stop", "final copy", "sync", "new home", "start")
-
-
-def step_signs(cluster: Cluster, leader: Host, target: Host) -> list[Callable[[], object]]:
-    """Return a condition for each of STEPS that holds when the step begins."""
-    incoming, generation = copy_folder(target, NAME, "incoming"), inspect(cluster, NAME)["Generation"]
-    marker = data_folder(target, NAME).with_name("pyswarm.json")
-    return [
-        lambda: receives(target),
-        lambda: inspect(cluster, NAME, leader.name)["Transfer"]["Step"] == "stopping",
-        lambda: inspect(cluster, NAME, leader.name)["Transfer"]["Step"] == "finishing" and receives(target),
-        (incoming / "completed-by").exists,
-        lambda: _field(incoming / "copy.json", "is_complete"),
-        lambda: _field(marker, "generation") == generation + 1,
-    ]
-
-
-@pytest.mark.parametrize("step", STEPS)
-@pytest.mark.parametrize("victim", ["source", "target", "leader"])
-def test_power_cut_at_each_step_leaves_one_home_one_writer_and_all_rows(
-    managers: tuple[Cluster, Database], victim: str, step: str
-) -> None:
-    cluster, database = managers
-    leader = cluster.host(cluster.leader())
-    if home_and_others(cluster)[0].name == leader.name:
-        start_move(cluster, home_and_others(cluster)[1])
-        assert wait_for_end(cluster, NAME)["Transfer"]["Step"] == "done"
-    source, target = (host for host in home_and_others(cluster) if host.name != leader.name)
-    (copy_folder(target, NAME, "incoming") / "completed-by").unlink(missing_ok=True)
-    host = {"source": source, "target": target, "leader": leader}[victim]
-    signs = step_signs(cluster, leader, target)[STEPS.index(step) :]
-
-    with database.writing() as writer:
-        start_move(cluster, target)
-        catch(f"the step {step} begins", lambda: any(sign() for sign in signs))  # a short step may be over
-        host.poweroff()
-        if STEPS.index(step) % 2 == 0:  # in the other cases, the host may return before it counts as down
-            other = next(each.name for each in cluster.hosts if each.name != host.name)
-            wait_for(
-                "the node is down", patiently(lambda: cluster.nodes(other)[host.name]["Status"]["State"] == "down")
-            )
-        host.boot()
-        host.wait_for_engine()
-        cluster.wait_ready(3)
-        volume = wait_for_end(cluster, NAME)
-        writer.check()
-    print(volume["Transfer"])
-    assert volume["Hostname"] == (target if volume["Transfer"]["Step"] == "done" else source).name
-    check_one_writer(cluster)
-    database.check_integrity()
-
-
 @contextmanager
 def small_disk(host: Host, megabytes: int) -> Iterator[Path]:
     """Keep the host's copies on a small loop device."""
@@ -223,7 +157,7 @@ def test_standby_copy_loses_no_more_than_its_age_after_a_power_cut_during_a_copy
             wait_for("the standby copy has rows", lambda: data_time() > began + 1, patience=180)
             source = home_and_others(cluster)[0]
             standby = cluster.host(inspect(cluster, NAME)["Standby"]["Hostname"])
-            with limited(source, megabits=1):
+            with limited(source, megabits=10):
                 catch("the next copy begins", lambda: receives(standby))
                 source.poweroff()
             wait_for("the node is down", lambda: inspect(cluster, NAME)["NodeState"] == "down")
@@ -246,3 +180,73 @@ def test_standby_copy_loses_no_more_than_its_age_after_a_power_cut_during_a_copy
 
         wait_for("the old data is set aside for good", is_set_aside)
         check_one_writer(cluster)
+
+
+# These tests come last, because the hosts of their fixture exist until the end of the file.
+
+
+@pytest.fixture(scope="module")
+def managers() -> Iterator[tuple[Cluster, Database]]:
+    with postgres_cluster(3, 0, on_disk=True) as cluster:
+        database = create_postgres(cluster, "db", 5432, NAME)
+        database.fill(megabytes=20)
+        yield cluster, database
+
+
+def _field(path: Path, key: str) -> object:
+    with suppress(FileNotFoundError):
+        return json.loads(path.read_text()).get(key)
+    return None
+
+
+STEPS = ("copy", "stop", "final copy", "sync", "new home", "start")
+
+
+def step_signs(cluster: Cluster, leader: Host, target: Host) -> list[Callable[[], object]]:
+    """Return a condition for each of STEPS that holds when the step begins."""
+    incoming, generation = copy_folder(target, NAME, "incoming"), inspect(cluster, NAME)["Generation"]
+    marker = data_folder(target, NAME).with_name("pyswarm.json")
+    return [
+        lambda: receives(target),
+        lambda: inspect(cluster, NAME, leader.name)["Transfer"]["Step"] == "stopping",
+        lambda: inspect(cluster, NAME, leader.name)["Transfer"]["Step"] == "finishing" and receives(target),
+        (incoming / "completed-by").exists,
+        lambda: _field(incoming / "copy.json", "is_complete"),
+        lambda: _field(marker, "generation") == generation + 1,
+    ]
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("victim", ["source", "target", "leader"])
+def test_power_cut_at_each_step_leaves_one_home_one_writer_and_all_rows(
+    managers: tuple[Cluster, Database], victim: str, step: str
+) -> None:
+    cluster, database = managers
+    leader = cluster.host(cluster.leader())
+    if home_and_others(cluster)[0].name == leader.name:
+        start_move(cluster, home_and_others(cluster)[1])
+        assert wait_for_end(cluster, NAME)["Transfer"]["Step"] == "done"
+    source, target = (host for host in home_and_others(cluster) if host.name != leader.name)
+    (copy_folder(target, NAME, "incoming") / "completed-by").unlink(missing_ok=True)
+    host = {"source": source, "target": target, "leader": leader}[victim]
+    signs = step_signs(cluster, leader, target)
+    signs = signs[:1] if step == "copy" else signs[STEPS.index(step) :]  # a short step may be over when it is checked
+
+    with database.writing() as writer:
+        start_move(cluster, target)
+        catch(f"the step {step} begins", lambda: any(sign() for sign in signs))
+        host.poweroff()
+        if STEPS.index(step) % 2 == 0:  # in the other cases, the host may return before it counts as down
+            other = next(each.name for each in cluster.hosts if each.name != host.name)
+            wait_for(
+                "the node is down", patiently(lambda: cluster.nodes(other)[host.name]["Status"]["State"] == "down")
+            )
+        host.boot()
+        host.wait_for_engine()
+        cluster.wait_ready(3)
+        volume = wait_for_end(cluster, NAME)
+        writer.check()
+    print(volume["Transfer"]["Step"], volume["Transfer"]["Error"])
+    assert volume["Hostname"] == (target if volume["Transfer"]["Step"] == "done" else source).name
+    check_one_writer(cluster)
+    database.check_integrity()

@@ -2,9 +2,11 @@
 
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
+
+import psutil
 
 from pyswarm.dev import Host
 from tests.support.lab import Cluster, patiently
@@ -35,7 +37,10 @@ def copy_folder(host: Host, name: str, copy_id: str) -> Path:
 
 
 def receives(host: Host) -> bool:
-    return any("rsync --server --daemon" in command for command in host.processes().values())
+    """Return whether rsync receives files on the host. `Host.processes` lacks it, because of its PID namespace."""
+    with suppress(psutil.NoSuchProcess):
+        return any("--daemon" in process.cmdline() for process in psutil.Process(host.pid).children(recursive=True))
+    return False
 
 
 def catch(what: str, condition: Callable[[], object]) -> None:
@@ -49,7 +54,7 @@ def catch(what: str, condition: Callable[[], object]) -> None:
 @contextmanager
 def limited(host: Host, megabits: int) -> Iterator[None]:
     """Limit what the host sends per second."""
-    limit = ("tbf", "rate", f"{megabits}mbit", "burst", "1mb", "latency", "50ms")
+    limit = ("tbf", "rate", f"{megabits}mbit", "burst", f"{max(32, megabits)}kb", "latency", "20ms")
     host.run("tc", "qdisc", "replace", "dev", "eth0", "root", *limit)
     try:
         yield

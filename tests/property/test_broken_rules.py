@@ -3,11 +3,13 @@
 import re
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import pytest
 
-from core.model import NodeState, ServiceSpec, TaskState, UpdateOrder, UpdateState
+from core.model import NodeState, ServiceSpec, TaskState, UpdateOrder, UpdateState, VolumeJobKind
+from core.volumes import Policy
 from manager.allocator.ports import PortTable
 from manager.control import dependencies, services
 from manager.dispatcher.assignments import NodeDependencies
@@ -15,6 +17,7 @@ from manager.dispatcher.reports import record_statuses
 from manager.orchestrator import (
     global_services,
     jobs,
+    ordered,
     reaper,
     rebalance,
     replicated,
@@ -22,15 +25,21 @@ from manager.orchestrator import (
     rollout,
     starter,
     update,
+    update_status,
     versions,
 )
-from manager.orchestrator.rollout import Rollout
+from manager.orchestrator.rollout import OrderedRollout, Rollout
 from manager.scheduler import filters
 from manager.scheduler.node_info import NodeInfo
 from manager.store import Transaction, decode_entry, store, transaction
 from manager.tasks import successor, want
+from manager.volumes import homes, orders, placement, transfers
 from tests.support import small_cluster
-from tests.support.cluster_sim.run import FAILURE_SECONDS, run_seed
+from tests.support.cluster_sim.disk import Disk
+from tests.support.cluster_sim.run import FAILURE_SECONDS, Simulation, run_seed
+from tests.support.cluster_sim.volume_run import VolumeSimulation
+from worker.volumes import rules
+from worker.volumes.rules import Step
 
 # Some broken rules need many simulations, which take minutes on a slow machine.
 pytestmark = pytest.mark.timeout(600)
@@ -258,7 +267,7 @@ def diverging_follower(patch: pytest.MonkeyPatch) -> None:
         (tasks_of_removed_services, 13, "has no service"),
         (unlimited_history, 14, "task objects"),
         (leaked_ports, 8, "is NEW: port"),
-        (shared_ports, 136, "two services publish the same port"),
+        (shared_ports, 185, "two services publish the same port"),
         (no_updates, 43, "was not updated"),
         (ignored_parallelism, 4, "slots of .* are updated at a time"),
         (early_update_completion, 6, "COMPLETED, but .* has another spec"),
@@ -281,12 +290,102 @@ def diverging_follower(patch: pytest.MonkeyPatch) -> None:
 def test_simulation_detects_broken_rule(
     break_rule: Patch, seed: int, caught: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Run a short simulation with `seed`. If it does not detect the broken rule, try other seeds."""
     break_rule(monkeypatch)
+    check_detection(Simulation, seed, caught)
+
+
+def overlapping_writers(patch: pytest.MonkeyPatch) -> None:
+    """Let start-first updates start a second container on a volume."""
+    patch.setattr(update_status, "exclusive_volumes", lambda view, service: [])
+    patch.setattr(rules, "must_wait", lambda task, claim, other: False)
+
+
+def no_wait_on_the_node(patch: pytest.MonkeyPatch) -> None:
+    """Let only managers wait for an old container. They lose sight of it when its service is removed."""
+    patch.setattr(rules, "must_wait", lambda task, claim, other: False)
+
+
+def pinned_tasks_fail_over(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Policy, "waits", property(lambda self: False))
+
+
+def ignored_homes(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(placement, "bindings_of", lambda view, service, slot, spec: [])
+
+
+def data_left_in_silence(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(homes, "left_behind", lambda volume, reason, now: None)
+
+
+def other_step(patch: pytest.MonkeyPatch, right: Step, wrong: Step) -> None:
+    original = rules.next_step
+    patch.setattr(rules, "next_step", lambda *facts: wrong if (step := original(*facts)) is right else step)
+
+
+def missing_volumes_created(patch: pytest.MonkeyPatch) -> None:
+    other_step(patch, Step.MISSING, Step.CREATE)
+
+
+def old_homes_kept(patch: pytest.MonkeyPatch) -> None:
+    other_step(patch, Step.SET_ASIDE, Step.NONE)
+
+
+def no_final_copy(patch: pytest.MonkeyPatch) -> None:
+    """End a move with the copy that was made while the tasks ran."""
+    for module in (orders, transfers):
+        patch.setattr(module, "sender_kind", lambda transfer: VolumeJobKind.PRECOPY)
+    put = Disk.put
+    patch.setattr(Disk, "put", lambda self, copy, rows: put(self, copy._replace(is_complete=True), rows))
+
+
+def expiring_data(patch: pytest.MonkeyPatch) -> None:
+    """Let all data expire that is set aside, not only the source of a move."""
+    patch.setattr(orders, "VolumeHome", partial(orders.VolumeHome, was_moved=True))
+
+
+def endless_transfers(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(transfers, "_has_stopped", lambda view, volume, transfer: False)
+
+
+def ignored_start_order(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(ordered, "_must_wait", lambda view, service, slot: False)
+
+
+def upward_updates(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(OrderedRollout, "next_dirty", lambda self: min(self.dirty))
+
+
+VOLUME_RULES = [
+    (overlapping_writers, 5, "two writers: .* runs on"),
+    (no_wait_on_the_node, 5, "two writers: .* runs on"),
+    (pinned_tasks_fail_over, 2, "two writers: .* on node-"),
+    (pinned_tasks_fail_over, 0, "starts on an empty volume"),
+    (ignored_homes, 0, "was assigned without a claim"),
+    (data_left_in_silence, 1, "starts on an empty volume"),
+    (missing_volumes_created, 0, "starts on an empty volume"),
+    (old_homes_kept, 0, "two homes"),
+    (no_final_copy, 17, "without the rows"),
+    (expiring_data, 0, "rows were deleted without a command, or will expire"),
+    (endless_transfers, 0, "has not ended|is moving to|is being restored"),
+    (ignored_start_order, 4, "started before the slot before it ran"),
+    (upward_updates, 1, "was updated before slot"),
+]
+
+
+@pytest.mark.parametrize(("break_rule", "seed", "caught"), VOLUME_RULES)
+def test_simulation_with_volumes_detects_broken_rule(
+    break_rule: Patch, seed: int, caught: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    break_rule(monkeypatch)
+    check_detection(VolumeSimulation, seed, caught)
+
+
+def check_detection(kind: type[Simulation], seed: int, caught: str) -> None:
+    """Run a short simulation with `seed`. If it does not detect the broken rule, try other seeds."""
     errors = set()
     for number, seconds in ((seed, SHORT), *((other, FAILURE_SECONDS) for other in range(MOST_SEEDS))):
         try:
-            run_seed(number, seconds)
+            run_seed(number, seconds, kind)
         except AssertionError as error:
             errors.add(str(error))
             if re.search(caught, str(error)):

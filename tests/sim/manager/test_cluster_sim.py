@@ -1,7 +1,8 @@
 """Whole clusters in simulated time. They must keep the rules in tests/support/cluster_sim during two minutes of random
 failures, and must settle afterwards.
 
-`CLUSTER_SEEDS=17,18` or `CLUSTER_SEEDS=0-999` selects the seeds. A failure prints its seed.
+`CLUSTER_SEEDS=17,18` or `CLUSTER_SEEDS=0-999` selects the seeds, also of the runs with volumes. A failure prints
+its seed.
 """
 
 import os
@@ -9,16 +10,20 @@ from collections import Counter
 
 import pytest
 
+from core.model import TransferStep
 from tests.support.cluster_sim.run import ACTS, run_seed
+from tests.support.cluster_sim.volume_run import VolumeSimulation
 
 DEFAULT_SEEDS = "0-59"
+DEFAULT_VOLUME_SEEDS = "0-14"
 SEEDS_FOR_ALL_ACTIONS = 50
 DONE: Counter[str] = Counter()
+OUTCOMES: Counter[str] = Counter()
 
 
-def seeds() -> list[int]:
+def seeds(default: str = DEFAULT_SEEDS) -> list[int]:
     found: list[int] = []
-    for part in os.environ.get("CLUSTER_SEEDS", DEFAULT_SEEDS).split(","):
+    for part in os.environ.get("CLUSTER_SEEDS", default).split(","):
         first, _, last = part.partition("-")
         found += range(int(first), int(last or first) + 1)
     return found
@@ -32,8 +37,15 @@ def test_cluster_keeps_all_rules_and_settles(seed: int) -> None:
     print(f"{run.acts.total()} actions, {run.entries} log entries")
 
 
+@pytest.mark.parametrize("seed", seeds(DEFAULT_VOLUME_SEEDS))
+def test_cluster_with_volumes_keeps_all_rules_and_settles(seed: int) -> None:
+    print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k volumes")
+    OUTCOMES.update(run_seed(seed, kind=VolumeSimulation).outcomes)
+
+
 def test_seed_is_repeatable() -> None:
     assert run_seed(3) == run_seed(3)
+    assert run_seed(3, 60, VolumeSimulation) == run_seed(3, 60, VolumeSimulation)
 
 
 if len(seeds()) >= SEEDS_FOR_ALL_ACTIONS:
@@ -41,3 +53,8 @@ if len(seeds()) >= SEEDS_FOR_ALL_ACTIONS:
     def test_seeds_cover_every_action() -> None:
         print(dict(DONE))
         assert [act for act in ACTS if not DONE[act]] == []
+
+    def test_volumes_are_moved_and_restored_with_failures_at_each_step() -> None:
+        print(dict(OUTCOMES))
+        assert {"moved", "moved by a drain", "restored", "promoted", "left behind"} <= OUTCOMES.keys()
+        assert all(any(outcome.endswith(f" at {step.name}") for outcome in OUTCOMES) for step in TransferStep)

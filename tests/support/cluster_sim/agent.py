@@ -7,14 +7,20 @@ from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.codec import unpack_tasks
-from core.model import ContainerStatus, NodeDescription, Task, TaskState, TaskStatus
+from core.model import ContainerStatus, NodeDescription, NodeVolumes, Task, TaskState, TaskStatus, VolumeOrders
 from core.model.dependencies import key_of, references_of
+from manager.dispatcher import nodes
 from manager.dispatcher.assignments import NodeAssignments
 from manager.dispatcher.network_state import NodeNetworks
+from manager.dispatcher.volumes import with_volumes
+from manager.volumes.orders import orders_for
 from proto import dispatcher_pb2 as pb
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.networks import HeldNetworks
+from tests.support.cluster_sim.volume_agent import VolumeAgent
+from tests.support.small_cluster import Writer
 from worker.machine import Call, Observed, Step, failed, next_step, succeeded, updated
+from worker.volumes.interfaces import VolumeError
 
 if TYPE_CHECKING:
     from tests.support.cluster_sim.world import World
@@ -50,6 +56,7 @@ class SimAgent:
         self.lost: set[str] = set()
         """Tasks whose node was down or removed. Managers replace them even if the containers still run."""
         self.networks_held = HeldNetworks(world, node_id)
+        self.volumes = VolumeAgent(world, self)
         self._world = world
         self._session = 0
         self._assignments = NodeAssignments(node_id)
@@ -58,6 +65,9 @@ class SimAgent:
         self._reported_at = 0
         self._sending = False
         self._engine_back = 0
+        self._volumes_due = False
+        self._sent_orders: VolumeOrders | None = None
+        self._volumes_reported_at = 0
 
     # The connection
 
@@ -68,6 +78,7 @@ class SimAgent:
         self._sequence = 0
         self._assignments = NodeAssignments(self.id)
         self._sending = False
+        self._volumes_due, self._sent_orders = bool(self.description.volume_features), None
         self.networks_held.new_session()
         self._world.register(self)
         if self.description.engine_error:
@@ -93,6 +104,10 @@ class SimAgent:
     def send_networks(self, is_broadcast: bool = False) -> None:
         self.touch(None)
 
+    def send_volumes(self) -> None:
+        self._volumes_due = True
+        self.touch(None)
+
     def lose_all(self) -> None:
         self.lost |= self.held.keys()
 
@@ -112,6 +127,10 @@ class SimAgent:
         networks = self._world.networks
         for update in networks.next_updates(self):
             self._deliver(session, partial(self.networks_held.receive, update))
+        if self._volumes_due and (orders := orders_for(self._world.cluster.store, self.id)) != self._sent_orders:
+            self._sent_orders = orders
+            self._deliver(session, partial(self.volumes.follow, orders, session))
+        self._volumes_due = False
 
         def is_released(task: Task) -> bool:
             return task.desired_state >= TaskState.SHUTDOWN and not networks.is_draining(task)
@@ -163,10 +182,27 @@ class SimAgent:
 
         self._world.after(self._reported_at - self._world.now, arrive)
 
+    def report_volumes(self, report: NodeVolumes, session: int) -> None:
+        """The leader stores these reports apart from those of tasks, so one may overtake the other."""
+        self._volumes_reported_at = max(self._volumes_reported_at, self._world.now + self._world.latency())
+
+        def arrive() -> None:
+            if session == self._session:
+                change = partial(with_volumes, report=report)
+                self._world.cluster.write(lambda tx: nodes.update(tx, self.id, change), Writer.AGENTS)
+
+        self._world.after(self._volumes_reported_at - self._world.now, arrive)
+
     # The machine and its engine
+
+    @property
+    def engine_outage(self) -> int:
+        """The time until the engine works again (ns)."""
+        return max(0, self._engine_back - self._world.now)
 
     def die(self, seconds: int) -> None:
         self.cut()
+        self.volumes.lose_power()
         self._kill_all()
         self._engine_back = max(self._engine_back, self._world.now + seconds * SECOND)
 
@@ -225,6 +261,8 @@ class SimAgent:
         if step.call is not None and self._world.now < self._engine_back:
             self._world.after(self._engine_back - self._world.now, lambda: self._next_step(task_id))
             return
+        if step.call in (Call.PREPARE, Call.START) and not self._has_volumes(held, step):
+            return
         held.step = step
         held.step_number += 1
         if step.call is Call.START:
@@ -232,13 +270,29 @@ class SimAgent:
                 self._end(held, "a secret or config was deleted")
                 return
             self._world.network_rules.check_start(held.task)
+            self._world.volume_rules.check_start(self.volumes, held.task)
             self.running[task_id] = held.task
+            self._world.volume_rules.write(self.volumes, held.task)
         if step.call is Call.SHUTDOWN and held.status.state is TaskState.RUNNING:
             self._world.network_rules.check_stop(held.task)
         time = self._duration(held, step)
         if time is not None:
             number = held.step_number
             self._world.after(time, lambda: self._finish(held, step, number))
+
+    def _has_volumes(self, held: HeldTask, step: Step) -> bool:
+        """Return whether the task's volumes allow the step. If not, try again later, or end the task."""
+        try:
+            if self.volumes.admits(held.task, starts=step.call is Call.START):
+                return True
+            self._world.after(SECOND // 2, lambda: self._next_step(held.task.id))
+        except VolumeError as error:
+            self._end(held, str(error))
+        return False
+
+    def _stop_container(self, task_id: str) -> None:
+        if (task := self.running.pop(task_id, None)) is not None:
+            self._world.volume_rules.write(self.volumes, task)
 
     def _lacks_data(self, task: Task) -> bool:
         """Return whether a secret or config of the task was deleted. This is allowed once no service needs it any
@@ -266,7 +320,7 @@ class SimAgent:
             return
         reason = self._failure(held, step)
         if step.call in (Call.SHUTDOWN, Call.WAIT) or reason:
-            self.running.pop(held.task.id, None)
+            self._stop_container(held.task.id)
         if reason:
             self._end(held, reason)
         else:
@@ -298,7 +352,7 @@ class SimAgent:
 
     def _stop_removed(self, held: HeldTask) -> None:
         held.step_number += 1
-        self._world.after(self._world.rng.randrange(STOP_TIME), lambda: self.running.pop(held.task.id, None))
+        self._world.after(self._world.rng.randrange(STOP_TIME), lambda: self._stop_container(held.task.id))
 
     def _observed(self, exit_code: int) -> Observed:
         return Observed(ContainerStatus("c" * 64, 1, exit_code, "172.17.0.2"))

@@ -35,12 +35,12 @@ class Failures:
         self._world = world
         self._rng = world.rng
 
-    def cut(self) -> None:
-        if agent := self._pick(self._agents()):
+    def cut(self, agent: SimAgent | None = None) -> None:
+        if agent := agent or self._pick(self._agents()):
             self._world.cut(agent, self._rng.randrange(1, 30))
 
-    def power_off(self) -> None:
-        if agent := self._pick(self._agents()):
+    def power_off(self, agent: SimAgent | None = None) -> None:
+        if agent := agent or self._pick(self._agents()):
             seconds = self._rng.randrange(5, 40)
             self._world.cut(agent, seconds)
             agent.die(seconds)

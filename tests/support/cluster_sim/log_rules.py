@@ -5,10 +5,14 @@ A slot is the number of a replica or, in a global service, the ID of a node. A t
 
 from collections.abc import Iterable
 
-from core.model import Config, Node, Secret, Service, ServiceMode, Task, TaskState, UpdateOrder, UpdateState
+from core.model import Config, Node, NodeState, Secret, Service, ServiceMode, Task, TaskState, UpdateOrder, UpdateState
 from core.model.dependencies import key_of, references_of
+from core.volumes import without_volume_settings
+from manager.orchestrator.ordered import waits_for_slot
 from manager.store import Commit, Event, EventKind, slot_of
+from manager.volumes.binding import exclusive_volumes
 from tests.support.cluster_sim.updates import UpdateProgress, config_of, is_good, is_usable
+from tests.support.cluster_sim.volume_rules import is_stopped_for_volume, waits_for_move
 from tests.support.small_cluster import SmallCluster, Writer
 
 ROLLING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
@@ -134,7 +138,8 @@ class LogRules:
         for task in placed:
             node = self._store.node(task.node_id)
             assert node is not None, f"{task.id} was assigned to a node that does not exist"
-            assert is_usable(node), f"{task.id} was assigned to a node that accepts no tasks"
+            is_moving = node.status.state is NodeState.READY and waits_for_move(self._store, task, node)
+            assert is_usable(node) or is_moving, f"{task.id} was assigned to a node that accepts no tasks"
             self._check_resources(node, bool(task.spec.resources))
             placement = task.spec.placement
             for constraint in placement.constraints if placement else ():
@@ -201,6 +206,8 @@ class LogRules:
         node = self._store.node(task.node_id)
         if node is None or not is_good(node):
             return False
+        if exclusive_volumes(self._store, service) or is_stopped_for_volume(self._store, task):
+            return False
         placement = service.spec.task.placement
         zones = [item.removeprefix("node.labels.zone==") for item in placement.constraints] if placement else []
         return bool(task.slot) or all(node.spec.labels.get("zone") == zone for zone in zones)
@@ -216,9 +223,10 @@ class LogRules:
         for task in self._store.tasks_of_service(service.id):
             if not is_live(task) or not (task.slot or is_usable(self._store.node(task.node_id))):
                 continue
-            alike = task.spec_version == service.spec_version or task.spec.container == service.spec.task.container
+            held, wanted = (without_volume_settings(spec).container for spec in (task.spec, service.spec.task))
+            alike = task.spec_version == service.spec_version or held == wanted
             assert alike, f"{service.id} is {status.state.name}, but {task.id} has another spec"
-            if status.state is UpdateState.ROLLBACK_COMPLETED and not is_rebalanced(service):
+            if status.state is UpdateState.ROLLBACK_COMPLETED and not (is_rebalanced(service) or waits_for_slot(task)):
                 assert task.status.state is TaskState.RUNNING, (
                     f"{service.id} is rolled back, but {task.id} does not run"
                 )

@@ -19,28 +19,32 @@ PAUSE = 1.5
 
 
 ACTS = (*Users.ACTS, *Failures.ACTS)
-_CHANCES = (*ACTS, "deploy", "rebalance")
-"""`deploy` and `rebalance` are chosen twice as often as the other actions. Most actions need a service, and a rebalance
-often moves nothing."""
 
 
 @dataclass
 class Run:
     acts: Counter[str] = field(default_factory=Counter)
+    outcomes: Counter[str] = field(default_factory=Counter)
+    """What has happened to volumes."""
     entries: int = 0
 
 
 class Simulation:
     """Raises AssertionError if a rule is broken after an action."""
 
+    CHANCES = (*ACTS, "deploy", "rebalance")
+    """`deploy` and `rebalance` are chosen twice as often as the other actions. Most actions need a service, and a
+    rebalance often moves nothing."""
+    HAS_VOLUMES = False
+
     def __init__(self, rng: Random, nodes: int, history: int) -> None:
-        self.world = World(rng, nodes, history)
+        self.world = World(rng, nodes, history, self.HAS_VOLUMES)
         self.log, self.state = LogRules(self.world.cluster), StateRules(self.world)
         self._starts = StartRules(self.world.cluster.follower)
-        self.users, self._failures = Users(self.world.cluster, rng), Failures(self.world)
+        self.users, self.failures = Users(self.world.cluster, rng), Failures(self.world)
 
     def act(self, name: str) -> None:
-        getattr(self.users if name in Users.ACTS else self._failures, name)()
+        getattr(self.failures if name in Failures.ACTS else self.users, name)()
         self.world.cluster.settle()
         self.state.check()
 
@@ -56,9 +60,7 @@ class Simulation:
         end_failures(self.world)
         self.run(20)  # in this time, updates can still pause because of earlier failures
         store = self.world.cluster.store
-        for service in sorted(store.services(), key=lambda service: service.id):
-            if self.state.may_stay_incomplete(service):
-                self.users.make_satisfiable(service)
+        self._make_satisfiable()
         for _ in range(SETTLE_SECONDS // 20):
             self.run(20)
         self.state.check_settled()
@@ -74,22 +76,27 @@ class Simulation:
         assert not [item.id for item in data if item.superseded_by], "an old version of a secret or config is left over"
         self.state.check_settled()
 
+    def _make_satisfiable(self) -> None:
+        for service in sorted(self.world.cluster.store.services(), key=lambda service: service.id):
+            if self.state.may_stay_incomplete(service):
+                self.users.make_satisfiable(service)
+
     def _remove_all(self) -> None:
         for service in list(self.world.cluster.store.services()):
             self.world.cluster.remove_service(service.id)
         self.run(60)
 
 
-def run_seed(seed: int, seconds: int = FAILURE_SECONDS) -> Run:
+def run_seed(seed: int, seconds: int = FAILURE_SECONDS, kind: type[Simulation] = Simulation) -> Run:
     """Run random actions for `seconds`, then let the cluster settle. A longer run begins with the same actions."""
     rng = Random(seed)
-    simulation, run = Simulation(rng, nodes=rng.randrange(3, 6), history=rng.choice([0, 1, 2, 5])), Run()
+    simulation, run = kind(rng, nodes=rng.randrange(3, 6), history=rng.choice([0, 1, 2, 5])), Run()
     end = simulation.world.now + seconds * SECOND
     while simulation.world.now < end:
-        act = rng.choice(_CHANCES)
+        act = rng.choice(kind.CHANCES)
         simulation.act(act)
         run.acts[act] += 1
         simulation.run(rng.expovariate(1 / PAUSE))
     simulation.settle()
-    run.entries = simulation.log.entries
+    run.entries, run.outcomes = simulation.log.entries, simulation.world.volume_rules.outcomes
     return run

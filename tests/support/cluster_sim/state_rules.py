@@ -7,6 +7,8 @@ it replaces.
 from collections import Counter, defaultdict
 
 from core.model import (
+    Availability,
+    NodeState,
     PublishMode,
     RestartCondition,
     Service,
@@ -15,13 +17,16 @@ from core.model import (
     TaskState,
     UpdateOrder,
     UpdateState,
+    Volume,
 )
 from core.model.dependencies import key_of, references_of
+from core.volumes import without_volume_settings
 from manager.store import Commit, EventKind, Slot, slot_of
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.log_rules import is_live, is_rebalanced
 from tests.support.cluster_sim.updates import config_of, is_good, is_usable
 from tests.support.cluster_sim.users import is_small
+from tests.support.cluster_sim.volume_rules import policies_of, waits_for_move
 from tests.support.cluster_sim.world import World
 
 
@@ -76,6 +81,7 @@ class StateRules:
             left = {item.id: item for item in getattr(one, kind)()}
             right = {item.id: item for item in getattr(other, kind)()}
             assert left == right, f"the managers' {kind} differ"
+        assert one.all(Volume) == other.all(Volume), "the managers' volumes differ"
 
     def tasks_have_services(self) -> None:
         for task in self._cluster.store.tasks():
@@ -86,7 +92,20 @@ class StateRules:
     def tasks_are_on_suitable_nodes(self) -> None:
         for task in self._cluster.store.tasks():
             if task.node_id and is_live(task):
-                assert is_good(self._cluster.store.node(task.node_id)), f"{task.id} is on a node that it must leave"
+                assert self._may_stay(task), f"{task.id} is on a node that it must leave"
+
+    def _may_stay(self, task: Task) -> bool:
+        """A pinned task stays on a node that is down. A task stays on a drained node until its volumes have moved."""
+        store = self._cluster.store
+        node = store.node(task.node_id)
+        if node is None or is_good(node):
+            return node is not None
+        is_up_or_pinned = node.status.state is not NodeState.DOWN or any(
+            item.waits for item in policies_of(store, task)
+        )
+        return is_up_or_pinned and (
+            node.spec.availability is not Availability.DRAIN or waits_for_move(store, task, node)
+        )
 
     def slots_are_unique(self) -> None:
         """Check that each slot has at most one live task.
@@ -168,6 +187,7 @@ class StateRules:
 
     def check_settled(self) -> None:
         self._world.network_rules.check_settled()
+        self._world.volume_rules.check_settled()
         for service in self._cluster.store.services():
             if service.spec.mode.is_job:
                 self._check_job(service)
@@ -192,7 +212,8 @@ class StateRules:
         assert len(live) == wanted, f"{service.id} has {len(live)} live tasks instead of {wanted}"
         for task in live:
             assert task.status.state is TaskState.RUNNING, f"{task.id} is {task.status.state.name}: {task.status.err}"
-            assert task.spec == service.spec.task, f"{task.id} was not updated"
+            is_current = without_volume_settings(task.spec) == without_volume_settings(service.spec.task)
+            assert is_current, f"{task.id} was not updated"
         assert not is_rebalanced(service), f"the rebalance of {service.id} has not ended"
         status = service.update_status
         ended = status is None or status.state in (UpdateState.COMPLETED, UpdateState.ROLLBACK_COMPLETED)

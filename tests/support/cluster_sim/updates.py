@@ -3,19 +3,24 @@
 A slot is the number of a replica or, in a global service, the ID of a node.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
 
 from core.model import Availability, Node, NodeState, Service, Task, TaskState, UpdateConfig, UpdateState
+from manager.orchestrator.ordered import is_ordered, waits_for_slot
 from manager.store import Event, EventKind, Slot, Store, slot_of
+from tests.support.cluster_sim.volume_rules import is_stopped_for_volume
 
 _ROLLBACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED)
 _USABLE = (NodeState.READY, Availability.ACTIVE)
 
 
 def config_of(service: Service) -> UpdateConfig:
-    status = service.update_status
-    is_rollback = status is not None and status.state in _ROLLBACK
-    return (service.spec.rollback if is_rollback else service.spec.update) or UpdateConfig()
+    return (service.spec.rollback if _is_rollback(service) else service.spec.update) or UpdateConfig()
+
+
+def _is_rollback(service: Service) -> bool:
+    return service.update_status is not None and service.update_status.state in _ROLLBACK
 
 
 class UpdateProgress:
@@ -36,15 +41,17 @@ class UpdateProgress:
             self._version, self._unplaced_before = service.spec_version, self._unplaced
         slots = store.slots(service.id)
         self._unplaced = {slot for slot, tasks in slots.items() if any(map(_waits_for_node, tasks))}
-        changes = {event.object.id: event for event in events}
         started: list[Task] = []
         stops_running = False
-        for made in filter(None, (_created_task(event, service) for event in changes.values())):
-            if replaced := _replaced(store, made, changes):
-                started.append(made)
-                stops_running |= all(task.status.state is TaskState.RUNNING for task in replaced)
-        self._slots.update((slot_of(task), task.id) for task in started)
         config = config_of(service)
+        if is_downwards := is_ordered(service.spec) and not _is_rollback(service):
+            config = replace(config, parallelism=1)
+        for made, replaced in replacements(store, service, events):
+            runs = all(task.status.state is TaskState.RUNNING for task in replaced)
+            if runs or not is_downwards:  # an ordered update replaces all other tasks at once
+                started.append(made)
+                stops_running |= runs
+        self._slots.update((slot_of(task), task.id) for task in started)
         self._slots = {
             slot: task_id
             for slot, task_id in self._slots.items()
@@ -76,6 +83,15 @@ class UpdateProgress:
             return task.status.state >= TaskState.ASSIGNED and (bool(task.slot) or task.spec == service.spec.task)
         since = self._since.setdefault(task.id, task.meta.updated_at)
         return task.spec_version == service.spec_version and now < since + config.delay
+
+
+def replacements(store: Store, service: Service, events: Iterable[Event]) -> Iterator[tuple[Task, list[Task]]]:
+    """Yield each task that the service's update has created in one log entry, with the tasks that it replaces."""
+    changes = {event.object.id: event for event in events}
+    for made in filter(None, (_created_task(event, service) for event in changes.values())):
+        replaced = [task for task in _replaced(store, made, changes) if not is_stopped_for_volume(store, task)]
+        if replaced and not all(map(waits_for_slot, replaced)):
+            yield made, replaced
 
 
 def _created_task(event: Event, service: Service) -> Task | None:

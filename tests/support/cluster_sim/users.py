@@ -159,10 +159,12 @@ class Users:
 
     def make_satisfiable(self, service: Service) -> None:
         """Give the service a spec that the cluster can satisfy."""
-        good = replace(spec().task, force_update=service.spec.task.force_update + 1)
-        task = replace(good, restart=RestartPolicy(delay=0))
+        task = self._satisfiable_task(service)
         depends_on = tuple(item for item in service.spec.depends_on if self._will_run(item))
         self._update(service, replace(service.spec, task=task, endpoint=None, depends_on=depends_on))
+
+    def _satisfiable_task(self, service: Service) -> TaskSpec:
+        return replace(spec().task, force_update=service.spec.task.force_update + 1, restart=RestartPolicy(delay=0))
 
     def publish_all_ports(self) -> None:
         """Create a service that publishes all ports. This fails if a removed service has not released a port."""

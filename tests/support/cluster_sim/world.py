@@ -10,14 +10,17 @@ from itertools import count
 from random import Random
 
 from core.clock import MILLISECOND, SECOND
-from core.model import GenericResource, Node, NodeDescription, NodeState, Resources, Task, TaskState
+from core.model import BackupSnapshot, GenericResource, Node, NodeDescription, NodeState, Resources, Task, TaskState
+from core.volumes import HOMES, RESTIC, RSYNC
 from manager.control.nodes import forget_node
 from manager.dispatcher.nodes import register, set_state
+from manager.dispatcher.volumes import concerned_nodes
 from manager.ingress_network import create_ingress_network
 from manager.store import Commit, EventKind
 from tests.support.cluster_sim import networks
 from tests.support.cluster_sim.agent import SimAgent
 from tests.support.cluster_sim.network_rules import NetworkRules
+from tests.support.cluster_sim.volume_rules import VolumeRules
 from tests.support.small_cluster import SmallCluster, Writer
 from tests.support.stage import LINUX, make_node
 
@@ -37,7 +40,7 @@ def described(cpus: int) -> NodeDescription:
 
 
 class World:
-    def __init__(self, rng: Random, nodes: int, history: int = 5) -> None:
+    def __init__(self, rng: Random, nodes: int, history: int = 5, has_volumes: bool = False) -> None:
         self.rng = rng
         self.failures_ended = False
         self.cluster = SmallCluster(history=history)
@@ -45,6 +48,10 @@ class World:
         self.sessions: dict[str, SimAgent] = {}
         """The connected agents. The keys are node ids."""
         self.network_rules = NetworkRules(self)
+        self.volume_rules = VolumeRules(self)
+        self.repositories: dict[str, dict[BackupSnapshot, frozenset[int]]] = {}
+        """The rows of each backup."""
+        self._features = (HOMES, RSYNC, RESTIC) if has_volumes else ()
         self._serial = count()
         self._events: list[tuple[int, int, Callable[[], None]]] = []
         self.cluster.write(lambda tx: create_ingress_network(tx, self.cluster.new_id()))
@@ -91,7 +98,8 @@ class World:
         number = len(self.agents)
         made = make_node(f"node-{number}")
         self.cluster.put_node(replace(made, description=None, status=replace(made.status, state=NodeState.UNKNOWN)))
-        self.agents[made.id] = SimAgent(self, made.id, replace(described(8), hostname=made.id))
+        description = replace(described(8), hostname=made.id, volume_features=self._features)
+        self.agents[made.id] = SimAgent(self, made.id, description)
         self.agents[made.id].connect()
 
     def register(self, agent: SimAgent) -> None:
@@ -160,6 +168,9 @@ class World:
             task = event.object
             if isinstance(task, Task):
                 self.network_rules.task_changed(event, task)
+            elif self._features:
+                for node_id in sorted(self.sessions.keys() & concerned_nodes(self.cluster.store, event)):
+                    self.sessions[node_id].send_volumes()
             if isinstance(task, Task) and task.node_id in self.agents:
                 agent = self.agents[task.node_id]
                 agent.touch(task.id)

@@ -1,0 +1,197 @@
+"""The rules for volumes: one home, one writer, and no acknowledged row is lost.
+
+A container writes and acknowledges a row when it starts, when it stops, and after each copy of its volume.
+"""
+
+from collections import Counter
+from dataclasses import dataclass, field
+from itertools import count
+from typing import TYPE_CHECKING
+
+from core.clock import SECOND
+from core.model import Availability, Node, Task, TransferStep, Volume, VolumeJob, VolumeJobKind
+from core.volumes import MOVE_ON_DRAIN, Policy
+from manager.store import Commit, EventKind, View
+from manager.tasks import is_live
+from manager.volumes import problems
+from manager.volumes.binding import claimants, policy_of
+from manager.volumes.transfers import job_id
+from tests.support.cluster_sim.volume_agent import VolumeAgent, names_of
+from tests.support.small_cluster import Writer
+from worker.volumes.rules import Marker
+
+if TYPE_CHECKING:
+    from tests.support.cluster_sim.world import World
+
+SOMETIMES_BOUND = "cache"
+"""The only volume whose users give it settings with which it is not bound. So its tasks may start without its rows."""
+LONGEST_RUN = 40 * SECOND
+"""Without failures, a backup or standby copy ends within this time."""
+
+
+@dataclass(eq=False)
+class _History:
+    """The rows that a volume must have. Only a user's command, or the policy `prefer`, begins another history."""
+
+    rows: set[int] = field(default_factory=set)
+
+
+class VolumeRules:
+    def __init__(self, world: "World") -> None:
+        self.outcomes: Counter[str] = Counter()
+        """Counts what has happened to volumes."""
+        self._world = world
+        self._store = world.cluster.follower
+        self._serial = count()
+        self._acknowledged: dict[int, str] = {}
+        """Maps all rows to the names of their volumes."""
+        self._latest: dict[str, _History] = {}
+        self._histories: dict[Marker, _History] = {}
+        self._restored: dict[str, frozenset[int]] = {}
+        """The rows that each restore job has fetched."""
+        self._away: dict[str, str] = {}
+        """Maps tasks to their nodes if they run away from a volume with the policy `prefer` that other tasks use."""
+        self._store.watch(self._read)
+
+    def _read(self, commit: Commit) -> None:
+        for event in commit.events:
+            volume, old = event.object, event.old
+            if isinstance(volume, Task) and volume.node_id and not (old and old.node_id):
+                self._check_claims(volume)
+            if not isinstance(volume, Volume):
+                continue
+            if event.kind is EventKind.DELETE:
+                if volume.removed:
+                    self.reset(volume.spec.name)
+            elif not isinstance(old, Volume) or old.generation != volume.generation:
+                self._begin_generation(volume, old if isinstance(old, Volume) else Volume())
+
+    def _check_claims(self, task: Task) -> None:
+        for name in set(names_of(task)) - {SOMETIMES_BOUND, *(claim.name for claim in task.volumes)}:
+            volume = self._store.named(Volume, name)
+            is_shared = volume is not None and any(map(is_live, claimants(self._store, volume)))
+            may_run_away = is_shared and policy_of(self._store, volume.labels) is Policy.PREFER
+            assert may_run_away, f"{task.id} was assigned without a claim on {name}"
+            warnings = problems.of_task(self._store, task, self._world.now)
+            assert not volume.has_data or "runs away from its data" in str(list(warnings)), (
+                f"no warning about {task.id}"
+            )
+            self._away[task.id] = task.node_id
+
+    def _begin_generation(self, volume: Volume, old: Volume) -> None:
+        name, transfer = volume.spec.name, volume.transfer
+        has_arrived = transfer is not None and transfer.step is TransferStep.DONE and transfer != old.transfer
+        if self._world.cluster.writer is Writer.USERS:
+            self.reset(name)
+        elif has_arrived and transfer.is_move:
+            self.outcomes["moved by a drain" if transfer.attempt else "moved"] += 1
+        elif has_arrived:
+            self.outcomes["promoted" if transfer.snapshot == "standby" else "restored"] += 1
+            self._latest[name] = _History(set(self._restored[job_id(transfer.id, volume, VolumeJobKind.RESTORE)]))
+        elif volume.left is not None and self._may_leave(volume):
+            self.outcomes["left behind"] += 1
+            self.reset(name)
+        self._histories[Marker(volume.id, volume.generation)] = self._latest.setdefault(name, _History())
+
+    def _may_leave(self, volume: Volume) -> bool:
+        return policy_of(self._store, volume.labels) is Policy.PREFER or volume.node_id in self._away.values()
+
+    def reset(self, name: str) -> None:
+        """Allow the next generation of the volume to lack the present rows."""
+        self._latest.pop(name, None)
+
+    def restored(self, job: VolumeJob, rows: frozenset[int]) -> None:
+        self._restored[job.id] = rows
+
+    def write(self, node: VolumeAgent, task: Task) -> None:
+        for name, mount in zip(names_of(task), task.spec.container.mounts, strict=True):
+            if mount.read_only:
+                continue
+            row = next(self._serial)
+            node.disk.volumes[name].rows.add(row)
+            self._acknowledged[row] = name
+            if history := self._history_of(task, name):
+                history.rows.add(row)
+
+    def _history_of(self, task: Task, name: str) -> _History | None:
+        claim = next((claim for claim in task.volumes if claim.name == name), None)
+        return self._histories[Marker.of(claim)] if claim is not None and name != SOMETIMES_BOUND else None
+
+    def check_start(self, node: VolumeAgent, task: Task) -> None:
+        """Check a container that is about to start."""
+        for claim in task.volumes:
+            for other in node.users(claim.name) if not claim.is_shared else ():
+                is_same_slot = (other.service_name, other.slot) == (task.service_name, task.slot)
+                assert not is_same_slot, f"two writers: {task.id} starts while {other.id} runs on {claim.name}"
+        for name in names_of(task):
+            history, rows = self._history_of(task, name), node.disk.volumes[name].rows
+            if history is None:
+                assert name == SOMETIMES_BOUND or task.id in self._away, f"{task.id} starts without a claim on {name}"
+                continue
+            for agent in self._world.agents.values():
+                for other in agent.volumes.users(name) if agent is not node.agent else ():
+                    assert self._history_of(other, name) is not history, (
+                        f"two writers: {task.id} starts while {other.id} uses {name} on {agent.id}"
+                    )
+            assert rows or not history.rows, f"{task.id} starts on an empty volume {name}, although it has a home"
+            assert history.rows <= rows, f"{task.id} starts on {name} without the rows {history.rows - rows}"
+
+    def check_markers(self, name: str) -> None:
+        folders = [agent.volumes.disk.volumes.get(name) for agent in self._world.agents.values()]
+        markers = [folder.marker for folder in folders if folder is not None and folder.marker.volume_id]
+        assert len(markers) == len(set(markers)), f"two homes: two nodes have the same generation of {name}"
+
+    def check_jobs_end(self) -> None:
+        """Check that no job is stuck, some time after the failures have ended."""
+        for volume in self._store.all(Volume):
+            for runs in (volume.backup, volume.standby):
+                is_stuck = runs.run_id and self._world.now > runs.started_at + LONGEST_RUN
+                assert not is_stuck, f"a backup or standby copy of {volume.spec.name} has not ended: {runs}"
+
+    def check_settled(self) -> None:
+        disks = {agent.id: agent.volumes.disk for agent in self._world.agents.values()}
+        for volume in self._store.all(Volume):
+            name, marker = volume.spec.name, Marker(volume.id, volume.generation)
+            assert volume.transfer is None or not volume.transfer.is_active, f"{name} has not ended {volume.transfer}"
+            assert (volume.removed, volume.removals) == (False, ()), f"the removal of {name} has not ended"
+            folders = {node.id: disks[node.id].volumes.get(name) for node in self._store.nodes()}
+            marked = {key for key, folder in folders.items() if folder and folder.marker.volume_id == volume.id}
+            if name != SOMETIMES_BOUND:
+                assert marked <= {volume.node_id}, f"two homes: {marked} have {name}, whose home is {volume.node_id}"
+            if volume.node_id in marked:
+                missing = self._histories[marker].rows - folders[volume.node_id].rows
+                assert not missing, f"{name} lacks the rows {missing}"
+        kept = set().union(*(disk.lasting_rows() | disk.deleted for disk in disks.values()), *self._in_transit())
+        lost = {row: name for row, name in self._acknowledged.items() if row not in kept}
+        assert not lost, f"rows were deleted without a command, or will expire: {lost}"
+
+    def _in_transit(self) -> list[frozenset[int]]:
+        """Return the rows of all copies on removed nodes, which get no more orders."""
+        removed = [agent for agent in self._world.agents.values() if not self._world.in_cluster(agent)]
+        return [rows for agent in removed for _, rows in agent.volumes.disk.copies.values()]
+
+
+def policies_of(view: View, task: Task) -> list[Policy]:
+    """Return the policies of the task's bound volumes."""
+    volumes = (view.get(Volume, claim.volume_id) for claim in task.volumes)
+    return [policy_of(view, volume.labels) for volume in volumes if volume is not None]
+
+
+def waits_for_move(view: View, task: Task, node: Node) -> bool:
+    """Return whether the task may run on a drained node, because the drain moves volumes of that node."""
+    if node.spec.availability is not Availability.DRAIN or not task.volumes:
+        return False
+    policies = (policy_of(view, volume.labels) for volume in view.all(Volume) if volume.node_id == node.id)
+    return MOVE_ON_DRAIN in node.spec.labels or Policy.MOVE in policies
+
+
+def is_stopped_for_volume(view: View, task: Task) -> bool:
+    """Return whether a move, restore, backup or new home of one of its volumes stops the task."""
+    for claim in task.volumes:
+        volume = view.get(Volume, claim.volume_id)
+        if volume is None or volume.generation != claim.generation:
+            return True
+        is_transferred = volume.transfer is not None and volume.transfer.step is TransferStep.STOPPING
+        if is_transferred or (volume.backup.run_id and volume.backup.has_stopped):
+            return True
+    return False

@@ -120,7 +120,10 @@ def _adopt(tx: Transaction, request: _Request) -> None:
 
 
 def _origin(node: Node, volume: Volume, copy_id: str) -> str:
-    """Return the id of the copy to adopt, or an empty string for the engine's volume."""
+    """Return the id of the copy to adopt, or an empty string for the engine's volume.
+
+    A set-aside copy must be named, unless it is clearly the data that the volume has left behind.
+    """
     name, host = volume.spec.name, homes.hostname_of(node)
     if node.status.state is not NodeState.READY:
         raise FailedPrecondition(f"{host} is not ready: start it first")
@@ -144,7 +147,13 @@ def _origin(node: Node, volume: Volume, copy_id: str) -> str:
         return ""
     if not copies:
         raise NotFound(f"{host} has no data of volume {name}: see `pyswarm volume ls --all`")
-    return copies[-1].id
+    newest = copies[-1]
+    if volume.left is None or volume.left.node_id != node.id or len(copies) > 1:
+        raise FailedPrecondition(
+            f"{host} has only earlier data of volume {name}. To return to the data of {advice.time_of(newest.at)}, "
+            f"add --copy {newest.id}. To take the present data there, run `pyswarm volume move {name} --to {host}`"
+        )
+    return newest.id
 
 
 def _forget(tx: Transaction, request: _Request) -> None:

@@ -277,3 +277,17 @@ def test_invalid_url_of_a_target_is_refused(cluster, url):
     with pytest.raises(InvalidArgument) as refusal:
         commands.check_target(cluster.store, BackupTargetSpec("other", url=url, secret="keys"))
     assert "user:secret" not in refusal.value.message
+
+
+def test_earlier_data_is_adopted_only_by_name_or_after_an_empty_start(cluster):
+    aside = (VolumeCopy("data", "old", CopyKind.SET_ASIDE, at=cluster.now),)
+    cluster.deploy(using(mount(placement="prefer")))
+    home, other = cluster.volume().node_id, cluster.other_node()
+    cluster.report_volumes(other, copies=aside)
+    with pytest.raises(FailedPrecondition, match="add --copy old"):
+        cluster.command(VolumeAction.ADOPT, node=other)
+    cluster.set_availability(home, Availability.DRAIN)
+    cluster.follow()
+    cluster.report_volumes(home, copies=aside)
+    cluster.command(VolumeAction.ADOPT, node=home)
+    assert (cluster.volume().node_id, cluster.volume().origin, cluster.volume().left) == (home, "old", None)

@@ -3,6 +3,8 @@
 import asyncio
 import sys
 from collections.abc import AsyncIterator
+from contextlib import suppress
+from pathlib import Path
 
 import psutil
 import pytest
@@ -13,6 +15,7 @@ from tests.support.engine_node import SLEEP, engine, make_task, node, node_on
 from tests.support.waiting import eventually
 from worker.database import MemoryDatabase
 from worker.executor import TaskError
+from worker.executor.docker.pause_guard import find_freezer, freezer_of
 from worker.executor.docker.pauses import PausingEngine
 
 __all__ = ["engine", "node"]
@@ -80,6 +83,39 @@ async def test_container_is_resumed_if_the_daemon_is_killed(engine, pausing, con
         await pausing.recover()
     await eventually("the container runs", lambda: not state(engine, container)["Paused"])
     await eventually("the record is deleted", lambda: not list(tmp_path.iterdir()))
+
+
+async def test_container_is_resumed_while_the_engine_hangs(engine, pausing, container):
+    freezer = find_freezer(container)
+    thawed = freezer.read_text()
+
+    async def wait_until_thawed() -> None:
+        try:
+            await eventually("the container runs", lambda: freezer.read_text() == thawed)
+        finally:
+            engine.thaw()
+
+    with suppress(InterruptedError):
+        async with pausing.paused([container], 600):
+            assert freezer.read_text() != thawed
+            engine.freeze()
+            waiting = asyncio.create_task(wait_until_thawed())
+            raise InterruptedError
+    await waiting
+    assert not state(engine, container)["Paused"]
+    assert await pausing.execute(container, ("true",)) == (0, "")
+
+
+@pytest.mark.parametrize(
+    ("cgroups", "freezer"),
+    [
+        ("0::/system.slice/docker-ab.scope/init.scope\n", "/sys/fs/cgroup/system.slice/docker-ab.scope/cgroup.freeze"),
+        ("0::/docker/ab\n6:freezer:/docker/ab\n", "/sys/fs/cgroup/freezer/docker/ab/freezer.state"),
+        ("0::/system.slice/other.service\n", None),
+    ],
+)
+def test_freezer_is_that_of_the_whole_container(cgroups, freezer):
+    assert freezer_of("ab", cgroups) == (freezer and Path(freezer))
 
 
 async def test_task_can_stop_during_a_pause_which_then_fails(node, pausing):

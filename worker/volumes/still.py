@@ -21,7 +21,8 @@ from worker.volumes.interfaces import Storage, VolumeError
 
 MIRROR = "mirror"
 """The id of the copy."""
-LONGEST_PAUSE = 30.0
+LONGEST_PAUSE = 27.0
+"""Seconds. The containers run again within 30 s, even if the engine then does not answer."""
 LONGEST_STOP = 300.0
 """Seconds to wait for the end of the containers in the backup mode `stop`."""
 _QUICK_ROUND = 2.0

@@ -5,18 +5,18 @@ import json
 import sys
 import time
 from collections.abc import AsyncIterator, Collection, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
 from core.files import make_private_folder
 from core.logs import logger
-from worker.executor import TaskError, TemporaryError
+from worker.executor import TaskError
 from worker.executor.docker import pause_guard
 from worker.executor.docker.engine import Engine, EngineError
 from worker.executor.docker.health import is_in_start_period
-from worker.programs import started
+from worker.programs import Program, started
 
 _RESUME_SECONDS = 120.0
 """The time that the guard process has to resume the containers."""
@@ -66,14 +66,13 @@ class PausingEngine(Engine):
             await self._resume_recorded()
             running = await self.running(containers)
             to_pause = [container for container, details in running.items() if not details["State"]["Paused"]]
-            command = (sys.executable, "-I", "-S", pause_guard.__file__, self.url, self._records, str(seconds))
             try:
-                async with started((*command, *to_pause), _RESUME_SECONDS) as guard, asyncio.timeout(seconds):
+                async with self._guard(to_pause, seconds) as guard, asyncio.timeout(seconds):
                     answer = (await guard.stdout.readline()).decode().strip()
                     if answer != pause_guard.PAUSED:
                         raise TaskError(f"cannot pause the containers: {answer or 'the guard process has ended'}")
                     yield
-                    if await self._paused_among(running) != running.keys():
+                    if not running.keys() <= await self._paused_ids():
                         raise TaskError("a container was stopped or resumed during the pause: try again")
             finally:
                 await self._resume_recorded()
@@ -81,11 +80,10 @@ class PausingEngine(Engine):
     async def recover(self) -> None:
         """Resume the containers that stayed paused because both the daemon and the guard process were killed."""
         while True:
-            try:
-                async with self._pausing:
-                    return await self._resume_recorded()
-            except TemporaryError:
-                await asyncio.sleep(1)
+            async with self._pausing:
+                if await self._resume_recorded():
+                    return
+            await asyncio.sleep(_RESUME_SECONDS)
 
     async def execute(self, container: str, command: Collection[str]) -> tuple[int, str]:
         """Run the command in the container. Return its exit code and the end of its standard error."""
@@ -108,13 +106,18 @@ class PausingEngine(Engine):
                     return state["ExitCode"], " ".join(output.decode(errors="replace").split())
                 await asyncio.sleep(_POLL_SECONDS)
 
-    async def _paused_among(self, containers: Collection[str]) -> set[str]:
-        return {key for key, details in (await self.running(containers)).items() if details["State"]["Paused"]}
+    def _guard(self, containers: Collection[str], seconds: float) -> AbstractAsyncContextManager[Program]:
+        arguments = (self.url, str(self._records), str(seconds), *containers)
+        return started((sys.executable, "-I", "-S", pause_guard.__file__, *arguments), _RESUME_SECONDS)
 
-    async def _resume_recorded(self) -> None:
-        for record in list(self._records.glob("*")):
-            with suppress(EngineError):  # the container has ended, or is not paused
-                async with self._translated_errors():
-                    await self._docker.containers.container(record.name).unpause()
-                log.warning("resumed a container that an interrupted backup had left paused", container=record.name)
-            record.unlink(missing_ok=True)
+    async def _paused_ids(self) -> set[str]:
+        """Return the ids of all paused containers. Unlike `inspect`, the list cannot hang during a pause."""
+        return {entry["Id"] for entry in await self._containers(json.dumps({"status": ["paused"]}))}
+
+    async def _resume_recorded(self) -> bool:
+        """Resume the containers that a killed guard process has left paused. Return whether none is left."""
+        if containers := [record.name for record in self._records.glob("*")]:
+            log.warning("resuming containers that a backup has left paused", containers=containers)
+            async with self._guard((), 0) as guard:
+                await guard.stdout.read()
+        return not any(self._records.glob("*"))

@@ -47,6 +47,12 @@ class HostCgroup:
     def thaw(self) -> None:
         self._set_frozen(False)
 
+    def thaw_containers(self) -> None:
+        """Thaw the paused containers. With cgroup v1, a killed process does not end while it is frozen."""
+        for state in (_ROOT / "freezer" / self._path).glob("containers/*/freezer.state"):
+            with suppress(OSError):  # the container has ended
+                state.write_text("THAWED")
+
     def kill(self) -> None:
         """Kill all processes of the host, but not those of its containers."""
         for members in self.members():

@@ -110,6 +110,7 @@ class Host:
             self.cut()
         self.thaw()
         os.kill(pid, signal.SIGKILL)
+        self.cgroup.thaw_containers()
         _wait_for(lambda: self.pid is None, f"the processes of {self.name} do not end")
         (self.disk / "pid").unlink(missing_ok=True)
 

@@ -4,10 +4,13 @@ Usage: scripts/test --clients [--only CLIENT]... [--write FILE]
 
 Docker and pyswarm run on separate hosts with the same version of the Docker Engine. Clients are installed once, into
 .clients/. The run fails if a case passes on Docker but not on pyswarm, unless tests/clients/table.py gives a reason for
-the difference."""
+the difference.
+
+Afterwards, pyswarm backs up a database to the S3 server SeaweedFS, which micromamba installs from conda-forge."""
 
 import argparse
 import shutil
+import subprocess
 import sys
 from pathlib import Path
 
@@ -21,16 +24,38 @@ FOLDER = PROJECT / ".clients"
 SOCKETS = {"docker": "/run/docker.sock", "pyswarm": "/run/pyswarm/pyswarm.sock"}
 HOSTS = {"docker": "m1", "pyswarm": "m2"}
 IMAGES = ("busybox:latest", "alpine:latest", "alpine:3.10")
+S3_SERVER, _S3_VERSION = "SeaweedFS", "4.18"
 _HOUR = 3600.0
 START, END = "<!-- results -->\n", "<!-- end of results -->\n"
 
 
 def main(arguments: list[str]) -> int:
     parser = argparse.ArgumentParser(prog="scripts/test --clients", description=__doc__.splitlines()[0])
-    parser.add_argument("--only", action="append", choices=[client.name for client in CLIENTS], help="run this client")
+    parser.add_argument(
+        "--only", action="append", choices=[*(client.name for client in CLIENTS), S3_SERVER], help="run this client"
+    )
     parser.add_argument("--write", type=Path, metavar="FILE", help="replace the table of results in this file")
     options = parser.parse_args(arguments)
     clients = [client for client in CLIENTS if not options.only or client.name in options.only]
+    codes = [_compare_all(clients, options.write)] if clients else []
+    if not options.only or S3_SERVER in options.only:
+        codes.append(_run_s3_cases())
+    return max(codes)
+
+
+def _run_s3_cases() -> int:
+    folder = FOLDER / S3_SERVER
+    if not (folder / "bin/weed").exists():
+        if shutil.which("micromamba") is None:
+            print(f"{S3_SERVER} comes from conda-forge: install micromamba, or select other clients with --only")
+            return 1
+        print(f"installing {S3_SERVER} {_S3_VERSION}", flush=True)
+        package = ("--override-channels", "--channel", "conda-forge", f"seaweedfs={_S3_VERSION}")
+        subprocess.run(["micromamba", "create", "--yes", "--quiet", "--prefix", folder, *package], check=True)
+    return subprocess.run([sys.executable, "-m", "pytest", Path(__file__).with_name("s3_cases.py")]).returncode
+
+
+def _compare_all(clients: list[Client], page: Path | None) -> int:
     for client in clients:
         _install(client)
     with new_hosts(managers=2, workers=0) as cluster:
@@ -41,8 +66,8 @@ def main(arguments: list[str]) -> int:
         rows = [_compare(client, {side: cluster.host(name) for side, name in HOSTS.items()}) for client in clients]
     table = render(rows)
     print(table)
-    if options.write:
-        _write(options.write, table)
+    if page:
+        _write(page, table)
     unexplained = [(row, case) for row in rows for case in row.unexplained]
     for row, case in unexplained:
         reason = row.pyswarm.failed.get(case, "did not run").strip()

@@ -75,13 +75,16 @@ def mapped(path: Path) -> Iterator[mmap.mmap]:
 
 @contextmanager
 def mounted(folder: Path, kind: str, megabytes: int) -> Iterator[Path]:
-    """Mount a new tmpfs or ext4 filesystem at `folder`."""
+    """Mount a new tmpfs, ext4 or XFS filesystem at `folder`."""
     folder.mkdir(parents=True, exist_ok=True)
     if kind == "tmpfs":
         subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs", folder], check=True)
     else:
         image = folder.with_suffix(".img")
-        subprocess.run(["mkfs.ext4", "-q", "-m0", image, f"{megabytes}M"], check=True, capture_output=True)
+        with image.open("wb") as file:
+            file.truncate(megabytes << 20)
+        options = ["-m0"] if kind == "ext4" else []
+        subprocess.run([f"mkfs.{kind}", "-q", *options, image], check=True, capture_output=True)
         subprocess.run(["mount", "-o", "loop", image, folder], check=True)
         image.unlink()
     try:

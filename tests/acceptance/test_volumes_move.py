@@ -16,6 +16,7 @@ from tests.support.databases import Database, create_postgres, postgres_cluster
 from tests.support.file_trees import MEGABYTE, describe, fill, mapped, overwrite_secretly
 from tests.support.lab import HOST_NETWORK, PATIENT, Cluster, new_hosts, patiently
 from tests.support.moves import catch, copy_folder, data_folder, inspect, limited, receives, wait_for_end
+from tests.support.versions import LAST_RELEASE, unpack
 from tests.support.waiting import wait_for
 from worker.volumes.disk import COPIES
 
@@ -94,6 +95,22 @@ def test_move_keeps_attributes_and_writes_between_the_rounds(on_disk: bool) -> N
         assert wait_for_end(cluster, NAME)["Hostname"] == target.name
         wait_for("the task runs on the target", lambda: cluster.containers(target.name))
         assert describe(data_folder(target, NAME)) == files
+
+
+def test_move_works_after_an_update_without_published_ports(tmp_path: Path) -> None:
+    source = unpack(LAST_RELEASE, tmp_path)  # its relay knows no connections for bulk data
+    with new_hosts(1, 1) as cluster:
+        for host in cluster.hosts:
+            cluster.start_daemon_from(source, host.name)
+        cluster.form("--dispatcher-heartbeat", "20s")
+        flags = ("--name", "app", "--mount", f"source={NAME},target=/data", "--stop-grace-period", "0s", *HOST_NETWORK)
+        cluster.pyswarm("m1", "service", "create", *flags, "busybox", "sleep", "9999")
+        for host in cluster.hosts:
+            cluster.stop_daemon(host.name)
+            cluster.start_daemons(host.name)
+        target = home_and_others(cluster)[1]
+        start_move(cluster, target)
+        assert wait_for_end(cluster, NAME)["Hostname"] == target.name
 
 
 @contextmanager

@@ -112,6 +112,8 @@ class Daemon:
 def main(work: Callable[[Message, Daemon], Awaitable[None]]) -> None:
     """Run `work` with the daemon's request, in the child."""
     os.closerange(CONNECTION + 1, os.sysconf("SC_OPEN_MAX"))
+    # With the daemon's high priority, a copy would slow down the containers and delay the daemon's heartbeats.
+    os.setpriority(os.PRIO_PROCESS, 0, max(0, os.getpriority(os.PRIO_PROCESS, 0)))
     for file in (0, CONNECTION):
         os.set_inheritable(file, False)
     uvloop.run(_work(work))

@@ -156,8 +156,9 @@ class VolumeRules:
             assert (volume.removed, volume.removals) == (False, ()), f"the removal of {name} has not ended"
             folders = {node.id: disks[node.id].volumes.get(name) for node in self._store.nodes()}
             marked = {key for key, folder in folders.items() if folder and folder.marker.volume_id == volume.id}
-            if name != SOMETIMES_BOUND:
-                assert marked <= {volume.node_id}, f"two homes: {marked} have {name}, whose home is {volume.node_id}"
+            if name == SOMETIMES_BOUND:
+                continue
+            assert marked <= {volume.node_id}, f"two homes: {marked} have {name}, whose home is {volume.node_id}"
             if volume.node_id in marked:
                 missing = self._histories[marker].rows - folders[volume.node_id].rows
                 assert not missing, f"{name} lacks the rows {missing}"

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import replace
 
 from core.errors import AlreadyExists, FailedPrecondition, NotFound
@@ -230,12 +229,13 @@ class VolumeUsers(Users):
         node.check_soon()
 
     def follow_advice(self) -> None:
-        """For each task that waits for its data, run the first command that the task's error suggests."""
+        """For each task that waits for its data, try the commands that its error suggests until one is accepted."""
         for task in sorted(filter(is_live, self._cluster.store.tasks()), key=lambda task: task.id):
-            if found := _ADVICE.search(task.status.err):
+            for found in _ADVICE.finditer(task.status.err):
                 action, name = VolumeAction[found[1].upper()], found[2]
                 node = self._node_with(name) if action is VolumeAction.ADOPT else found[3] or ""
-                self._command(action, name, node=node, snapshot=found[4] or "")
+                if self._command(action, name, node=node, snapshot=found[4] or ""):
+                    break
 
     def end_copies(self) -> None:
         """End the backups and standby copies. Backups in the mode `stop` replace tasks again and again."""
@@ -252,10 +252,13 @@ class VolumeUsers(Users):
         volumes = preferred or self._volumes()
         return self._rng.choice(volumes).spec.name if volumes else "data"
 
-    def _command(self, action: VolumeAction, name: str, **fields: object) -> None:
-        """Run a command, which may be refused. A user may wrongly declare a node off that has only been cut off."""
+    def _command(self, action: VolumeAction, name: str, **fields: object) -> bool:
+        """Return whether the command was accepted. A user may wrongly declare a node off that has only been cut off."""
         command = VolumeCommand(action, name, node_is_off=self._rng.random() < 0.5, **fields)
         cluster = self._cluster
-        with suppress(AlreadyExists, FailedPrecondition, NotFound):
+        try:
             cluster.write(lambda tx: commands.apply(tx, command, cluster.new_id(), cluster.now))
+        except (AlreadyExists, FailedPrecondition, NotFound):
+            return False
         cluster.settle()
+        return True

@@ -25,6 +25,7 @@ FIRST = (
     "tests/lab/test_service_flags.py",
     "tests/lab/test_jobs.py",
     "tests/lab/test_placement.py",
+    "tests/lab/test_volume_placement.py",
     "tests/lab/test_proxy_protocol.py",
     # These files need hosts of their own.
     "tests/lab/test_log_cuts.py",

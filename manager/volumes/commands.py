@@ -23,9 +23,9 @@ from core.model import (
 from core.model.volumes import LATEST, STANDBY
 from core.volumes import HOMES, RESTIC, RSYNC, check_labels, is_name, settings_of
 from manager.store import Transaction, View, lookup
-from manager.tasks import is_dead
+from manager.tasks import is_dead, is_usable
 from manager.volumes import advice, homes, runs, transfers
-from manager.volumes.binding import claimants, present, users_of
+from manager.volumes.binding import claimants, policy_of, present, users_of
 
 _MAX_LABELS = 16_000
 _SNAPSHOT_ID = re.compile(r"[0-9a-f]{4,64}")
@@ -114,6 +114,12 @@ def _adopt(tx: Transaction, request: _Request) -> None:
         tx.update(replace(volume, left=None))
         return
     origin = _origin(node, volume, command.copy_id)
+    if not is_usable(node) and not policy_of(tx, volume.labels).waits:
+        host = homes.hostname_of(node)
+        raise FailedPrecondition(
+            f"{host} takes no tasks, so they would start elsewhere without the data. First run "
+            f"`pyswarm node update --availability active {host}`"
+        )
     if node.id != volume.node_id:
         _check_home_is_off(tx, volume, command)
     tx.update(replace(homes.with_other_data(volume, node, request.now, has_data=True, origin=origin), left=None))

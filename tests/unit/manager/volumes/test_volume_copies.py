@@ -289,5 +289,8 @@ def test_earlier_data_is_adopted_only_by_name_or_after_an_empty_start(cluster):
     cluster.set_availability(home, Availability.DRAIN)
     cluster.follow()
     cluster.report_volumes(home, copies=aside)
+    with pytest.raises(FailedPrecondition, match="takes no tasks"):
+        cluster.command(VolumeAction.ADOPT, node=home)
+    cluster.set_availability(home, Availability.ACTIVE)
     cluster.command(VolumeAction.ADOPT, node=home)
     assert (cluster.volume().node_id, cluster.volume().origin, cluster.volume().left) == (home, "old", None)

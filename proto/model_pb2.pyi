@@ -2586,6 +2586,7 @@ class VolumeTransfer(_message.Message):
     OF_VOLUME_FIELD_NUMBER: _builtins.int
     NODE_IS_OFF_FIELD_NUMBER: _builtins.int
     ATTEMPT_FIELD_NUMBER: _builtins.int
+    DATA_AT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     to_node: _builtins.str
     step: _builtins.int
@@ -2597,6 +2598,7 @@ class VolumeTransfer(_message.Message):
     of_volume: _builtins.str
     node_is_off: _builtins.bool
     attempt: _builtins.int
+    data_at: _builtins.int
     def __init__(
         self,
         *,
@@ -2611,10 +2613,11 @@ class VolumeTransfer(_message.Message):
         of_volume: _builtins.str = ...,
         node_is_off: _builtins.bool = ...,
         attempt: _builtins.int = ...,
+        data_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "error", b"error", "id", b"id", "node_is_off", b"node_is_off", "of_volume", b"of_volume", "snapshot", b"snapshot", "started_at", b"started_at", "step", b"step", "step_at", b"step_at", "target", b"target", "to_node", b"to_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "data_at", b"data_at", "error", b"error", "id", b"id", "node_is_off", b"node_is_off", "of_volume", b"of_volume", "snapshot", b"snapshot", "started_at", b"started_at", "step", b"step", "step_at", b"step_at", "target", b"target", "to_node", b"to_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

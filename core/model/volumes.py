@@ -84,6 +84,8 @@ class VolumeTransfer:
     """Whether an operator has declared that the old home does not run."""
     attempt: int = 0
     """Counts the moves that a drain has tried in a row, from 1. 0 if a user has requested the transfer."""
+    data_at: int = 0
+    """The time of the restored data, once it has been copied."""
 
     @property
     def is_active(self) -> bool:

@@ -73,8 +73,13 @@ def _recovery(view: View, volume: Volume, flag: str, lost_at: int) -> str:
 
 
 def standby_copies(view: View, name: str) -> list[tuple[Node, VolumeCopy]]:
-    """Return the volume's complete standby copies on all nodes, the newest first."""
-    found = [(node, copy) for node, copy in copies_of(view, name) if copy.kind is CopyKind.STANDBY and copy.at]
+    """Return the volume's complete standby copies on all nodes, the newest first.
+
+    Copies of an earlier volume with the same name are left out.
+    """
+    volume = view.named(Volume, name)
+    since = volume.meta.created_at if volume is not None and volume.node_id else 0
+    found = [(node, copy) for node, copy in copies_of(view, name) if copy.kind is CopyKind.STANDBY and copy.at > since]
     return sorted(found, key=lambda item: -item[1].at)
 
 

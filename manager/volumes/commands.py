@@ -260,7 +260,7 @@ def _restore(tx: Transaction, request: _Request) -> None:
         raise AlreadyExists(f"volume {command.new_name} exists already: choose another name, or remove it")
     wanted = lookup(tx, Node, command.node) if command.node else None
     if command.snapshot.lower() == STANDBY:
-        snapshot, target, wanted = STANDBY, "", _standby_node(tx, command.name, wanted)
+        snapshot, target, wanted = STANDBY, "", _standby_node(tx, command.name, wanted, is_trial)
     else:
         snapshot, target = _snapshot(tx, source, command)
     volume = _idle(tx, _stored_or_new(tx, command.new_name or command.name, request.new_id))
@@ -282,15 +282,18 @@ def _restore(tx: Transaction, request: _Request) -> None:
     tx.update(replace(volume, transfer=transfer, has_data=volume.has_data or not volume.node_id))
 
 
-def _standby_node(view: View, name: str, wanted: Node | None) -> Node:
-    nodes = [node for node, _ in advice.standby_copies(view, name)]
-    if not nodes:
+def _standby_node(view: View, name: str, wanted: Node | None, is_trial: bool) -> Node:
+    """Return the node with the newest standby copy. A trial may also use an older copy on the node `wanted`."""
+    copies = advice.standby_copies(view, name)
+    if not copies:
         raise NotFound(f"volume {name} has no standby copy")
-    if wanted is not None and wanted not in nodes:
-        raise FailedPrecondition(
-            f"the standby copy of {name} is on {homes.hostname_of(nodes[0])}: restore it there, then move the volume"
-        )
-    return wanted or nodes[0]
+    node, newest = copies[0]
+    if wanted is None or wanted is node or (is_trial and any(other is wanted for other, _ in copies)):
+        return wanted or node
+    raise FailedPrecondition(
+        f"the newest standby copy of {name}, of {advice.time_of(newest.at)}, is on {homes.hostname_of(node)}: leave "
+        "out --to, and move the volume afterwards"
+    )
 
 
 def _snapshot(view: View, source: Volume | None, command: VolumeCommand) -> tuple[str, str]:

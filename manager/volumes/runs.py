@@ -41,7 +41,7 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         return replace(volume, backup=_disabled(runs)), None
     if runs.place != plan.target:
         volume, runs = replace(volume, snapshots=()), VolumeRuns(place=plan.target)
-    runs = replace(runs, enabled_at=runs.enabled_at or now)
+    runs = _enabled(runs, now)
     if runs.run_id:
         status = backup_status(view, volume)
         if status.is_done and status.snapshots:
@@ -92,7 +92,7 @@ def with_standby(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         return replace(volume, standby=_disabled(runs)), None
     if runs.place == volume.node_id:  # the volume has come to the standby node
         runs = VolumeRuns()
-    runs = replace(runs, enabled_at=runs.enabled_at or now)
+    runs = _enabled(runs, now)
     if runs.run_id:
         status = status_of(view, volume.node_id, runs.run_id, volume, VolumeJobKind.SEND_STANDBY)
         error = status_of(view, runs.place, runs.run_id, volume, VolumeJobKind.RECEIVE).error
@@ -134,8 +134,15 @@ def started(runs: VolumeRuns, run_id: str, now: int) -> VolumeRuns:
     return replace(runs, run_id=run_id, started_at=now, has_stopped=False)
 
 
+def _enabled(runs: VolumeRuns, now: int) -> VolumeRuns:
+    """Return `runs` with their schedule switched on. After a time without a schedule, the first run is due at once."""
+    if runs.enabled_at:
+        return runs
+    return replace(runs, enabled_at=now, started_at=runs.started_at if runs.run_id else 0)
+
+
 def _disabled(runs: VolumeRuns) -> VolumeRuns:
-    return replace(runs, run_id="", started_at=0, enabled_at=0, error="", failures=0)
+    return replace(runs, run_id="", enabled_at=0, error="", failures=0)
 
 
 def _continued(view: View, volume: Volume, runs: VolumeRuns, status: VolumeJobStatus, now: int) -> VolumeRuns:

@@ -191,6 +191,8 @@ def advance(tx: Transaction, transfer: VolumeTransfer, now: int) -> None:
             return
     elif not all(progress_of(tx, volume).is_done for volume in group):
         return
+    elif not transfer.is_move:
+        transfer = replace(transfer, data_at=progress_of(tx, group[0]).data_at)
     step = TransferStep(transfer.step + 1)
     if step is TransferStep.FINISHING and not transfer.is_move:
         step = TransferStep.DONE

@@ -155,12 +155,12 @@ async def test_backup_is_listed_and_restored_after_the_loss_of_the_node(pyswarm,
     assert (await nodes.run("volume backup shop_data")).exit == 0
     assert (await pyswarm("volume", "backups", "-q", "shop_data")).stdout == "4f2a9c1e\n"
     trial = await nodes.run("volume restore shop_data --as trial --from 4f2a9c1e --to w2")
-    assert trial.lines[-2] == "Restored shop_data as trial on w2."
+    assert trial.lines[-2].startswith("Restored shop_data as trial on w2, with the data of 2026-")
     assert nodes.volume.node_id == nodes["w1"].id
     await nodes.set_state("w1", NodeState.DOWN)
     assert "--node-is-off" in (await pyswarm.run("volume", "restore", "shop_data")).stderr
     restored = await nodes.run("volume restore shop_data --node-is-off")
-    assert restored.lines[-2] == "Restored shop_data on w2."
+    assert restored.lines[-2].startswith("Restored shop_data on w2, with the data of 2026-")
     assert restored.lines[-1].startswith("Old data on w1 is set aside when the node is back")
 
 

@@ -13,12 +13,14 @@ from pyswarm.cli.volume.calls import (
     complete_targets,
     find_volume,
     node_is_off_option,
+    read_volume,
     send,
     volume_argument,
 )
 from pyswarm.cli.volume.progress import backup_report, transfer_report
 from pyswarm.cli.volume.waiting import wait_for_volume
 from pyswarm.cli.volume.words import set_aside
+from pyswarm.cli.words import local_time
 
 _detach_option = click.option("-d", "--detach", is_flag=True, help="Exit immediately instead of waiting for the end.")
 _to_option = partial(click.option, "--to", "node", default="", metavar="NODE", shell_complete=complete_nodes)
@@ -102,7 +104,10 @@ def restore(
     if detach:
         return
     wait_for_volume(client, started["Name"], partial(transfer_report, started))
-    print_text(f"Restored {restored} on {destination}.")
+    data_at = (read_volume(client, started["Name"]).get("Transfer") or {}).get("DataAt")
+    print_text(
+        f"Restored {restored} on {destination}" + (f", with the data of {local_time(data_at)}." if data_at else ".")
+    )
     if new_name:
         print_text(f"{name} is unchanged. A service that mounts {new_name} gets the restored data.")
     elif before is not None and before["Hostname"]:

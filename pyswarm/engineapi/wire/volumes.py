@@ -105,7 +105,7 @@ def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> Json
         "Step": api_name(transfer.step),
         "Copied": progress.copied,
         "Total": progress.total,
-        **_times(StartedAt=transfer.started_at),
+        **_times(StartedAt=transfer.started_at, DataAt=transfer.data_at),
         "Error": transfer.error,
     }
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.clock import SECOND
-from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument
+from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 from core.model import (
     Availability,
     BackupSnapshot,
@@ -210,6 +210,7 @@ def test_trial_restore_leaves_the_volume_alone(cluster):
 
 def copy_to_standby(cluster):
     place = cluster.volume().standby.place
+    cluster.wait(1)
     cluster.answer(Job.RECEIVE, is_ready=True)
     cluster.report_volumes(place, copies=(VolumeCopy("data", "standby", CopyKind.STANDBY, at=cluster.now),))
     cluster.answer(Job.SEND_STANDBY, is_done=True, data_at=cluster.now)
@@ -294,3 +295,22 @@ def test_earlier_data_is_adopted_only_by_name_or_after_an_empty_start(cluster):
     cluster.set_availability(home, Availability.ACTIVE)
     cluster.command(VolumeAction.ADOPT, node=home)
     assert (cluster.volume().node_id, cluster.volume().origin, cluster.volume().left) == (home, "old", None)
+
+
+def test_only_the_newest_standby_copy_of_this_volume_is_promoted(cluster):
+    def put_copy(node_id):
+        cluster.wait(1)
+        cluster.report_volumes(node_id, copies=(VolumeCopy("data", "standby", CopyKind.STANDBY, at=cluster.now),))
+
+    put_copy("b")  # of a deleted volume
+    cluster.deploy(using())
+    with pytest.raises(NotFound, match="no standby copy"):
+        cluster.command(VolumeAction.RESTORE, snapshot="standby")
+    put_copy("b")
+    put_copy("c")
+    with pytest.raises(FailedPrecondition, match="is on c: leave out --to"):
+        cluster.command(VolumeAction.RESTORE, snapshot="standby", node="b")
+    cluster.command(VolumeAction.RESTORE, snapshot="standby")
+    cluster.answer(Job.RESTORE, is_done=True, data_at=cluster.now)
+    cluster.follow()
+    assert (cluster.volume().node_id, cluster.volume().transfer.data_at) == ("c", cluster.now)

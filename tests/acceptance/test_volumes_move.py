@@ -17,6 +17,7 @@ from tests.support.file_trees import MEGABYTE, describe, fill, mapped, overwrite
 from tests.support.lab import HOST_NETWORK, PATIENT, Cluster, new_hosts, patiently
 from tests.support.moves import catch, copy_folder, data_folder, inspect, limited, receives, wait_for_end
 from tests.support.versions import LAST_RELEASE, unpack
+from tests.support.volumes import wait_for_explanation
 from tests.support.waiting import wait_for
 from worker.volumes.disk import COPIES
 
@@ -57,12 +58,11 @@ def test_drain_stops_a_pinned_task_and_moves_a_gigabyte_under_load() -> None:
         source = home_and_others(cluster)[0]
         cluster.pyswarm("m1", "node", "update", "--availability", "drain", source.name)
         wait_for("the task stops", lambda: not cluster.containers(source.name))
-        explanation = cluster.pyswarm("m1", "service", "explain", "db", check=False)
-        assert all(word in explanation for word in (source.name, "drained", NAME, "volume move")), explanation
+        wait_for_explanation(cluster, "db", source.name, "is drained", NAME, "volume move")
         assert not any(cluster.containers(host.name) for host in cluster.hosts)
 
         cluster.pyswarm("m1", "node", "update", "--availability", "active", source.name)
-        cluster.pyswarm("m1", "volume", "update", "--label-add", "pyswarm.volume.placement=move", NAME)
+        cluster.pyswarm("m1", "volume", "update", "--placement", "move", NAME)
         with database.writing(pause=0.002) as writer:
             cluster.pyswarm("m1", "node", "update", "--availability", "drain", source.name)
             volume = wait_for_end(cluster, NAME, patience=600)

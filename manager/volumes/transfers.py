@@ -6,6 +6,7 @@ from dataclasses import replace
 from core.clock import SECOND
 from core.errors import FailedPrecondition
 from core.model import (
+    Availability,
     Node,
     NodeState,
     TransferStep,
@@ -210,6 +211,8 @@ def _failure(view: View, volume: Volume, transfer: VolumeTransfer) -> str:
     target, home = view.node(transfer.to_node), view.node(volume.node_id)
     if must_leave(target):
         return f"{advice.name_of_node(view, transfer.to_node)} is down, drained or removed"
+    if target is not None and target.spec.availability is Availability.PAUSE:
+        return f"{hostname_of(target)} is paused, so the volume's tasks could not start there"
     is_down = home is not None and home.status.state is NodeState.DOWN
     if (home is None and transfer.is_move) or (is_down and not transfer.node_is_off):
         return f"{volume.hostname} {advice.obstacle_of(view, volume)}"

@@ -4,7 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import Availability, NodeState, RestartCondition, RestartPolicy, TaskState, UpdateConfig, UpdateState
+from core.model import (
+    Availability,
+    NodeState,
+    RestartCondition,
+    RestartPolicy,
+    TaskState,
+    UpdateConfig,
+    UpdateState,
+    VolumeAction,
+)
 from manager.orchestrator.ordered import ORDERED
 from tests.support.updating import status
 from tests.support.volume_cluster import VolumeCluster, mount, using
@@ -69,3 +78,12 @@ def test_ORD_01_added_slot_waits_while_the_home_of_the_slot_before_it_is_down(cl
     assert cluster.live(db.id)[-1].status.err == "waits for slot 1 to be healthy"
     cluster.set_state(home, NodeState.READY)
     assert cluster.live(db.id)[-1].node_id
+
+
+def test_SCH_03_move_fails_if_its_target_is_paused(cluster):
+    db = cluster.deploy(using(mount(placement="prefer")))
+    task, target = cluster.only_task(db), cluster.other_node()
+    cluster.command(VolumeAction.MOVE, node=target)
+    cluster.set_availability(target, Availability.PAUSE)
+    assert cluster.volume().transfer.error == f"{target} is paused, so the volume's tasks could not start there"
+    assert cluster.only_task(db) == task

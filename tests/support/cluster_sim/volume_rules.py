@@ -9,7 +9,7 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 from core.clock import SECOND
-from core.model import Availability, Node, Task, TransferStep, Volume, VolumeJob, VolumeJobKind
+from core.model import Availability, Node, Task, TaskState, TransferStep, Volume, VolumeJob, VolumeJobKind
 from core.volumes import MOVE_ON_DRAIN, Policy
 from manager.store import Commit, EventKind, View
 from manager.tasks import is_live
@@ -81,6 +81,7 @@ class VolumeRules:
     def _begin_generation(self, volume: Volume, old: Volume) -> None:
         name, transfer = volume.spec.name, volume.transfer
         has_arrived = transfer is not None and transfer.step is TransferStep.DONE and transfer != old.transfer
+        has_arrived = has_arrived and transfer.to_node == volume.node_id  # `prefer` may leave it in the same entry
         if self._world.cluster.writer is Writer.USERS:
             self.reset(name)
         elif has_arrived and transfer.is_move:
@@ -188,6 +189,14 @@ def waits_for_move(view: View, task: Task, node: Node) -> bool:
 
 def is_stopped_for_volume(view: View, task: Task) -> bool:
     """Return whether a move, restore, backup or new home of one of its volumes stops the task."""
+    unclaimed = (view.named(Volume, name) for name in names_of(task) if not task.volumes)
+    may_follow = task.status.state < TaskState.STARTING or any(mount.read_only for mount in task.spec.container.mounts)
+    if (
+        may_follow
+        and task.node_id
+        and any(volume is not None and volume.node_id != task.node_id for volume in unclaimed)
+    ):
+        return True  # it cannot have written anything, so it follows a volume that has got a home
     for claim in task.volumes:
         volume = view.get(Volume, claim.volume_id)
         if volume is None or volume.generation != claim.generation:

@@ -236,11 +236,17 @@ class VolumeUsers(Users):
                 node = self._node_with(name) if action is VolumeAction.ADOPT else found[3] or ""
                 if self._command(action, name, node=node, snapshot=found[4] or ""):
                     break
+                if found[4]:  # `forget` is refused while the standby copy exists
+                    self._remove_standby(name)
 
     def end_copies(self) -> None:
         """End the backups and standby copies. Backups in the mode `stop` replace tasks again and again."""
         for volume in self._volumes():
             self._command(VolumeAction.UPDATE, volume.spec.name, removed_labels=(BACKUP, STANDBY_LABEL))
+
+    def _remove_standby(self, name: str) -> None:
+        for node in list(self._cluster.store.nodes()):
+            self._command(VolumeAction.REMOVE, name, node=node.id, copy_id=STANDBY)
 
     def _node_with(self, name: str) -> str:
         return next(node.id for node in self._cluster.store.nodes() if node.volumes and node.volumes.named(name))

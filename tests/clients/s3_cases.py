@@ -1,6 +1,7 @@
 """Backups of a busy PostgreSQL to SeaweedFS, which runs on the lab's manager."""
 
 import json
+import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -50,6 +51,7 @@ class Server:
 
     def kill(self) -> None:
         self.process.kill()
+        self._parent.send_signal(signal.SIGCONT)  # nsenter stops itself when its child is suspended
         self._parent.wait()
 
 

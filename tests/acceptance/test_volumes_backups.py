@@ -59,7 +59,7 @@ def test_database_keeps_its_rows_if_the_power_is_cut_in_the_pause(cluster, datab
         cluster.pyswarm("m1", "volume", "backup", "--detach", VOLUME)
         catch("the container is paused", lambda: cluster.containers(home.name, status=["paused"]))
         home.poweroff()
-        cluster.dev("poweron", home.name)
+        home.boot()
         writer.check()
         wait_for_recovery(cluster)
 

@@ -198,7 +198,7 @@ class VolumeCopy:
     kind: CopyKind = CopyKind.SET_ASIDE
     size: int = 0
     at: int = 0
-    """The time of the data."""
+    """The time of the data; for SET_ASIDE, when the data was set aside."""
     expires_at: int = 0
     """When the node deletes the copy. Set only for the source of a completed move."""
 
@@ -334,7 +334,7 @@ class VolumeAction(IntEnum):
     MOVE = 4
     """Move the volume to `node`; if that is empty, to a suitable node."""
     CANCEL = 5
-    """Cancel the move or restore."""
+    """Cancel the move or restore, or end the warning about its failure."""
     BACKUP = 6
     """Start a backup now."""
     RESTORE = 7

@@ -14,6 +14,7 @@ from core.model import (
     LocalState,
     Node,
     NodeState,
+    TransferStep,
     Volume,
     VolumeAction,
     VolumeCommand,
@@ -99,8 +100,8 @@ def _update(tx: Transaction, request: _Request) -> None:
     given = settings_of(command.labels)
     if given.backup is not None and (reason := runs.why_no_target(tx, given.backup.target)):
         raise FailedPrecondition(reason)
-    if given.standby is not None and given.standby.node:
-        lookup(tx, Node, given.standby.node)
+    if given.standby is not None and given.standby.node and lookup(tx, Node, given.standby.node).id == volume.node_id:
+        raise InvalidArgument(f"{given.standby.node} is the volume's home: choose another node for the standby copy")
     tx.update(replace(volume, spec=spec))
 
 
@@ -156,8 +157,9 @@ def _origin(node: Node, volume: Volume, copy_id: str) -> str:
     newest = copies[-1]
     if volume.left is None or volume.left.node_id != node.id or len(copies) > 1:
         raise FailedPrecondition(
-            f"{host} has only earlier data of volume {name}. To return to the data of {advice.time_of(newest.at)}, "
-            f"add --copy {newest.id}. To take the present data there, run `pyswarm volume move {name} --to {host}`"
+            f"{host} has only earlier data of volume {name}. To return to the data that was set aside at "
+            f"{advice.time_of(newest.at)}, add --copy {newest.id}. To take the present data there, run "
+            f"`pyswarm volume move {name} --to {host}`"
         )
     return newest.id
 
@@ -228,9 +230,12 @@ def _move(tx: Transaction, request: _Request) -> None:
 
 def _cancel(tx: Transaction, request: _Request) -> None:
     volume = _stored(tx, request.command.name)
-    if volume.transfer is None or not volume.transfer.is_active:
+    if volume.transfer is None or volume.transfer.step is TransferStep.DONE:
         raise FailedPrecondition(f"volume {volume.spec.name} is not being moved or restored")
-    transfers.fail(tx, volume.transfer, transfers.CANCELLED, request.now)
+    if volume.transfer.is_active:
+        transfers.fail(tx, volume.transfer, transfers.CANCELLED, request.now)
+    else:
+        tx.update(replace(volume, transfer=None))  # ends the warning about the failure
 
 
 def _backup(tx: Transaction, request: _Request) -> None:

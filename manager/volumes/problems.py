@@ -67,7 +67,10 @@ def _of_data(view: View, volume: Volume, now: int) -> Iterator[str]:
         if leaves_with_drain(view, volume):
             yield f"volume {name} cannot leave the drained node {volume.hostname}, and tries again: {transfer.error}"
         elif transfer.error != transfers.CANCELLED and not transfer.attempt and now < transfer.step_at + _FAILURE_SHOWN:
-            yield f"the {'move' if transfer.is_move else 'restore'} of volume {name} has failed: {transfer.error}"
+            yield (
+                f"the {'move' if transfer.is_move else 'restore'} of volume {name} has failed: {transfer.error}. "
+                f"To end this warning, run `pyswarm volume move {name} --cancel`"
+            )
     if settings.backup is not None:
         yield from _of_runs(f"the backup of volume {name}", volume.backup, settings.backup.every, now)
     if settings.standby is not None:
@@ -85,7 +88,7 @@ def _on_left(view: View, volume: Volume) -> str:
             f"volume {name} is on {volume.hostname}, but {left.hostname} {left.reason}. To use that one, run "
             f"`pyswarm volume adopt {name} --node {left.hostname}`. {keep}"
         )
-    start = f"volume {name} started on {volume.hostname} without its data at {advice.time_of(left.at)}"
+    start = f"volume {name} started on {volume.hostname} without its data of {advice.time_of(left.at)}"
     if left.reason == advice.LOST:
         return f"{start}, because it was missing on {left.hostname}. Restore a backup if you have one. {keep}"
     command = f"pyswarm volume adopt {name} --node {left.hostname}"
@@ -94,11 +97,16 @@ def _on_left(view: View, volume: Volume) -> str:
         aside = min((copy for copy in copies if copy.kind is CopyKind.SET_ASIDE), key=lambda c: c.at, default=None)
         command += f" --copy {aside.id if aside is not None else 'ID'}"
     why = left.reason.replace("is ", "was ", 1) if left.reason.startswith("is ") else left.reason
-    return f"{start}. The data is on {left.hostname}, which {why}. To return to it, run `{command}`. {keep}"
+    ways = f"To return to it, run `{command}` when {left.hostname} is ready"
+    if advice.standby_copies(view, name):
+        ways += f", or promote its standby copy with `pyswarm volume restore {name} --from standby`"
+    elif any(snapshot.tag != volume.data_tag for snapshot in volume.snapshots):
+        ways += f", or restore one of `pyswarm volume backups {name}`"
+    return f"{start}. The data is on {left.hostname}, which {why}. {ways}. {keep}"
 
 
 def _of_runs(subject: str, runs: VolumeRuns, every: int, now: int) -> Iterator[str]:
-    newest = f"the last good one is of {advice.time_of(runs.data_at)}" if runs.data_at else "there is none yet"
+    newest = f"the last good one is of {advice.time_of(runs.data_at)}" if runs.data_at else "its present data has none"
     if runs.error:
         yield f"{subject} has failed ({newest}): {runs.error}"
     elif is_overdue(runs, every, now):
@@ -242,7 +250,17 @@ def plan_of(view: View, spec: ServiceSpec) -> list[str]:
             else:
                 place = "starts empty, and stays on the node of its first task"
             found[name] = f"volume {name} {place} (placement {policy})"
-    return list(found.values())
+    return [*found.values(), *_dropped(view, service)]
+
+
+def _dropped(view: View, service: Service) -> Iterator[str]:
+    """Describe the bound volumes that the service mounts now, but would not mount with its new spec."""
+    current = view.service(service.id)
+    kept = {mounted.name for mounted in mounted_by(service, 1)}
+    for binding in bindings_of(view, current, 1) if current is not None and can_bind(view, current) else ():
+        if binding.volume is not None and binding.volume.has_data and binding.mounted.name not in kept:
+            name, host = binding.mounted.name, binding.volume.hostname
+            yield f"volume {name} is no longer mounted by {service.spec.name}; its data stays on {host}"
 
 
 def of_drain(view: View, node: Node) -> list[str]:

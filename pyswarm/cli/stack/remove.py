@@ -12,7 +12,7 @@ from pyswarm.cli.commands import command, fail_if, for_each
 from pyswarm.cli.output import print_text
 from pyswarm.cli.retry import INTERVAL, ask_again
 from pyswarm.cli.stack.wanted import complete_stacks, objects_of
-from pyswarm.cli.volume.notes import kept_volumes, volumes_used_by
+from pyswarm.cli.volume.notes import kept_volumes, volumes_of_stack
 
 OTHERS = ("secrets", "configs", "networks")
 
@@ -28,7 +28,7 @@ def remove(client: Client, stacks: tuple[str, ...], detach: bool) -> None:
         if not any(found.values()):
             print_text(f"Nothing found in stack: {stack}", err=True)
             continue
-        volumes = volumes_used_by(client, found["services"])
+        volumes = volumes_of_stack(client, stack, found["services"])
         failures = remove_services(client, found["services"])
         for collection in OTHERS:
             failures += remove_objects(client, collection, found[collection])

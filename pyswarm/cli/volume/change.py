@@ -87,14 +87,14 @@ def adopt(client: Client, name: str, node: str, copy: str, node_is_off: bool) ->
     print_text(f"{name} now uses the {f'copy {copy}' if copy else 'data'} on {volume['Hostname']}. No data is deleted.")
 
 
-@command("forget", "Let the next task start with an empty volume, on any node. No data is deleted.")
+@command("forget", "Start the volume's tasks again with an empty volume, on any node. No data is deleted.")
 @volume_argument
 @node_is_off_option
 @click.pass_obj
 def forget(client: Client, name: str, node_is_off: bool) -> None:
     before = find_volume(client, name)
     after = send(client, name, "forget", NodeIsOff=node_is_off)
-    print_text(f"The next task starts with an empty volume {name}.")
+    print_text(f"Tasks that use {name} start again with an empty volume.")
     if before is not None and before["Hostname"]:
         print_text(set_aside(before))
     if hosts := [copy["Hostname"] for copy in (before or after)["Copies"] if copy["Kind"] == "volume"]:

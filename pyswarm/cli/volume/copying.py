@@ -33,7 +33,7 @@ _to_option = partial(click.option, "--to", "node", default="", metavar="NODE", s
 )
 @volume_argument
 @_to_option(help="The new node (default: a node that can run the tasks).")
-@click.option("--cancel", is_flag=True, help="Cancel the move or restore that is in progress.")
+@click.option("--cancel", is_flag=True, help="Cancel the move or restore, or end the warning about its failure.")
 @_detach_option
 @click.pass_obj
 def move(client: Client, name: str, node: str, cancel: bool, detach: bool) -> None:

@@ -43,7 +43,7 @@ def pretty_volume(volume: Json, now: float) -> Iterator[str]:
         yield from ("Standby:", f" Node:\t\t{standby['Hostname'] or '-'}", *_runs(standby, now))
     if copies := volume["Copies"]:
         yield "Copies:"
-        yield from aligned([(" NODE", "COPY", "KIND", "SIZE", "DATA OF", "EXPIRES"), *map(_copy, copies)])
+        yield from aligned([(" NODE", "COPY", "KIND", "SIZE", "MADE", "EXPIRES"), *map(_copy, copies)])
     if problems := volume["Problems"]:
         yield "Problems:"
         yield from (f" - {problem}" for problem in problems)

@@ -5,6 +5,7 @@ A daemon of an earlier version lacks these API calls. The functions then find no
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from core.labels import STACK
 from core.volumes import Policy
 from core.words import shortened
 from pyswarm.cli.client import Client, Json, path_to
@@ -59,6 +60,13 @@ def volumes_used_by(client: Client, services: Sequence[Json]) -> list[Json]:
     names = {service["Spec"]["Name"]: True for service in services if named_volumes(service["Spec"])}
     found = unless_not_found(client.get, VOLUMES, {"filters": {"service": names}, "all": True}) if names else None
     return [volume for volume in found or () if names.keys() & volume["Services"]]
+
+
+def volumes_of_stack(client: Client, stack: str, services: Sequence[Json]) -> list[Json]:
+    """Return the volumes of the stack's services, and its bound volumes that no service uses any more."""
+    used = volumes_used_by(client, services)
+    labelled = unless_not_found(client.get, VOLUMES, {"filters": {"label": {f"{STACK}={stack}": True}}})
+    return [*used, *(volume for volume in labelled or () if not volume["Services"])]
 
 
 def kept_volumes(volumes: Sequence[Json]) -> Iterator[str]:

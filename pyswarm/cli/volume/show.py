@@ -78,4 +78,6 @@ def list_backups(client: Client, name: str, template: str, quiet: bool) -> None:
         return
     if not rows and not volume.get("Backup"):
         print_text(f"{name} has no backups. To schedule them: pyswarm volume update --backup TARGET {name}", err=True)
+    elif not rows:
+        print_text(f"Earlier backups in the repository of {name} are listed after its next backup.", err=True)
     print_problems([volume])

@@ -88,6 +88,8 @@ def test_failed_move_starts_the_task_on_the_source_again(cluster, fault):
         cluster.command(VolumeAction.CANCEL)
     assert (cluster.only_task(db).node_id, cluster.volume().generation, cluster.jobs()) == (home, 1, [])
     assert ("the move of volume data has failed" in cluster.problems(db)) is (fault != "cancel")
+    cluster.command(VolumeAction.CANCEL)
+    assert cluster.problems(db) == ""
 
 
 def test_move_to_an_unsuitable_node_is_refused(cluster):

@@ -378,3 +378,8 @@ def test_report_on_volumes_keeps_the_version_of_the_node(cluster):
     assert (cluster.node("a").meta, cluster.follower.node("a")) == (before, cluster.node("a"))
     cluster.set_availability("a", Availability.PAUSE)
     assert cluster.node("a").meta.version > before.version
+
+
+def test_plan_names_the_data_that_a_renamed_volume_leaves(cluster):
+    cluster.deploy(using(placement=on("a")))
+    assert problems.plan_of(cluster.store, using(mount("new")))[1].endswith("its data stays on a")

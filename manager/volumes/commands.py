@@ -89,6 +89,12 @@ def _check_home_is_off(view: View, volume: Volume, command: VolumeCommand) -> No
         )
 
 
+def _check_can_be_set_aside(view: View, volume: Volume, node: Node | None) -> None:
+    """Refuse while a task that nothing stops uses the node's data. New tasks would wait for its end for ever."""
+    if node is not None and (reason := next(transfers.other_users(view, volume, node), "")):
+        raise FailedPrecondition(reason)
+
+
 def _update(tx: Transaction, request: _Request) -> None:
     command = request.command
     volume = _stored(tx, command.name)
@@ -115,6 +121,8 @@ def _adopt(tx: Transaction, request: _Request) -> None:
         tx.update(replace(volume, left=None))
         return
     origin = _origin(node, volume, command.copy_id)
+    if origin:
+        _check_can_be_set_aside(tx, volume, node)
     if not is_usable(node) and not policy_of(tx, volume.labels).waits:
         host = homes.hostname_of(node)
         raise FailedPrecondition(
@@ -167,6 +175,8 @@ def _origin(node: Node, volume: Volume, copy_id: str) -> str:
 def _forget(tx: Transaction, request: _Request) -> None:
     volume = _idle(tx, _stored(tx, request.command.name))
     _check_home_is_off(tx, volume, request.command)
+    if not homes.is_missing(tx, volume):
+        _check_can_be_set_aside(tx, volume, tx.node(volume.node_id))
     name, standbys = volume.spec.name, advice.standby_copies(tx, volume.spec.name)
     if standbys and advice.obstacle_of(tx, volume) in (advice.DOWN, advice.REMOVED, advice.LOST):
         host = homes.hostname_of(standbys[0][0])

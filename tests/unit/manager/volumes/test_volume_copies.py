@@ -178,6 +178,16 @@ def test_prefer_does_not_abandon_a_volume_that_was_restored_on_another_node(clus
     assert "Run `pyswarm volume move " in cluster.only_task(db).status.err
 
 
+def test_data_is_not_replaced_under_a_task_that_is_not_bound_to_it(cluster):
+    cluster.deploy(using())
+    cluster.deploy(using(mount(read_only=True), name="reader", mode=ServiceMode.GLOBAL, replicas=None))
+    home = cluster.volume().node_id
+    cluster.report_volumes(home, copies=(VolumeCopy("data", "old"),))
+    for action, fields in ((VolumeAction.FORGET, {}), (VolumeAction.ADOPT, {"node": home, "copy_id": "old"})):
+        with pytest.raises(FailedPrecondition, match="is not bound to it: stop that task first"):
+            cluster.command(action, **fields)
+
+
 def test_restore_replaces_a_lost_home(cluster):
     db = cluster.deploy(using(mount(backup="offsite")))
     back_up(cluster)

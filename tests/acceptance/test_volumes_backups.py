@@ -60,8 +60,8 @@ def test_database_keeps_its_rows_if_the_power_is_cut_in_the_pause(cluster, datab
         catch("the container is paused", lambda: cluster.containers(home.name, status=["paused"]))
         home.poweroff()
         home.boot()
-        writer.check()
         wait_for_recovery(cluster)
+        writer.check()
 
 
 def test_repository_that_cannot_be_read_fails_the_backup_until_it_is_back(cluster, database, repositories):

@@ -45,7 +45,7 @@ PURE_MODULES = {
     "worker/executor/docker": "config describe health logs",
     "worker/network": "attempts names plan rules shortcuts state",
     "worker/usage": "counters report sample",
-    "worker/volumes": "rules",
+    "worker/volumes": "restic_output rsync_output rules",
 }
 """For each folder: its pure modules. `*` stands for all modules in the folder."""
 IMPURE = {"asyncio", "grpc", "pysyncobj", "random", "secrets", "socket", "subprocess", "threading", "time"}

@@ -127,7 +127,7 @@ class Queue:
         key = key_of(task)
         group = self._groups.get(key)
         if group is None:
-            group = self._groups[key] = self.group_for(task)
+            group = self._groups[key] = Group(key, self._cache.of(task), _preferences_of(task))
         if group.add(task.id):
             self._activate(group)
 

@@ -1,7 +1,7 @@
 """The objects and their indexes. Mutable and owned by one Store."""
 
 from collections.abc import Mapping
-from typing import Any, cast
+from typing import Any
 
 from core.codec import SpecKey
 from core.model import AttachedContainer, Cluster, Config, Network, Node, Secret, Service, StoreObject, Task, TaskSpec
@@ -83,7 +83,7 @@ class Tables:
         table[item.id] = item
         if isinstance(item, Task):
             self._put_task(item, old)
-            if not item.volumes and (old is None or not cast(Task, old).volumes):
+            if not item.volumes and not (isinstance(old, Task) and old.volumes):
                 return old  # most writes are of such tasks, and they are in no further index
         self._reindex(kind, old, item)
         if kind in self._names:
@@ -96,7 +96,8 @@ class Tables:
 
     def remove(self, kind: Kind, object_id: str) -> StoreObject | None:
         old: StoreObject | None = self._by_kind[kind].pop(object_id, None)
-        self._reindex(kind, old, None)
+        if not isinstance(old, Task) or old.volumes:
+            self._reindex(kind, old, None)
         if isinstance(old, Task):
             self._leave_node(old)
             self._leave_slot(old)

@@ -64,7 +64,8 @@ class VolumeKeeper:
         if level_of(tx) < SINCE:
             return None
         for event in events:
-            self._observe(tx, event)
+            if not isinstance(event.object, Task) or event.object.spec.container.mounts:
+                self._observe(tx, event)
         self._volumes.extend(self._alarms.take_due(now))
         for _ in range(MAX_CHECKS):
             mark = tx.mark
@@ -87,8 +88,7 @@ class VolumeKeeper:
     def _observe(self, tx: Transaction, event: Event) -> None:
         item, old = event.object, event.old
         if isinstance(item, Task):
-            if item.spec.container.mounts:
-                self._task_changed(tx, item, old if isinstance(old, Task) else None)
+            self._task_changed(tx, item, old if isinstance(old, Task) else None)
         elif isinstance(item, Volume):
             self._volumes.add(item.id)
             if event.kind is not EventKind.UPDATE or not isinstance(old, Volume) or _binds_otherwise(old, item):

@@ -1,7 +1,7 @@
 """The objects and their indexes. Mutable and owned by one Store."""
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, cast
 
 from core.codec import SpecKey
 from core.model import AttachedContainer, Cluster, Config, Network, Node, Secret, Service, StoreObject, Task, TaskSpec

@@ -4,7 +4,8 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 
 from core.clock import SECOND
-from core.model import Availability, CopyKind, Node, NodeState, Volume, VolumeCopy, VolumeTransfer
+from core.model import Availability, Node, NodeState, Volume, VolumeCopy, VolumeTransfer
+from core.model.volumes import STANDBY
 from core.words import agreeing
 from manager.store import View
 from manager.volumes.binding import leaves_with_drain
@@ -79,7 +80,7 @@ def standby_copies(view: View, name: str) -> list[tuple[Node, VolumeCopy]]:
     """
     volume = view.named(Volume, name)
     since = volume.meta.created_at if volume is not None and volume.node_id else 0
-    found = [(node, copy) for node, copy in copies_of(view, name) if copy.kind is CopyKind.STANDBY and copy.at > since]
+    found = [(node, copy) for node, copy in copies_of(view, name) if copy.id == STANDBY and copy.at > since]
     return sorted(found, key=lambda item: -item[1].at)
 
 

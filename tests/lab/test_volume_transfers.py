@@ -193,11 +193,13 @@ async def test_standby_copy_shares_unchanged_files_and_survives_a_failed_run(pai
     overwrite_secretly(pair.data / "holes")
     (pair.data / "plain").chmod(0o600)
     os.lchown(pair.data / "absolute", 1, 1)
-    async with pair.receiving(copy_id=STANDBY):
+    async with pair.receiving(copy_id=STANDBY) as receiver:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(pair.target, "complete", _fail)
             with pytest.raises(VolumeError, match="cannot store the copy: disk error"):
                 await pair.send(VolumeJobKind.SEND_STANDBY)
+        with pytest.raises(VolumeError, match="disk error"):
+            await receiver  # it deletes the new copy after the sender has got the error
     assert describe(standby) == first
     assert [(copy.id, copy.at) for copy in await pair.copies()] == [(STANDBY, 1)]
 

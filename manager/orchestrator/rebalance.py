@@ -47,8 +47,10 @@ class _Run:
             self.layout.put(slot, live[-1].node_id, former=live[0].node_id)
         else:
             runs = live[0].status.state is TaskState.RUNNING
-            self.layout.put(slot, live[0].node_id, movable=runs and not live[0].volumes)
-            if not runs and not bindings_of(tx, service, slot):
+            # A task without claims may have bound volumes too. The scheduler would send its new task to their home.
+            is_bound = bool(live[0].volumes or bindings_of(tx, service, slot))
+            self.layout.put(slot, live[0].node_id, movable=runs and not is_bound)
+            if not runs and not is_bound:
                 self.unsettled.add(slot)
 
 

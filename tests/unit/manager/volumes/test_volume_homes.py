@@ -383,3 +383,13 @@ def test_report_on_volumes_keeps_the_version_of_the_node(cluster):
 def test_plan_names_the_data_that_a_renamed_volume_leaves(cluster):
     cluster.deploy(using(placement=on("a")))
     assert problems.plan_of(cluster.store, using(mount("new")))[1].endswith("its data stays on a")
+
+
+def test_rebalance_leaves_a_task_that_runs_away_from_its_data():
+    cluster = VolumeCluster("prefer")
+    cluster.deploy(using(placement=on("a")))
+    web = cluster.deploy(using(name="web", replicas=3, placement=on("b")))
+    cluster.update(web.id, using(name="web", replicas=3))
+    before = cluster.tasks(web.id)
+    assert cluster.rebalance(web.id, 1, UpdateOrder.STOP_FIRST).rebalance.completed_at
+    assert cluster.tasks(web.id) == before

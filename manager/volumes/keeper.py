@@ -65,7 +65,7 @@ class VolumeKeeper:
             return None
         for event in events:
             if not isinstance(event.object, Task) or event.object.spec.container.mounts:
-                self._observe(tx, event)
+                self._observe(tx, event, now)
         self._volumes.extend(self._alarms.take_due(now))
         for _ in range(MAX_CHECKS):
             mark = tx.mark
@@ -78,17 +78,17 @@ class VolumeKeeper:
             else:
                 return self._alarms.next
             for event in tx.events_since(mark):  # a controller does not receive its own writes
-                self._observe(tx, event)
+                self._observe(tx, event, now)
         return now
 
     def _check_all(self, view: View) -> None:
         self._services.extend(service.id for service in view.services() if can_bind(view, service))
         self._volumes.extend(volume.id for volume in view.all(Volume))
 
-    def _observe(self, tx: Transaction, event: Event) -> None:
+    def _observe(self, tx: Transaction, event: Event, now: int) -> None:
         item, old = event.object, event.old
         if isinstance(item, Task):
-            self._task_changed(tx, item, old if isinstance(old, Task) else None)
+            self._task_changed(tx, item, old if isinstance(old, Task) else None, now)
         elif isinstance(item, Volume):
             self._volumes.add(item.id)
             if event.kind is not EventKind.UPDATE or not isinstance(old, Volume) or _binds_otherwise(old, item):
@@ -103,12 +103,14 @@ class VolumeKeeper:
         elif isinstance(item, Cluster) and isinstance(old, Cluster) and _defaults(old) != _defaults(item):
             self._check_all(tx)
 
-    def _task_changed(self, tx: Transaction, task: Task, old: Task | None) -> None:
+    def _task_changed(self, tx: Transaction, task: Task, old: Task | None, now: int) -> None:
         for claim in task.volumes:
             self._volumes.add(claim.volume_id)
             # Record this at once, because an ended task may be deleted before its volume is checked.
             _note_data(tx, task, claim)
         service = tx.service(task.service_id)
+        if service is not None and task.status.state is TaskState.ASSIGNED:
+            self._volumes.extend(transfers.protect_writes_of(tx, service, task, now))
         if old is None or service is None or not can_bind(tx, service):
             return
         if task.desired_state is TaskState.REMOVE is not old.desired_state and size_of(service) == 1:

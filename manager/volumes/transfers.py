@@ -9,6 +9,8 @@ from core.model import (
     Availability,
     Node,
     NodeState,
+    Service,
+    Task,
     TransferStep,
     Volume,
     VolumeJobKind,
@@ -23,6 +25,7 @@ from manager.tasks import example_task, is_dead, is_live, is_usable, must_leave
 from manager.volumes import advice
 from manager.volumes.binding import claimants, group_of, leaves_with_drain, tasks_using, users_of
 from manager.volumes.homes import has_feature, hostname_of, is_missing, next_generation
+from manager.volumes.mounts import mounted_by
 
 CANCELLED = "it was cancelled"
 FIRST_RETRY = 10 * SECOND
@@ -205,6 +208,27 @@ def advance(tx: Transaction, transfer: VolumeTransfer, now: int) -> None:
 def fail(tx: Transaction, transfer: VolumeTransfer, error: str, now: int) -> None:
     for volume in members_of(tx, transfer):
         tx.update(replace(volume, transfer=replace(transfer, step=TransferStep.FAILED, step_at=now, error=error)))
+
+
+def protect_writes_of(tx: Transaction, service: Service, task: Task, now: int) -> list[str]:
+    """Keep a move from losing what a task without a claim writes on the move's source. Return the changed volumes' ids.
+
+    A move in progress fails. After a completed move, the source's data no longer expires.
+    """
+    changed, claimed = [], {claim.name for claim in task.volumes}
+    for mounted in mounted_by(service, task.slot or 1, task.spec):
+        volume = tx.named(Volume, mounted.name)
+        if volume is None or mounted.is_read_only or mounted.name in claimed:
+            continue
+        transfer = volume.transfer
+        if volume.moved_from == task.node_id:
+            tx.update(replace(volume, moved_from=""))
+            changed.append(volume.id)
+        elif volume.node_id == task.node_id and transfer is not None and transfer.is_active and transfer.is_move:
+            changed += [member.id for member in members_of(tx, transfer)]
+            user = f"{task.service_name}.{task.place}"
+            fail(tx, transfer, f"task {user} has started on {volume.hostname}, but is not bound to the volume", now)
+    return changed
 
 
 def _failure(view: View, volume: Volume, transfer: VolumeTransfer) -> str:

@@ -89,13 +89,15 @@ class VolumeRules:
         elif has_arrived:
             self.outcomes["promoted" if transfer.snapshot == "standby" else "restored"] += 1
             self._latest[name] = _History(set(self._restored[job_id(transfer.id, volume, VolumeJobKind.RESTORE)]))
-        elif volume.left is not None and self._may_leave(volume):
+        elif volume.left is not None and self._may_leave(volume, old):
             self.outcomes["left behind"] += 1
             self.reset(name)
         self._histories[Marker(volume.id, volume.generation)] = self._latest.setdefault(name, _History())
 
-    def _may_leave(self, volume: Volume) -> bool:
-        return policy_of(self._store, volume.labels) is Policy.PREFER or volume.node_id in self._away.values()
+    def _may_leave(self, volume: Volume, old: Volume) -> bool:
+        """A rollback can change the policy in the same entry, before or after the volume has left its data."""
+        policies = [policy_of(self._store, each.labels) for each in (volume, old) if each.id]
+        return Policy.PREFER in policies or volume.node_id in self._away.values()
 
     def reset(self, name: str) -> None:
         """Allow the next generation of the volume to lack the present rows."""

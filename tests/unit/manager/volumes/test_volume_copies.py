@@ -326,3 +326,19 @@ def test_only_the_newest_standby_copy_of_this_volume_is_promoted(cluster):
     cluster.answer(Job.RESTORE, is_done=True, data_at=cluster.now)
     cluster.follow()
     assert (cluster.volume().node_id, cluster.volume().transfer.data_at) == ("c", cluster.now)
+
+
+def test_writes_of_an_unbound_task_on_the_source_of_a_move_are_kept(cluster):
+    cluster.deploy(using())
+    source = cluster.volume().node_id
+    unbound = using(name="other", replicas=None, mode=ServiceMode.GLOBAL, placement=Placement((f"node.id=={source}",)))
+    cluster.command(VolumeAction.MOVE)
+    other = cluster.deploy(unbound)
+    assert "is not bound to the volume" in cluster.volume().transfer.error
+    cluster.remove_service(other.id)
+    cluster.follow()
+    cluster.command(VolumeAction.MOVE)
+    cluster.finish_move()
+    assert cluster.volume().moved_from == source
+    cluster.deploy(unbound)
+    assert cluster.volume().moved_from == ""

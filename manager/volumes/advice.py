@@ -61,6 +61,8 @@ def _recovery(view: View, volume: Volume, flag: str, lost_at: int) -> str:
     def loss(data_at: int) -> str:
         return f" (the changes of {age_of(lost_at - data_at)} are lost)" if lost_at > data_at else ""
 
+    if not volume.is_installed and (source := view.node(volume.moved_from)) is not None:
+        ways.append(f"undo its last move with `pyswarm volume adopt {name} --node {hostname_of(source)}{flag}`")
     if standbys := standby_copies(view, name):
         node, copy = standbys[0]
         ways.append(

@@ -157,7 +157,8 @@ def _origin(node: Node, volume: Volume, copy_id: str) -> str:
     if local is not None and local.state is LocalState.MISSING:
         return ""  # the user may have created and filled the volume again; the node does not report that
     if local is not None and local.state is LocalState.PRESENT:
-        if local.volume_id == volume.id and local.generation < volume.generation:
+        is_kept = volume.moved_from == node.id and not volume.is_installed  # the move's target has not confirmed it
+        if local.volume_id == volume.id and local.generation < volume.generation and not is_kept:
             raise FailedPrecondition(f"{host} is setting its copy of {name} aside: try again in a moment")
         return ""
     if not copies:

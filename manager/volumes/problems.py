@@ -142,12 +142,22 @@ def of_task(view: View, task: Task, now: int) -> Iterator[str]:
         if mounted.name in claimed:
             if (obstacle := advice.obstacle_of(view, volume)) in (advice.DOWN, advice.LOST):
                 yield f"{label} {WAITS}{advice.on_obstacle(view, volume, obstacle)}"
+            elif node is not None and _must_set_aside(node, volume):
+                yield from (f"{label} {WAITS}{text}" for text in transfers.other_users(view, volume, node))
         elif node is not None and is_assigned and node.id != volume.node_id and volume.has_data:
             yield (
                 f"{label} runs away from its data: it uses a separate volume {mounted.name} on "
                 f"{homes.hostname_of(node)}, and the data is on {volume.hostname}"
             )
         yield from _of_data(view, volume, now)
+
+
+def _must_set_aside(home: Node, volume: Volume) -> bool:
+    """Return whether the home has other data in the volume's place. It cannot move that while a container uses it."""
+    local = home.volumes.named(volume.spec.name) if home.volumes is not None else None
+    if local is None or volume.is_installed:
+        return False
+    return bool(volume.origin) or (local.volume_id == volume.id and not volume.has_data)
 
 
 def progress_in(view: View, service: Service) -> list[str]:

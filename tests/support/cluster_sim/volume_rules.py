@@ -161,6 +161,8 @@ class VolumeRules:
             marked = {key for key, folder in folders.items() if folder and folder.marker.volume_id == volume.id}
             if name == SOMETIMES_BOUND:
                 continue
+            if not volume.is_installed and self._store.node(volume.node_id) is None:
+                marked.discard(volume.moved_from)  # the target was removed before it confirmed the move
             assert marked <= {volume.node_id}, f"two homes: {marked} have {name}, whose home is {volume.node_id}"
             if volume.node_id in marked:
                 missing = self._histories[marker].rows - folders[volume.node_id].rows

@@ -342,3 +342,24 @@ def test_writes_of_an_unbound_task_on_the_source_of_a_move_are_kept(cluster):
     assert cluster.volume().moved_from == source
     cluster.deploy(unbound)
     assert cluster.volume().moved_from == ""
+
+
+def test_move_is_undone_if_its_target_is_lost_before_it_confirms_the_data(cluster):
+    db = cluster.deploy(using())
+    source, target = cluster.volume().node_id, cluster.other_node()
+    cluster.command(VolumeAction.MOVE, node=target)
+    cluster.answer(Job.RECEIVE, is_ready=True)
+    cluster.answer(Job.PRECOPY)
+    cluster.follow()
+    cluster.answer(Job.FINAL_COPY)
+    cluster.set_state(target, NodeState.DOWN)
+    assert f"pyswarm volume adopt data --node {source} --node-is-off" in cluster.problems(db)
+    cluster.command(VolumeAction.ADOPT, node=source, node_is_off=True)
+    assert (cluster.only_task(db).node_id, cluster.volume().origin) == (source, "")
+
+
+def test_task_that_waits_for_an_unbound_user_of_its_volume_says_so(cluster):
+    db = cluster.deploy(using(placement=Placement(("node.id==a",))))
+    cluster.command(VolumeAction.FORGET)
+    cluster.create(using(mount(read_only=True), name="reader", replicas=None, mode=ServiceMode.GLOBAL))
+    assert "db.1 waits for its data: task reader." in cluster.problems(db)

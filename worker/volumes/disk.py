@@ -36,7 +36,7 @@ _REPLACED = "~"
 
 
 class Content(NamedTuple):
-    """What the folder of an engine's volume contains."""
+    """The contents of the folder of an engine's volume."""
 
     marker: Marker = Marker()
     exists: bool = False

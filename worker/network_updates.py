@@ -2,7 +2,6 @@
 
 import asyncio
 import dataclasses
-from collections import deque
 from collections.abc import Callable, Sequence
 
 from core.logs import logger
@@ -16,28 +15,37 @@ log = logger("worker.network")
 
 
 def joined(updates: Sequence[NetworkUpdate]) -> NetworkUpdate:
-    """Return one update with all changes, and with the version of the last update."""
+    """Return one update that has the same result as all `updates`. Only the first of them can be `complete`.
+
+    A node first removes networks, and then applies changes. So the changes from before a removal are left out.
+    """
+    removed_by = {network_id: index for index, update in enumerate(updates) for network_id in update.removed}
     return dataclasses.replace(
         updates[-1],
-        complete=any(update.complete for update in updates),
-        changes=tuple(change for update in updates for change in update.changes),
-        removed=tuple(network_id for update in updates for network_id in update.removed),
+        complete=updates[0].complete,
+        changes=tuple(
+            change
+            for index, update in enumerate(updates)
+            for change in update.changes
+            if index >= removed_by.get(change.network_id, 0)
+        ),
+        removed=tuple(removed_by),
     )
 
 
 class NetworksFollower:
     def __init__(self, networks: Networks) -> None:
         self._networks = networks
-        self._waiting: deque[tuple[NetworkUpdate, OnAck]] = deque()
+        self._waiting: list[tuple[NetworkUpdate, OnAck]] = []
         self._wake = asyncio.Event()
         self._last: tuple[int, OnAck] | None = None
         """The version of the last applied update, and the function that acknowledges it."""
 
     def offer(self, update: NetworkUpdate, on_ack: OnAck) -> None:
-        """Apply `update` after the waiting updates, then call `on_ack` on the event loop.
+        """Apply `update`, then call `on_ack` on the event loop.
 
-        If `update` contains all networks (`complete`), it replaces the waiting updates. If several updates are applied
-        together, only the last `on_ack` is called.
+        All waiting updates are applied as one, so a node that is behind goes straight to the newest state. Only the
+        last `on_ack` is then called.
         """
         if update.complete:
             self._waiting.clear()
@@ -54,31 +62,16 @@ class NetworksFollower:
         while True:
             await self._wake.wait()
             self._wake.clear()
-            while self._waiting:
-                update, on_ack = self._take()
-                ack = await self._apply(update)
-                if ack is not None:
-                    self._last = ack.version, on_ack
-                    on_ack(ack)
-
-    def _take(self) -> tuple[NetworkUpdate, OnAck]:
-        """Join waiting updates.
-
-        An update that removes networks is not joined, because another update may add the same networks.
-        """
-        first, on_ack = self._waiting.popleft()
-        updates = [first]
-        while self._waiting and not updates[-1].removed and not self._waiting[0][0].removed:
-            update, on_ack = self._waiting.popleft()
-            updates.append(update)
-        return joined(updates), on_ack
-
-    async def _apply(self, update: NetworkUpdate) -> NetworkAck | None:
-        """Retry until `update` is applied. Return None if a complete update has replaced `update`."""
-        while not (self._waiting and self._waiting[0][0].complete):
+            waiting, self._waiting = self._waiting, []
+            update, on_ack = joined([update for update, _ in waiting]), waiting[-1][1]
             try:
-                return await self._networks.apply(update)
+                ack = await self._networks.apply(update)
             except Exception:
                 log.exception("network update not applied; retrying", version=update.version)
+                if not (self._waiting and self._waiting[0][0].complete):
+                    self._waiting.insert(0, (update, on_ack))
                 await asyncio.sleep(RETRY_DELAY)
-        return None
+                self._wake.set()
+            else:
+                self._last = ack.version, on_ack
+                on_ack(ack)

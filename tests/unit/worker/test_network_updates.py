@@ -1,8 +1,12 @@
 """The agent applies network updates in order and acknowledges them."""
 
 import asyncio
+from dataclasses import replace
+from functools import reduce
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from core import codec
 from core.model import (
@@ -11,10 +15,13 @@ from core.model import (
     NetworkChange,
     NetworkError,
     NetworkPeer,
+    NetworkSettings,
     NetworkUpdate,
     TaskState,
 )
 from tests.support.tasks import make_task
+from worker.network.state import merged
+from worker.network_updates import joined
 
 
 class SlowNetworks:
@@ -91,29 +98,52 @@ async def test_parts_of_an_update_are_applied_together(session_of):
     assert networks.applied == [NetworkUpdate(3, True, (first, second), ("network-2",))]
 
 
-async def test_waiting_updates_are_joined_unless_they_remove_networks(session_of):
+async def test_node_that_is_behind_does_not_set_up_removed_networks(session_of):
     networks = SlowNetworks()
     _, session = await session_of(networks)
-    changes = [NetworkChange(f"network-{number}") for number in range(5)]
-    for version, change in enumerate(changes):
-        removed = ("network-9",) if version == 3 else ()
-        session.networks(NetworkUpdate(version, changes=(change,), removed=removed))
+    for number in range(100):
+        change = NetworkChange(f"network-{number}", NetworkSettings())
+        session.networks(NetworkUpdate(number, changes=(change,), removed=(f"network-{number - 1}",)))
         await asyncio.sleep(0.01)
     networks.allow()
-    await session.until(lambda session: acks(session) and acks(session)[-1].version == 4)
-    assert [update.version for update in networks.applied] == [0, 2, 3, 4]
-    assert [change for update in networks.applied for change in update.changes] == changes
+    await session.until(lambda session: acks(session) and acks(session)[-1].version == 99)
+    built = [change.network_id for update in networks.applied for change in update.changes]
+    assert built == ["network-0", "network-99"]
+    assert "network-0" in networks.applied[1].removed
 
 
-async def test_failed_update_is_retried_before_the_next_one(session_of):
+NETWORK_IDS, TASK_IDS = st.sampled_from("abc"), st.sampled_from("xyz")
+CHANGES = st.builds(
+    NetworkChange,
+    NETWORK_IDS,
+    settings=st.none() | st.builds(NetworkSettings, vni=st.integers(1, 3)),
+    peers=st.tuples(st.builds(NetworkPeer, TASK_IDS, serving=st.booleans())),
+    removed_peers=st.lists(TASK_IDS, max_size=1).map(tuple),
+)
+UPDATES = st.builds(
+    NetworkUpdate,
+    changes=st.lists(CHANGES, max_size=3).map(tuple),
+    removed=st.lists(NETWORK_IDS, max_size=2).map(tuple),
+)
+
+
+@given(UPDATES, st.lists(UPDATES, min_size=1, max_size=5), st.booleans())
+def test_joined_updates_have_the_same_result_as_single_updates(start, updates, is_complete):
+    networks = merged({}, start)
+    updates[0] = replace(updates[0], complete=is_complete)
+    assert merged(networks, joined(updates)) == reduce(merged, updates, networks)
+
+
+async def test_failed_update_is_retried_together_with_the_next_one(session_of):
     networks = SlowNetworks(failures=2)
     _, session = await session_of(networks)
-    for version in (1, 2):
-        session.networks(NetworkUpdate(version))
+    changes = NetworkChange("network-1"), NetworkChange("network-2")
+    for version, change in enumerate(changes, 1):
+        session.networks(NetworkUpdate(version, changes=(change,)))
         await asyncio.sleep(0.01)
     networks.allow()
-    await session.until(lambda session: acks(session) and acks(session)[-1].version == 2)
-    assert [update.version for update in networks.applied] == [1, 2]
+    await session.until(acks)
+    assert networks.applied == [NetworkUpdate(2, changes=changes)]
 
 
 async def test_failed_update_is_skipped_if_a_complete_one_has_arrived(session_of):

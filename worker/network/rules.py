@@ -81,7 +81,9 @@ _RULES = {
         *_both("ct status dnat $ip saddr . $ip daddr @itself$n masquerade"),
         # If the server's port is in the range of clients' ports, the client's port must be in this range too. With a
         # lower client port, answers would look like requests, and take the shortcut for requests (see shortcuts.py).
-        f"meta nfproto ipv4 oifname {_BRIDGES} tcp dport >= {CLIENT_PORTS} snat to :{CLIENT_PORTS}-65535",
+        # After the kernel has forgotten a connection, its first packet can be the server's. So only a SYN counts.
+        f"meta nfproto ipv4 oifname {_BRIDGES} tcp flags & (syn | ack) == syn tcp dport >= {CLIENT_PORTS} "
+        f"snat to :{CLIENT_PORTS}-65535",
         # The Docker Engine has the same rule for IPv4. Its rule for IPv6 exists only since version 27.
         f"ip6 saddr @subnets6 ip6 daddr != @subnets6 oifname != {_BRIDGES} masquerade",
     ),

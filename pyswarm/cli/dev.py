@@ -27,8 +27,15 @@ def dev() -> None:
 @dev.command(help="Create the hosts m1, m2 ... and w1, w2 ..., or start those that exist.")
 @click.option("--managers", default=3, show_default=True, type=IntRange(0, 50), help="Hosts named m1, m2, ...")
 @click.option("--workers", default=2, show_default=True, type=IntRange(0, 150), help="Hosts named w1, w2, ...")
-def up(managers: int, workers: int) -> None:
-    for host in Lab().up(managers, workers, report=click.echo):
+@click.option(
+    "--hardened",
+    multiple=True,
+    metavar="HOST",
+    help="Give HOST a firewall that opens only pyswarm's ports and 8000-8999, a stub resolver, and the address label "
+    "eth0:1.",
+)
+def up(managers: int, workers: int, hardened: tuple[str, ...]) -> None:
+    for host in Lab().up(managers, workers, report=click.echo, hardened=hardened):
         click.echo(f"{host.name}\t{host.address}")
 
 

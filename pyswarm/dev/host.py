@@ -46,6 +46,18 @@ class Host:
             return None
         return pid if _start_time(pid) == started else None
 
+    @property
+    def hardened(self) -> bool:
+        """Whether the host boots with a default-deny firewall, a stub resolver and a labelled address."""
+        return (self.disk / "hardened").exists()
+
+    def harden(self) -> None:
+        """Set `hardened`. Raises LabError if the host runs without it."""
+        if self.pid is not None and not self.hardened:
+            raise LabError(f"{self.name} is running: run `pyswarm dev poweroff {self.name}` first")
+        self.disk.mkdir(parents=True, exist_ok=True)
+        (self.disk / "hardened").touch()
+
     def path(self, inside: str) -> Path:
         """Convert a path on the host to a path on this machine. Raises LabError while the host is off."""
         return Path(f"/proc/{self._up()}/root{inside}")
@@ -56,9 +68,9 @@ class Host:
             return
         self.disk.mkdir(parents=True, exist_ok=True)
         (self.disk / "booted").unlink(missing_ok=True)
-        namespace = self._switch.attach(self.name, self.address)
+        namespace = self._switch.attach(self.name, self.address, "eth0:1" if self.hardened else "eth0")
         self.cgroup.create()
-        boot = Boot(self.name, str(self.disk), self.cgroup.engine_parent)
+        boot = Boot(self.name, str(self.disk), self.cgroup.engine_parent, self.hardened)
         command = [
             *self._entering_cgroup(),
             *("nsenter", f"--net=/run/netns/{namespace}"),

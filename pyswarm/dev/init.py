@@ -40,6 +40,7 @@ class Boot:
     name: str
     disk: str
     cgroup_parent: str
+    hardened: bool
 
     def dump(self) -> str:
         return json.dumps(asdict(self))
@@ -51,6 +52,11 @@ def main() -> None:
     socket.sethostname(boot.name)
     mount_own_folders(disk)
     Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+    if boot.hardened:
+        from pyswarm.dev.hardened import start_firewall, start_stub_resolver  # slow to import
+
+        start_firewall()
+        start_stub_resolver()
     start_containerd(disk)
     start_engine(disk, boot.cgroup_parent)
     if belongs_to_cluster():

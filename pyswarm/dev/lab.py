@@ -3,7 +3,7 @@
 import json
 import os
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -85,20 +85,31 @@ class Lab:
         known = ", ".join(host.name for host in self.hosts) or "none; `pyswarm dev up` creates some"
         raise LabError(f"there is no host {name!r}; existing hosts: {known}")
 
-    def up(self, managers: int = 3, workers: int = 2, report: Callable[[str], None] = lambda line: None) -> list[Host]:
+    def up(
+        self,
+        managers: int = 3,
+        workers: int = 2,
+        report: Callable[[str], None] = lambda line: None,
+        hardened: Collection[str] = (),
+    ) -> list[Host]:
         """Create the hosts m1, m2, ... and w1, w2, ..., or power them on if they exist.
 
-        Each host has a Docker Engine with a small image. `report` is called with each line of progress.
+        Each host has a Docker Engine with a small image. `report` is called with each line of progress. The hosts
+        named in `hardened` become `Host.hardened`.
         """
         if missing := missing_packages():
             raise LabError(f"packages are missing: apt-get install {' '.join(missing)}")
         names = [f"m{i + 1}" for i in range(managers)] + [f"w{i + 1}" for i in range(workers)]
         if self.hosts and [host.name for host in self.hosts] != names:
             raise LabError("the lab has a different set of hosts; remove its hosts with `pyswarm dev down`")
+        if unknown := sorted(set(hardened) - set(names)):
+            raise LabError(f"there is no host {unknown[0]!r} to harden; the hosts are {', '.join(names)}")
         self.config.root.mkdir(parents=True, exist_ok=True, mode=0o711)
         self._inventory.write_text(json.dumps([(n, str(self.config.subnet[11 + i])) for i, n in enumerate(names)]))
         self._switch.up()
         hosts = self.hosts
+        for name in hardened:
+            self.host(name).harden()
         for host in hosts:
             report(f"starting {host.name} at {host.address}")
             host.boot()

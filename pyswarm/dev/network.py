@@ -37,10 +37,10 @@ class Switch:
         run("ip", "addr", "add", f"{self._subnet[1]}/{self._subnet.prefixlen}", "dev", self._uplink)
         run("ip", "link", "set", self._uplink, "up")
 
-    def attach(self, host: str, address: str) -> str:
+    def attach(self, host: str, address: str, label: str = "eth0") -> str:
         """Create a network namespace for `host` with `address` on eth0, and return the namespace's name.
 
-        An older namespace of the host is replaced.
+        `label` is the label of the address. An older namespace of the host is replaced.
         """
         namespace = self.namespace_of(host)
         self.detach(host)
@@ -52,7 +52,7 @@ class Switch:
         for command in (
             ("link", "set", "lo", "up"),
             ("link", "set", "eth0", "address", mac),
-            ("addr", "add", f"{address}/{self._subnet.prefixlen}", "dev", "eth0"),
+            ("addr", "add", f"{address}/{self._subnet.prefixlen}", "dev", "eth0", "label", label),
             ("link", "set", "eth0", "up"),
         ):
             run("ip", "-n", namespace, *command)

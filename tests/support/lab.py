@@ -93,12 +93,17 @@ class Cluster:
         """Join a host to the cluster through the API, because the command takes longer. `fields` are further fields of
         the request.
 
-        The node advertises an interface, not an address, so its address may change.
+        The node advertises an interface, not an address, so its address may change. A hardened host advertises its
+        labelled address.
         """
         self.start_daemons(name)
         remotes, token = [f"{self.host(manager).address}:2377"], self.token(role, manager)
-        request = {"RemoteAddrs": remotes, "JoinToken": token, "AdvertiseAddr": "eth0", **fields}
+        request = {"RemoteAddrs": remotes, "JoinToken": token, "AdvertiseAddr": self._advertised(name), **fields}
         self.api(name).post("/swarm/join", request)
+
+    def _advertised(self, name: str) -> str:
+        host = self.host(name)
+        return host.address if host.hardened else "eth0"
 
     def start_daemons(self, *names: str) -> None:
         """Start the daemons that do not run, and wait until all answer."""
@@ -118,7 +123,7 @@ class Cluster:
         """Create a cluster of `hosts`, by default of all: m1, m2, ... are managers, and w1, w2, ... are workers."""
         names = [host.name for host in hosts or self.hosts]
         self.start_daemons(*names)
-        self.pyswarm("m1", "init", "--advertise-addr", "eth0", *settings)
+        self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *settings)
         for name in names[1:]:
             self.join(name, "manager" if name.startswith("m") else "worker")
         self.wait_ready(len(names))
@@ -281,11 +286,11 @@ def fetch(address: str, port: int, timeout: float = 2.0) -> str:
 
 
 @contextmanager
-def new_hosts(managers: int, workers: int, on_disk: bool = False) -> Iterator[Cluster]:
+def new_hosts(managers: int, workers: int, on_disk: bool = False, hardened: Sequence[str] = ()) -> Iterator[Cluster]:
     """Create hosts, and remove them when the block ends.
 
     Without `on_disk`, their disks are in memory, because a busy disk takes long to write and delete thousands of small
-    files.
+    files. The hosts in `hardened` get a default-deny firewall, a stub resolver and a labelled address.
     """
     lab = Lab(CONFIG)
     _remove(lab)
@@ -293,7 +298,7 @@ def new_hosts(managers: int, workers: int, on_disk: bool = False) -> Iterator[Cl
         CONFIG.root.mkdir(mode=0o711)
         if not on_disk:
             subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=711", "tmpfs", CONFIG.root], check=True)
-        lab.up(managers, workers)
+        lab.up(managers, workers, hardened=hardened)
         yield Cluster(lab)
     finally:
         _remove(lab)

@@ -33,6 +33,14 @@ def is_live(task: Task) -> bool:
     return is_wanted(task) and not is_dead(task)
 
 
+def is_running(view: View, task: Task) -> bool:
+    """Return whether the task runs. A task on a node that is down keeps its last state, but does not count."""
+    if task.status.state is not TaskState.RUNNING:
+        return False
+    node = view.node(task.node_id)
+    return node is None or node.status.state is not NodeState.DOWN
+
+
 def ended_by_itself(task: Task) -> bool:
     """Return false if a manager stopped the task, or if its node was lost."""
     return task.status.state in _BY_ITSELF

@@ -3,9 +3,8 @@
 from typing import NamedTuple
 
 from core.model import Node, Service, ServiceMode, Task, TaskState
-from manager.orchestrator.restart import may_still_run
-from manager.store import Commit, Store, View
-from manager.tasks import is_wanted, iteration_of, replicas_of
+from manager.store import Commit, Event, EventKind, Store, View
+from manager.tasks import is_running, is_wanted, iteration_of, replicas_of
 
 
 class TaskCounts(NamedTuple):
@@ -34,9 +33,7 @@ def _count_job(view: View, service: Service, tasks: list[Task]) -> TaskCounts:
 
 
 def _running(view: View, tasks: list[Task]) -> int:
-    """Count the running tasks. A pinned task keeps its state while its node is down, but does not count."""
-    running = (task for task in tasks if task.status.state is TaskState.RUNNING)
-    return sum(not task.volumes or may_still_run(view, task) for task in running)
+    return sum(is_running(view, task) for task in tasks)
 
 
 class KnownCounts:
@@ -61,7 +58,12 @@ class KnownCounts:
                 self._known.pop(event.object.service_id, None)
             elif isinstance(event.object, Service):
                 self._known.pop(event.object.id, None)
-            elif isinstance(event.object, Node):
+            elif isinstance(event.object, Node) and not _keeps_state(event):
                 for task in self._store.tasks_of_node(event.object.id):
-                    if task.volumes:
-                        self._known.pop(task.service_id, None)
+                    self._known.pop(task.service_id, None)
+
+
+def _keeps_state(event: Event) -> bool:
+    kind, new, old = event
+    is_update = kind is EventKind.UPDATE
+    return is_update and isinstance(old, Node) and isinstance(new, Node) and old.status.state is new.status.state

@@ -1,7 +1,7 @@
 """Task lists of `service ps` and `node ps`."""
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
@@ -58,14 +58,16 @@ class Names:
         self._client = client
         self._resolve = resolve
         self._cache: dict[str, str] = {}
+        self.down: set[str] = set()
+        """The ids of the nodes that were looked up and are down."""
 
     def look_up(self, tasks: Sequence[Json]) -> None:
         """Look up the nodes and services of `tasks` with few requests."""
-        self._look_up("/nodes", {task.get("NodeID", "") for task in tasks}, _node_name)
+        self._look_up("/nodes", {task.get("NodeID", "") for task in tasks}, self._node_name)
         self._look_up("/services", {task["ServiceID"] for task in tasks}, _service_name)
 
     def node(self, node_id: str) -> str:
-        return self._name("/nodes", node_id, _node_name)
+        return self._name("/nodes", node_id, self._node_name)
 
     def service(self, service_id: str) -> str:
         return self._name("/services", service_id, _service_name)
@@ -91,9 +93,10 @@ class Names:
                 self._cache[identifier] = identifier
         return self._cache[identifier]
 
-
-def _node_name(node: Json) -> str:
-    return str(node["Spec"].get("Name") or node["Description"]["Hostname"])
+    def _node_name(self, node: Json) -> str:
+        if node.get("Status", {}).get("State") == "down":
+            self.down.add(node["ID"])
+        return str(node["Spec"].get("Name") or node["Description"]["Hostname"])
 
 
 def _service_name(service: Json) -> str:
@@ -111,9 +114,16 @@ def print_tasks(
     names = Names(client, not no_resolve)
     names.look_up(tasks)
     nodes = {task.get("NodeID", ""): names.node(task.get("NodeID", "")) for task in tasks}
-    named = [(task_name(task, names.service(task["ServiceID"])), task) for task in tasks]
+    named = [(task_name(task, names.service(task["ServiceID"])), _marked(task, names.down)) for task in tasks]
     rows = task_rows(named, nodes, time.time(), LISTING.is_table(template, quiet), no_trunc)
     print_listing(LISTING, rows, template, quiet)
+
+
+def _marked(task: Json, down: Collection[str]) -> Json:
+    """Add an error to a task that is said to run on a node that is down. The node cannot report its end."""
+    if task.get("NodeID") not in down or task["Status"]["State"] != "running":
+        return task
+    return {**task, "Status": {**task["Status"], "Err": "node is down"}}
 
 
 def task_name(task: Json, service: str) -> str:

@@ -3,9 +3,9 @@
 from difflib import get_close_matches
 
 from core.errors import FailedPrecondition, NotFound
-from core.model import Task, TaskState
+from core.model import Task
 from manager.store import View
-from manager.tasks import is_live
+from manager.tasks import is_running, is_wanted
 from pyswarm.remote.search import find_task
 
 
@@ -21,7 +21,7 @@ def running_tasks(view: View, ref: str) -> list[Task]:
             raise NotFound(f"there is no service or running task {ref}{_advice(view, ref)}")
         return [task]
     tasks = view.tasks_of_service(service.id)
-    running = [task for task in tasks if is_live(task) and task.status.state is TaskState.RUNNING]
+    running = [task for task in tasks if is_wanted(task) and is_running(view, task)]
     if not running:
         raise FailedPrecondition(f"{ref} has no running task: to see why, run `pyswarm service explain {ref}`")
     return sorted(running, key=lambda task: (task.slot, task.node_id, task.meta.created_at))

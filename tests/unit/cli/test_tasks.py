@@ -1,7 +1,10 @@
 from pathlib import Path
 
+import pytest
+
 from pyswarm.cli.client import Client
-from pyswarm.cli.tasks import Names
+from pyswarm.cli.tasks import Names, print_tasks
+from tests.support.dashboard_data import node, service, task
 from tests.support.recording_daemon import recording
 
 
@@ -26,3 +29,12 @@ def test_ids_are_used_as_names_if_the_request_for_the_names_fails(tmp_path: Path
         names.look_up([{"ServiceID": "s", "NodeID": node} for node in ("n1", "n2")])
         assert [names.node(node) for node in ("n1", "n2")] == ["n1", "n2"]
         assert [request.path for request in daemon.requests if request.path != "/_ping"] == ["/nodes"]
+
+
+def test_running_task_of_a_node_that_is_down_has_an_error(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    spec = {"ContainerSpec": {"Image": "busybox"}}
+    tasks = [task("web", 1, Spec=spec), task("web", 2, node_name="w2", Spec=spec)]
+    with recording(tmp_path / "socket") as daemon:
+        daemon.answers = {"GET /nodes": [node("w1"), node("w2", "down")], "GET /services/id-web": service("web")}
+        print_tasks(Client(daemon.url), tasks, "{{.Name}} {{.Error}}", quiet=False, no_trunc=False, no_resolve=False)
+    assert capsys.readouterr().out.splitlines() == ["web.1 ", 'web.2 "node is down"']

@@ -4,7 +4,18 @@ from random import Random
 
 import pytest
 
-from core.model import JobStatus, Service, ServiceMode, ServiceSpec, Task, TaskState, TaskStatus
+from core.model import (
+    JobStatus,
+    Node,
+    NodeState,
+    NodeStatus,
+    Service,
+    ServiceMode,
+    ServiceSpec,
+    Task,
+    TaskState,
+    TaskStatus,
+)
 from manager.control.counts import KnownCounts, count_tasks
 from manager.store import Change, EventKind, Store, encode_entry
 
@@ -17,7 +28,7 @@ JOB = Service(
 )
 
 
-def write(store: Store, kind: EventKind, item: Service | Task) -> None:
+def write(store: Store, kind: EventKind, item: Node | Service | Task) -> None:
     store.apply(store.index + 1, b"", encode_entry([Change(kind, item)], 1, store.spec))
 
 
@@ -27,6 +38,7 @@ def draw(rng: Random, number: int) -> Task:
         id=f"t{number}",
         service_id="job" if job else "agents",
         slot=number,
+        node_id="node",
         status=TaskStatus(state=rng.choice(STATES)),
         desired_state=rng.choice((TaskState.RUNNING, TaskState.COMPLETE, TaskState.SHUTDOWN)),
         job_iteration=rng.choice((0, 1)) if job else None,
@@ -34,6 +46,11 @@ def draw(rng: Random, number: int) -> Task:
 
 
 def change_something(rng: Random, store: Store) -> None:
+    if rng.random() < 0.2:
+        node = Node(id="node", status=NodeStatus(rng.choice((NodeState.READY, NodeState.READY, NodeState.DOWN))))
+        kinds = (EventKind.UPDATE, EventKind.UPDATE, EventKind.DELETE) if store.node(node.id) else (EventKind.CREATE,)
+        write(store, rng.choice(kinds), node)
+        return
     task = draw(rng, rng.randrange(20))
     known = store.task(task.id)
     if known is None:
@@ -59,3 +76,12 @@ def test_cached_counts_equal_a_new_count_after_every_change(seed: int) -> None:
     assert kept.of(JOB).completed == 0
     other.restore(store.index, iter(list(store.freeze()())))
     assert kept.of(JOB) == count_tasks(store, JOB), "the cached counts are outdated after a snapshot was restored"
+
+
+def test_task_stops_counting_as_running_before_it_is_replaced_on_a_node_that_is_down() -> None:
+    store = Store()
+    write(store, EventKind.CREATE, AGENTS)
+    write(store, EventKind.CREATE, Node(id="node", status=NodeStatus(NodeState.DOWN)))
+    running = TaskStatus(state=TaskState.RUNNING)
+    write(store, EventKind.CREATE, Task(id="t", service_id="agents", node_id="node", status=running))
+    assert count_tasks(store, AGENTS).running == 0

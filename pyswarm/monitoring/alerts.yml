@@ -3,33 +3,69 @@
 groups:
   - name: pyswarm
     rules:
+      # The name of the node behind each `instance`. Daemons of version 0.2.0 export no name.
+      - record: instance:swarm_node:info
+        expr: >-
+          max by (instance, node_name) (
+            swarm_node_info or on (instance) label_replace(swarm_node_manager * 0 + 1, "node_name", "$1", "instance", "(.*)")
+          )
+
+      # Only the leader exports swarm_node_up and swarm_service_*. The ranges keep alerts firing while the leader changes.
       - alert: SwarmNodeDown
-        expr: max(swarm_manager_nodes{state="down"}) > 0
-        for: 1m
+        expr: max by (node_id, node_name) (max_over_time(swarm_node_up[2m])) == 0
         labels: {severity: warning}
         annotations:
-          summary: "nodes that are down: {{ $value }}; `pyswarm node ls` names them"
+          summary: "node {{ $labels.node_name }} is down; see `pyswarm node inspect --pretty {{ $labels.node_id }}`"
 
       - alert: SwarmWithoutLeader
-        expr: max(swarm_manager_leader) == 0
+        expr: absent(swarm_manager_leader == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "the cluster has no leader: tasks run, but nothing can be changed; see `pyswarm info` on a manager"
+          summary: "no leader of the cluster answers: tasks run, but nothing can be changed; see `pyswarm info` on a manager"
 
       - alert: SwarmNodeDisconnected
-        expr: swarm_agent_connected == 0
+        expr: (swarm_agent_connected == 0) * on (instance) group_left (node_name) instance:swarm_node:info
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "node {{ $labels.instance }} has no connection to a manager; see `pyswarm info` there"
+          summary: "node {{ $labels.node_name }} has no connection to a manager; see `pyswarm info` there"
 
-      - alert: SwarmTasksWait
-        expr: max(swarm_manager_tasks_total{state="pending"}) > 0
-        for: 5m
+      - record: service:swarm_replicas:desired
+        expr: min by (service_name, stack) (min_over_time(swarm_service_replicas_desired[2m]))
+
+      - record: service:swarm_replicas:running
+        expr: max by (service_name, stack) (max_over_time(swarm_service_replicas_running[2m]))
+
+      - alert: SwarmServiceDown
+        expr: (service:swarm_replicas:desired > 0) and (service:swarm_replicas:running == 0)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.service_name }} 0/{{ $value }}: no task runs; see `pyswarm service explain {{ $labels.service_name }}`"
+
+      - alert: SwarmServiceDegraded
+        expr: (service:swarm_replicas:running > 0) < service:swarm_replicas:desired
+        for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "tasks that wait for a node: {{ $value }}; `pyswarm service explain SERVICE` shows why"
+          summary: >-
+            {{ $labels.service_name }} {{ $value }}/
+            {{- printf "service:swarm_replicas:desired{service_name=%q}" $labels.service_name | query | first | value }}:
+            some tasks do not run; see `pyswarm service explain {{ $labels.service_name }}`
+
+      - alert: SwarmTasksWait
+        expr: min by (service_name, stack) (min_over_time(swarm_service_replicas_pending[2m])) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "tasks of {{ $labels.service_name }} that wait for a node: {{ $value }}; `pyswarm service explain {{ $labels.service_name }}` shows why"
+
+      - alert: SwarmUpdatePaused
+        expr: min by (service_name, stack) (min_over_time(swarm_service_update_paused[2m])) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "the update of {{ $labels.service_name }} is paused; `pyswarm service explain {{ $labels.service_name }}` shows why"
 
       - alert: SwarmServiceRestarts
         # `for` leaves out services whose tasks have all failed once.
@@ -37,35 +73,41 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "tasks of {{ $labels.service_name }} end again and again; see `pyswarm service ps`"
+          summary: "tasks of {{ $labels.service_name }} end again and again; see `pyswarm service explain {{ $labels.service_name }}`"
 
       - alert: SwarmTaskNearMemoryLimit
-        expr: container_memory_working_set_bytes / (container_spec_memory_limit_bytes > 0) > 0.9
+        expr: >-
+          (container_memory_working_set_bytes / (container_spec_memory_limit_bytes > 0) > 0.9)
+          * on (instance) group_left (node_name) instance:swarm_node:info
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.name }} uses {{ $value | humanizePercentage }} of its memory limit"
+          summary: "{{ $labels.name }} on {{ $labels.node_name }} uses {{ $value | humanizePercentage }} of its memory limit"
 
       - alert: SwarmTaskThrottled
-        expr: rate(container_cpu_cfs_throttled_periods_total[5m]) / rate(container_cpu_cfs_periods_total[5m]) > 0.5
+        expr: >-
+          (rate(container_cpu_cfs_throttled_periods_total[5m]) / rate(container_cpu_cfs_periods_total[5m]) > 0.5)
+          * on (instance) group_left (node_name) instance:swarm_node:info
         for: 10m
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.name }} often waits because of its CPU limit"
+          summary: "{{ $labels.name }} on {{ $labels.node_name }} often waits because of its CPU limit"
 
       - alert: SwarmNodeMemory
-        expr: container_memory_working_set_bytes{id="/"} / on (instance) machine_memory_bytes > 0.9
+        expr: >-
+          (container_memory_working_set_bytes{id="/"} / on (instance) machine_memory_bytes > 0.9)
+          * on (instance) group_left (node_name) instance:swarm_node:info
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "node {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory"
+          summary: "node {{ $labels.node_name }} uses {{ $value | humanizePercentage }} of its memory"
 
       - alert: SwarmVolumeHomeUnavailable
-        expr: min by (volume) (swarm_volume_home_up) == 0
+        expr: min by (volume, home) (swarm_volume_home_up) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "the node with the data of {{ $labels.volume }} is unavailable; see `pyswarm volume inspect {{ $labels.volume }}`"
+          summary: "node {{ $labels.home }} with the data of {{ $labels.volume }} is unavailable; see `pyswarm volume inspect {{ $labels.volume }}`"
 
       - alert: SwarmVolumeMissing
         expr: max by (volume, home) (swarm_volume_missing) == 1

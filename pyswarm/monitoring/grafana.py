@@ -8,6 +8,8 @@ _COLUMNS = 24
 _SOURCE = {"type": "prometheus", "uid": "${source}"}
 _SERVICE = "container_label_com_docker_swarm_service_name"
 _CHOSEN = f'{_SERVICE}=~"$service",instance=~"$node"'
+_NODES = "max by (node_id, node_name) (swarm_node_up)"
+"""With `max`, nothing counts twice while Prometheus still has the values of the previous leader."""
 _RATE = "[$__rate_interval]"
 
 
@@ -23,8 +25,12 @@ class Panel(NamedTuple):
     maximum: float | None = None
 
 
-def _number(title: str, query: str) -> Panel:
-    return Panel(title, "none", [(query, "")], "stat", width=4, height=4)
+def _number(title: str, query: str, width: int = 3) -> Panel:
+    return Panel(title, "none", [(query, "")], "stat", width=width, height=4)
+
+
+def _replicas(kind: str) -> str:
+    return f'max by (service_name) (swarm_service_replicas_{kind}{{service_name=~"$service"}})'
 
 
 def _of_services(metric: str, labels: str = "") -> str:
@@ -32,12 +38,21 @@ def _of_services(metric: str, labels: str = "") -> str:
 
 
 PANELS: Sequence[Panel] = (
-    _number("Nodes ready", 'max(swarm_manager_nodes{state="ready"})'),
-    _number("Nodes down", 'max(swarm_manager_nodes{state="down"}) or vector(0)'),
+    _number("Nodes up", f"sum({_NODES})"),
+    _number("Nodes down", f"sum(1 - {_NODES})"),
     _number("Managers", "count(swarm_node_manager == 1)"),
-    _number("Services", "max(swarm_manager_services_total)"),
-    _number("Tasks running", 'max(swarm_manager_tasks_total{state="running"}) or vector(0)'),
-    _number("Tasks that wait for a node", 'max(swarm_manager_tasks_total{state="pending"}) or vector(0)'),
+    _number("Services", f"count({_replicas('desired')})"),
+    _number("Services with missing tasks", f"sum({_replicas('running')} < bool {_replicas('desired')})", width=5),
+    _number("Tasks running", f"sum({_replicas('running')})"),
+    _number("Tasks that wait for a node", f"sum({_replicas('pending')})", width=4),
+    Panel(
+        "Missing tasks, by service",
+        "none",
+        [(f"topk(20, clamp_min({_replicas('desired')} - {_replicas('running')}, 0))", "{{service_name}}")],
+        width=8,
+    ),
+    Panel("Running tasks, by service", "none", [(f"topk(20, {_replicas('running')})", "{{service_name}}")], width=8),
+    Panel("Nodes that are down", "none", [(f"topk(20, 1 - {_NODES})", "{{node_name}}")], width=8, maximum=1),
     Panel("CPUs by service", "none", [(_of_services("container_cpu_usage_seconds_total"), f"{{{{{_SERVICE}}}}}")]),
     Panel(
         "Memory by service",
@@ -125,7 +140,7 @@ def dashboard() -> dict[str, Any]:
         "templating": {
             "list": [
                 {"name": "source", "label": "Prometheus", "type": "datasource", "query": "prometheus"},
-                _choice("service", "Service", f"label_values(container_last_seen, {_SERVICE})"),
+                _choice("service", "Service", "label_values(swarm_service_replicas_desired, service_name)"),
                 _choice("node", "Node", "label_values(machine_cpu_cores, instance)"),
             ]
         },

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import time
-from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Protocol
 
@@ -14,7 +14,8 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from core.errors import FailedPrecondition
+from core.errors import FailedPrecondition, PyswarmError
+from core.logs import logger
 from pyswarm.node.addresses import parse_host_port
 from pyswarm.node.container_metrics import SampleCollector
 from worker.usage.meter import Meter
@@ -23,6 +24,10 @@ if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
     from manager.manager import Manager
 
 _MOST_CONNECTIONS = 8
+_QUORUM_SECONDS = 5.0
+"""Half of Prometheus's default timeout for a scrape."""
+
+log = logger("node")
 
 
 class Observed(Protocol):
@@ -88,11 +93,24 @@ class MetricsServer:
 
     async def _answer(self, request: web.Request) -> web.Response:
         body = generate_latest(self._registry)
+        if (manager := self._node.manager) is not None and manager.is_leader:
+            body += await _from_leader(manager)
         if (meter := self._node.meter) is not None:
-            containers = CollectorRegistry()
-            containers.register(SampleCollector(await meter.sample(), time.time()))
-            body += await asyncio.to_thread(generate_latest, containers)
+            body += await asyncio.to_thread(generate_latest, SampleCollector(await meter.sample(), time.time()))
         return web.Response(body=body, headers={"Content-Type": "text/plain; version=0.0.4"})
+
+
+async def _from_leader(manager: Manager) -> bytes:
+    """Return the metrics of each service and node, or nothing if a quorum does not confirm that they are current."""
+    from pyswarm.node.cluster_metrics import LeaderCollector
+
+    try:
+        async with asyncio.timeout(_QUORUM_SECONDS):
+            services = await manager.control.list_services({})
+    except (PyswarmError, TimeoutError) as error:
+        log.info("the metrics of services and nodes are left out", reason=str(error) or "no quorum has answered")
+        return b""
+    return await asyncio.to_thread(generate_latest, LeaderCollector(manager.store, services))
 
 
 def _handler(server: web.Server) -> asyncio.Protocol:
@@ -111,6 +129,9 @@ class _NodeCollector(Collector):
         return iter(())
 
     def collect(self) -> Iterator[Metric]:
+        info = GaugeMetricFamily("swarm_node_info", "Always 1; the label is this node's hostname", labels=["node_name"])
+        info.add_metric([os.uname().nodename], 1)
+        yield info
         yield GaugeMetricFamily("swarm_agent_connected", "Whether a manager is connected", self._node.connected)
         ends = CounterMetricFamily(
             "swarm_agent_early_task_ends", "Tasks that ended although they should run", labels=["service_name"]
@@ -124,18 +145,8 @@ class _NodeCollector(Collector):
             return
         yield GaugeMetricFamily("swarm_manager_leader", "Whether this manager leads", manager.is_leader)
         yield GaugeMetricFamily("swarm_raft_applied_index", "Index of the last applied log entry", manager.store.index)
-        yield GaugeMetricFamily("swarm_manager_services_total", "Services", len(list(manager.store.services())))
-        secrets, configs = list(manager.store.secrets()), list(manager.store.configs())
-        yield GaugeMetricFamily("swarm_manager_secrets_total", "Secrets, including old versions in use", len(secrets))
-        yield GaugeMetricFamily("swarm_manager_configs_total", "Configs, including old versions in use", len(configs))
-        nodes = GaugeMetricFamily("swarm_manager_nodes", "Nodes by state", labels=["state"])
-        for state, count in Counter(node.status.state for node in manager.store.nodes()).items():
-            nodes.add_metric([state.name.lower()], count)
-        yield nodes
-        tasks = GaugeMetricFamily("swarm_manager_tasks_total", "Tasks by observed state", labels=["state"])
-        for task_state, count in Counter(task.status.state for task in manager.store.tasks()).items():
-            tasks.add_metric([task_state.name.lower()], count)
-        yield tasks
+        from pyswarm.node.cluster_metrics import total_metrics
         from pyswarm.node.volume_metrics import volume_metrics
 
+        yield from total_metrics(manager.store)
         yield from volume_metrics(manager.store, time.time_ns())

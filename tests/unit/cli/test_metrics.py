@@ -18,19 +18,53 @@ VOLUME_GAUGES = [
 """Each metric with a good and a bad value."""
 INSPECT = "`pyswarm volume inspect db`"
 VOLUME_ALERTS = {
-    "SwarmVolumeHomeUnavailable": f"the node with the data of db is unavailable; see {INSPECT}",
+    "SwarmVolumeHomeUnavailable": f"node w1 with the data of db is unavailable; see {INSPECT}",
     "SwarmVolumeMissing": f"the volume db is missing on w1; see {INSPECT}",
     "SwarmVolumeStartedWithoutData": f"a task has started on w1 without the data of db; {INSPECT} shows where it is",
     "SwarmVolumeBackupFailed": f"the last backup of db has failed; {INSPECT} shows why",
     "SwarmVolumeBackupOverdue": f"the backup of db is overdue; see {INSPECT}",
     "SwarmVolumeStandbyTooOld": f"the standby copy of db is too old; see {INSPECT}",
 }
+
+
+def of_leaders(metric, labels, before, after):
+    """Return a series whose value changes in minute 11. The leader m1 fails in minute 30; m2 answers a minute later."""
+    return {
+        f'swarm_{metric}{{{labels},instance="m1"}}': f"{before}x10 {after}x18 stale",
+        f'swarm_{metric}{{{labels},instance="m2"}}': f"_x31 {after}x39",
+    }
+
+
+def of_service(name, metric, before, after):
+    return of_leaders(f"service_{metric}", f'service_name="{name}",stack="blog",mode="replicated"', before, after)
+
+
 SERIES = {
-    'swarm_manager_nodes{state="down",instance="m1"}': "0x10 1x60",
-    'container_memory_working_set_bytes{name="full"}': "95x70",
-    'container_spec_memory_limit_bytes{name="full"}': "100x70",
-    'container_memory_working_set_bytes{name="unlimited"}': "95x70",
-    'container_spec_memory_limit_bytes{name="unlimited"}': "0x70",
+    **of_leaders("node_up", 'node_id="id1",node_name="w1"', 1, 0),
+    **of_leaders("node_up", 'node_id="id2",node_name="w2"', 1, 1),
+    **of_service("blog_mysql", "replicas_desired", 1, 1),
+    **of_service("blog_mysql", "replicas_running", 1, 0),
+    **of_service("blog_web", "replicas_desired", 3, 3),
+    **of_service("blog_web", "replicas_running", 3, 2),
+    **of_service("blog_web", "replicas_pending", 0, 1),
+    **of_service("blog_web", "update_paused", 0, 1),
+    **of_service("blog_finished", "replicas_desired", 1, 0),
+    **of_service("blog_finished", "replicas_running", 1, 0),
+    'swarm_manager_leader{instance="m1"}': "1x29 stale",
+    'swarm_manager_leader{instance="m2"}': "0x30 1x29 stale",
+    'swarm_node_info{instance="10.0.0.2:9377",node_name="w2"}': "1x70",
+    'swarm_node_manager{instance="10.0.0.2:9377"}': "0x70",
+    'swarm_node_manager{instance="old:9377"}': "0x70",
+    'swarm_agent_connected{instance="10.0.0.2:9377"}': "1x10 0x60",
+    'swarm_agent_connected{instance="old:9377"}': "1x10 0x60",
+    'machine_memory_bytes{instance="10.0.0.2:9377"}': "100x70",
+    'container_memory_working_set_bytes{id="/",instance="10.0.0.2:9377"}': "92x70",
+    'container_memory_working_set_bytes{name="full",instance="10.0.0.2:9377"}': "95x70",
+    'container_spec_memory_limit_bytes{name="full",instance="10.0.0.2:9377"}': "100x70",
+    'container_cpu_cfs_periods_total{name="full",instance="10.0.0.2:9377"}': "0+10x70",
+    'container_cpu_cfs_throttled_periods_total{name="full",instance="10.0.0.2:9377"}': "0+9x70",
+    'container_memory_working_set_bytes{name="unlimited",instance="10.0.0.2:9377"}': "95x70",
+    'container_spec_memory_limit_bytes{name="unlimited",instance="10.0.0.2:9377"}': "0x70",
     'swarm_agent_early_task_ends_total{service_name="loop",instance="m1"}': "0+0.3x70",
     'swarm_agent_early_task_ends_total{service_name="loop",instance="w1"}': "0+0.3x70",
     'swarm_agent_early_task_ends_total{service_name="once",instance="m1"}': "0x30 50x40",
@@ -41,16 +75,40 @@ SERIES = {
         for volume, values in (("fine", f"{good}x70"), ("db", f"{good}x10 {bad}x60"))
     },
 }
-EXPECTED = {
-    (5, "SwarmNodeDown"): [],
-    (20, "SwarmNodeDown"): ["nodes that are down: 1; `pyswarm node ls` names them"],
-    (20, "SwarmTaskNearMemoryLimit"): ["full uses 95% of its memory limit"],
-    **{
-        (minute, "SwarmServiceRestarts"): ["tasks of loop end again and again; see `pyswarm service ps`"]
-        for minute in (40, 45, 46, 47, 60)
+W2 = {"instance": "10.0.0.2:9377", "node_name": "w2"}
+WEB, EXPLAIN = {"service_name": "blog_web", "stack": "blog"}, "`pyswarm service explain blog_web`"
+DISCONNECTED = "has no connection to a manager; see `pyswarm info` there"
+LASTING = {
+    "SwarmNodeDown": {
+        "node w1 is down; see `pyswarm node inspect --pretty id1`": {"node_id": "id1", "node_name": "w1"}
     },
-    **{(5, name): [] for name in VOLUME_ALERTS},
-    **{(20, name): [text] for name, text in VOLUME_ALERTS.items()},
+    "SwarmNodeDisconnected": {
+        f"node w2 {DISCONNECTED}": W2,
+        f"node old:9377 {DISCONNECTED}": {"instance": "old:9377", "node_name": "old:9377"},
+    },
+    "SwarmServiceDown": {
+        "blog_mysql 0/1: no task runs; see `pyswarm service explain blog_mysql`": WEB | {"service_name": "blog_mysql"}
+    },
+    "SwarmServiceDegraded": {f"blog_web 2/3: some tasks do not run; see {EXPLAIN}": WEB},
+    "SwarmTasksWait": {f"tasks of blog_web that wait for a node: 1; {EXPLAIN} shows why": WEB},
+    "SwarmUpdatePaused": {f"the update of blog_web is paused; {EXPLAIN} shows why": WEB},
+    "SwarmNodeMemory": {"node w2 uses 92% of its memory": W2},
+    "SwarmTaskThrottled": {"full on w2 often waits because of its CPU limit": W2 | {"name": "full"}},
+    **{
+        name: {text: {"volume": "db"} | ({"home": "w1"} if "w1" in text else {})}
+        for name, text in VOLUME_ALERTS.items()
+    },
+}
+"""Alerts that begin between the minutes 5 and 25, and fire also while the leader changes: their texts and labels."""
+NO_LEADER = "no leader of the cluster answers: tasks run, but nothing can be changed; see `pyswarm info` on a manager"
+RESTARTS = "tasks of loop end again and again; see `pyswarm service explain loop`"
+EXPECTED = {
+    **{(5, name): {} for name in LASTING},
+    **{(minute, name): alerts for name, alerts in LASTING.items() for minute in (25, 30, 31, 32)},
+    (20, "SwarmTaskNearMemoryLimit"): {"full on w2 uses 95% of its memory limit": W2 | {"name": "full"}},
+    **{(minute, "SwarmServiceRestarts"): {RESTARTS: {"service_name": "loop"}} for minute in (40, 45, 46, 47, 60)},
+    (31, "SwarmWithoutLeader"): {},
+    (65, "SwarmWithoutLeader"): {NO_LEADER: {}},
 }
 SERVICE = "container_label_com_docker_swarm_service_name"
 
@@ -73,7 +131,7 @@ def test_panels_of_services_leave_out_whole_nodes(tmp_path):
     board = json.loads(printed("grafana"))
     chosen = {f"${item['name']}": item["allValue"] for item in board["templating"]["list"] if "allValue" in item}
     queries = [
-        target["expr"] for panel in board["panels"] for target in panel["targets"] if "$service" in target["expr"]
+        target["expr"] for panel in board["panels"] for target in panel["targets"] if f"{SERVICE}=~" in target["expr"]
     ]
     assert len(queries) > 5
     series = {}
@@ -98,23 +156,36 @@ def test_panel_shows_the_age_only_of_backups_that_exist(tmp_path):
     check(tmp_path, series, promql_expr_test=[case])
 
 
-def test_alerts_fire_only_for_what_is_wrong(tmp_path):
+def test_panels_count_services_and_nodes_once_while_the_leader_changes(tmp_path):
+    expected = {"Nodes up": 1, "Nodes down": 1, "Services": 3, "Services with missing tasks": 2, "Tasks running": 2}
+    series = {name: values.removesuffix(" stale") for name, values in SERIES.items()}
+    cases = [
+        {
+            "expr": panel["targets"][0]["expr"].replace("$service", ".+"),
+            "eval_time": "32m",
+            "exp_samples": [{"labels": "{}", "value": expected[panel["title"]]}],
+        }
+        for panel in json.loads(printed("grafana"))["panels"]
+        if panel["title"] in expected
+    ]
+    assert len(cases) == len(expected)
+    check(tmp_path, series, promql_expr_test=cases)
+
+
+def test_alerts_fire_only_for_what_is_wrong_and_name_it(tmp_path):
     rules = printed("alerts")
     (tmp_path / "alerts.yml").write_text(rules)
-    known = {rule["alert"]: rule["labels"] for rule in yaml.safe_load(rules)["groups"][0]["rules"]}
-    own = {
-        "SwarmTaskNearMemoryLimit": {"name": "full"},
-        "SwarmServiceRestarts": {"service_name": "loop"},
-        **{name: {"volume": "db"} | ({"home": "w1"} if "w1" in text else {}) for name, text in VOLUME_ALERTS.items()},
-    }
+    known = {rule["alert"]: rule["labels"] for rule in yaml.safe_load(rules)["groups"][0]["rules"] if "alert" in rule}
+    assert known.keys() == {name for _, name in EXPECTED}
     cases = [
         {
             "eval_time": f"{minute}m",
             "alertname": name,
             "exp_alerts": [
-                {"exp_labels": known[name] | own.get(name, {}), "exp_annotations": {"summary": text}} for text in texts
+                {"exp_labels": known[name] | labels, "exp_annotations": {"summary": text}}
+                for text, labels in alerts.items()
             ],
         }
-        for (minute, name), texts in EXPECTED.items()
+        for (minute, name), alerts in EXPECTED.items()
     ]
     check(tmp_path, SERIES, ["alerts.yml"], alert_rule_test=cases)

@@ -10,9 +10,11 @@ import aiohttp
 import pytest
 
 from core.clock import SECOND
-from core.errors import FailedPrecondition
-from core.model import ContainerStatus, Node, NodeState, NodeStatus, Secret, Service, Task, TaskState, TaskStatus
+from core.errors import FailedPrecondition, Unavailable
+from core.model import ContainerStatus, TaskState, TaskStatus
+from pyswarm.engineapi.ports import InitRequest
 from pyswarm.node.metrics import MetricsServer
+from tests.support.fake_node import FakeNode
 from tests.support.kernel_files import CONTAINER, PID, write_v2
 from tests.support.ports import free_port
 from tests.support.tasks import make_task
@@ -28,6 +30,7 @@ CADVISOR = """
     container_network_transmit_bytes_total container_network_transmit_errors_total
     container_spec_memory_limit_bytes container_start_time_seconds machine_cpu_cores machine_memory_bytes
 """
+INFO = f'swarm_node_info{{node_name="{socket.gethostname()}"}}'
 
 
 def observed(**more: Any) -> Any:
@@ -54,34 +57,46 @@ async def scrape(node: Any) -> list[str]:
 
 async def test_worker_exports_whether_it_is_connected_and_how_many_tasks_ended_early() -> None:
     assert await shown(observed(early_ends={"web": 3})) == {
+        INFO: 1,
         "swarm_agent_connected": 1,
         'swarm_agent_early_task_ends_total{service_name="web"}': 3,
         "swarm_node_manager": 0,
     }
 
 
-async def test_manager_exports_metrics_of_the_cluster() -> None:
-    store = SimpleNamespace(
-        index=42,
-        services=lambda: [Service(id="s")],
-        secrets=lambda: [Secret(id="s")],
-        configs=list,
-        all=lambda kind: [],
-        nodes=lambda: [Node(id=str(n), status=NodeStatus(state=NodeState.READY)) for n in range(3)],
-        tasks=lambda: [Task(id=str(n), status=TaskStatus(state=TaskState.RUNNING)) for n in range(2)],
-    )
-    node = observed(manager=SimpleNamespace(is_leader=True, store=store), connected=False)
-    assert await shown(node) == {
+async def test_each_manager_exports_totals_and_only_a_confirmed_leader_those_of_services_and_nodes() -> None:
+    node = FakeNode()
+    await node.init(InitRequest())
+    cluster = node.cluster
+    await cluster.run("web", 2)
+    manager = SimpleNamespace(is_leader=False, store=cluster.store, control=cluster.control)
+    totals = {
+        INFO: 1,
         "swarm_agent_connected": 0,
         "swarm_node_manager": 1,
-        "swarm_manager_leader": 1,
-        "swarm_raft_applied_index": 42,
+        "swarm_manager_leader": 0,
+        "swarm_raft_applied_index": cluster.store.index,
         "swarm_manager_services_total": 1,
-        "swarm_manager_secrets_total": 1,
+        "swarm_manager_secrets_total": 0,
         "swarm_manager_configs_total": 0,
-        'swarm_manager_nodes{state="ready"}': 3,
+        'swarm_manager_nodes{state="ready"}': 1,
         'swarm_manager_tasks_total{state="running"}': 2,
     }
+    assert await shown(observed(manager=manager, connected=False)) == totals
+
+    manager.is_leader, totals["swarm_manager_leader"] = True, 1
+    (node_id,), web = cluster.nodes, '{mode="replicated",service_name="web",stack=""}'
+    assert await shown(observed(manager=manager, connected=False)) == totals | {
+        f'swarm_node_up{{node_id="{node_id}",node_name="vm"}}': 1,
+        f"swarm_service_replicas_desired{web}": 2,
+        f"swarm_service_replicas_running{web}": 2,
+        f"swarm_service_replicas_pending{web}": 0,
+        f"swarm_service_replicas_completed{web}": 0,
+        f"swarm_service_update_paused{web}": 0,
+    }
+
+    cluster.error = Unavailable("no quorum")
+    assert await shown(observed(manager=manager, connected=False)) == totals
 
 
 def container_of(task_id: str, state: TaskState, started_at: int = 0) -> Any:

@@ -2,17 +2,17 @@
 
 import ipaddress
 import socket
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-
-import psutil
 
 from core.errors import InvalidArgument
 from core.ports import JOINING_OFFSET, MANAGER_PORT
 from pyswarm.node.config import DaemonConfig
 from pyswarm.node.state import Membership, StateDir
+from worker.network import netlink
+from worker.network.routes import is_engine_bridge
 
-_ENGINE_INTERFACES = ("docker", "br-", "veth", "lo", "psw", "pvx")
+_CONTAINER_INTERFACES = ("docker", "veth", "psw", "pvx")
 _ANY_ADDRESS = "0.0.0.0:2377"
 _CHOSEN = ""
 """The key in interfaces.json for an interface that the node chose itself."""
@@ -53,18 +53,35 @@ def bootstrap_address(manager: str) -> str:
 
 
 def interface_addresses() -> dict[str, list[str]]:
-    """Return this machine's addresses by interface, IPv4 first, without link-local addresses."""
-    found: dict[str, list[str]] = {}
-    for interface, entries in psutil.net_if_addrs().items():
-        usable = [
-            entry.address
-            for entry in sorted(entries, key=lambda entry: entry.family)
-            if entry.family in (socket.AF_INET, socket.AF_INET6)
-            and not ipaddress.ip_address(entry.address.split("%")[0]).is_link_local
-        ]
-        if usable:
-            found[interface] = usable
-    return found
+    """Return this machine's addresses by interface, without link-local addresses.
+
+    IPv4 addresses come first. For each IP version, the interface's main address comes before additional ones.
+    """
+    ranked: dict[str, list[tuple[tuple[int, bool, bool], str]]] = {}
+    for address, interface in _addresses():
+        rank = address.local.version, address.label != interface.name, not address.is_primary
+        ranked.setdefault(interface.name, []).append((rank, str(address.local)))
+    return {name: [text for _, text in sorted(own, key=lambda item: item[0])] for name, own in ranked.items()}
+
+
+def without_alias(wanted: str) -> str:
+    """Replace an address label (`eth0:1`) by its address, and an interface's altname by the interface's name.
+
+    `wanted` can end with a port. If an address has the label `eth0:1`, this text does not mean port 1 on eth0.
+    """
+    aliases: dict[str, str] = {}
+    for address, interface in _addresses():
+        if address.label not in ("", interface.name):
+            aliases.setdefault(address.label, str(address.local))
+        aliases |= dict.fromkeys(interface.altnames, interface.name)
+    name, _, port = wanted.rpartition(":")
+    return aliases.get(wanted) or (f"{aliases[name]}:{port}" if name in aliases else wanted)
+
+
+def _addresses() -> Iterator[tuple[netlink.Address, netlink.Interface]]:
+    for address in netlink.addresses():
+        if not address.local.is_link_local and (interface := netlink.interface(address.interface)) is not None:
+            yield address, interface
 
 
 def choose_address(wanted: str, interfaces: Mapping[str, Sequence[str]], default_port: int = MANAGER_PORT) -> HostPort:
@@ -105,7 +122,13 @@ def source_address(remote: str) -> str:
 
 
 def _only_address(interfaces: Mapping[str, Sequence[str]]) -> str:
-    own = {name: addresses for name, addresses in interfaces.items() if not name.startswith(_ENGINE_INTERFACES)}
+    usable = {
+        name: addresses
+        for name, addresses in interfaces.items()
+        if name != "lo" and not name.startswith(_CONTAINER_INTERFACES) and not is_engine_bridge(name)
+    }
+    # A bridge like br-lan can be the machine's link, or a network of the engine with a name that a user has chosen.
+    own = {name: addresses for name, addresses in usable.items() if not name.startswith("br-")} or usable
     if not own:
         raise InvalidArgument("this machine has no address that other nodes could reach; set one with --advertise-addr")
     if len(own) > 1:
@@ -172,5 +195,6 @@ def _current_address(address: HostPort, state: StateDir) -> HostPort:
     if interface is None or any(address.host in own for own in interfaces.values()):
         return address
     is_ipv6 = ":" in address.host
-    present = [own for own in interfaces.get(interface, ()) if (":" in own) == is_ipv6]
+    same_version = (own for own in interfaces.get(interface, ()) if (":" in own) == is_ipv6)
+    present = [own for own in same_version if not ipaddress.ip_address(own).is_loopback]
     return HostPort(present[0], address.port) if present else address

@@ -8,7 +8,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterable, Awaitable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, nullcontext
-from typing import TYPE_CHECKING, Any
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
 from core.late_imports import import_late
@@ -28,7 +29,7 @@ from pyswarm.engineapi.ports import (
     RestoreRequest,
     SwarmLocked,
 )
-from pyswarm.node.addresses import HostPort, own_address, remember_interfaces
+from pyswarm.node.addresses import HostPort, own_address, remember_interfaces, without_alias
 from pyswarm.node.attachments import NodeAttachments
 from pyswarm.node.config import DaemonConfig
 from pyswarm.node.engine import engine_info
@@ -50,6 +51,8 @@ _RESUME_RETRY = 5.0
 _ADDRESS_SECONDS = 5.0
 """Seconds between checks of the machine's addresses. A new address is used after two checks in a row have found it."""
 _STARTING = "the manager is starting; try again in a moment"
+
+_Request = TypeVar("_Request", InitRequest, JoinRequest)
 
 log = logger("node")
 
@@ -167,6 +170,7 @@ class LocalNodeApi:
         await import_late("pyswarm.node.founding")
         from pyswarm.node.founding import create_cluster
 
+        request = _without_aliases(request)
         async with self._change_lock:
             if request.force_new_cluster:
                 return await self._force_new_cluster(request)
@@ -176,7 +180,7 @@ class LocalNodeApi:
     async def join(self, request: JoinRequest) -> None:
         async with self._change_lock:
             self._check_in_no_cluster()
-            await self._start_new_member(join_cluster(self._config, self._state, request))
+            await self._start_new_member(join_cluster(self._config, self._state, _without_aliases(request)))
 
     async def restore(self, request: RestoreRequest, backup: AsyncIterable[bytes]) -> str:
         """Restore the cluster from `backup` and return the new node's id.
@@ -186,6 +190,7 @@ class LocalNodeApi:
         await import_late("pyswarm.node.recovery")
         from pyswarm.node.recovery import restore, spooled
 
+        request = replace(request, advertise_addr=without_alias(request.advertise_addr))
         self._check_in_no_cluster()
         try:
             async with spooled(backup, self._state.path) as file, self._change_lock:
@@ -368,3 +373,8 @@ class LocalNodeApi:
             self._member = None
             await member.stop()
             raise
+
+
+def _without_aliases(request: _Request) -> _Request:
+    advertised, data_path = without_alias(request.advertise_addr), without_alias(request.data_path_addr)
+    return replace(request, advertise_addr=advertised, data_path_addr=data_path)

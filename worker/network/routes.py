@@ -27,6 +27,10 @@ def host_subnets() -> tuple[str, ...]:
     return tuple(map(str, sorted(found.union(_dns_servers()))))
 
 
+def is_engine_bridge(interface: str) -> bool:
+    return bool(_ENGINE_BRIDGES.fullmatch(interface))
+
+
 def overlapping_subnet(subnet: str) -> str:
     """Return the host's subnet that overlaps with `subnet`, if any."""
     wanted = ip_network(subnet)

@@ -63,3 +63,11 @@ def test_address_that_comes_back_is_used_again(state: StateDir, interfaces: Inte
     remember_interfaces(CONFIG, state, membership, HostPort("192.0.2.9", 2377))
     interfaces["eth0"] = ["192.0.2.9", "192.0.2.1"]
     assert own_address(CONFIG, state, membership) == HostPort("192.0.2.1", 2377)
+
+
+def test_lost_address_on_lo_is_not_replaced_by_the_loopback_address(state: StateDir, interfaces: Interfaces) -> None:
+    membership = Membership("198.51.100.1", "")
+    interfaces["lo"] = ["127.0.0.1", "198.51.100.1"]
+    remember_interfaces(CONFIG, state, membership, HostPort("198.51.100.1", 2377))
+    interfaces["lo"] = ["127.0.0.1"]
+    assert own_address(CONFIG, state, membership) == HostPort("198.51.100.1", 2377)

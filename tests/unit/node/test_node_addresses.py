@@ -52,6 +52,12 @@ def test_single_address_is_chosen_and_docker_networks_are_ignored() -> None:
     assert choose_address("", ONE) == HostPort("192.0.2.7", 2377)
 
 
+@pytest.mark.parametrize("name", ["br-lan", "local0"])
+def test_interface_whose_name_resembles_that_of_a_container_network_is_chosen(name: str) -> None:
+    interfaces = {"lo": ["127.0.0.1"], "br-0123456789ab": ["172.18.0.1"], name: ["192.0.2.7"]}
+    assert choose_address("", interfaces).host == "192.0.2.7"
+
+
 def test_ambiguous_choice_lists_all_addresses() -> None:
     with pytest.raises(InvalidArgument, match=r"192.0.2.7 on eth0 and 198.51.100.7 on eth1.*--advertise-addr"):
         choose_address("", {**ONE, "eth1": ["198.51.100.7"]})

@@ -27,9 +27,15 @@ class Table(NamedTuple):
 
 
 def replacement(table: Table) -> str:
-    """Return the nft commands that delete the table if it exists, and create it again."""
+    """Return the nft commands that delete the table if it exists, and create it again.
+
+    A table of connection timeouts only loses its rules, because open connections would lose a deleted timeout. So a
+    changed timeout needs a new name.
+    """
     empty = table._replace(chains={}, elements={})
-    lines = [f"add table {table.name}", f"delete table {table.name}", f"add table {table.name}"]
+    has_timeouts = any(declaration.startswith("ct timeout") for declaration in table.sets.values())
+    clear = "flush" if has_timeouts else "delete"
+    lines = [f"add table {table.name}", f"{clear} table {table.name}", f"add table {table.name}"]
     for name, declaration in table.sets.items():
         kind, _, body = declaration.partition(" {")
         lines.append(f"add {kind} {table.name} {name} {{{body}")

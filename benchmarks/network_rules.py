@@ -15,7 +15,7 @@ from typing import Any
 
 from benchmarks.report import publish, summary
 from core.filter_tables import FilterTables
-from core.model import IngressNetwork, NetworkPeer, NetworkService, NetworkSettings, Protocol, Subnet
+from core.model import Binding, IngressNetwork, NetworkPeer, NetworkService, NetworkSettings, Protocol, Subnet
 from core.nftables import Nftables
 from ingress.kernel.ports import KernelPorts
 from worker.network.kernel import Kernel
@@ -52,12 +52,12 @@ def changed(known: KnownNetwork, number: int) -> Networks:
     return {NETWORK: replace(known, peers=peers)}
 
 
-def ports(known: KnownNetwork) -> dict[tuple[Protocol, int], tuple[tuple[str, int], ...]]:
+def ports(known: KnownNetwork) -> dict[Binding, tuple[tuple[str, int], ...]]:
     """Return the tasks' addresses by published port."""
-    found: dict[tuple[Protocol, int], tuple[tuple[str, int], ...]] = {}
+    found: dict[Binding, tuple[tuple[str, int], ...]] = {}
     for number, service in enumerate(known.services):
         tasks = (address for peer in known.backends(service) for address in peer.addresses)
-        found[Protocol.TCP, 10_000 + number] = tuple((address, 80) for address in tasks)
+        found[Binding(Protocol.TCP, 10_000 + number)] = tuple((address, 80) for address in tasks)
     return found
 
 

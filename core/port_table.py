@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator, Sequence
 
-from core.model import Backend, IngressChange, IngressState, PublishedPort
+from core.host_addresses import covers
+from core.model import IngressChange, IngressState, PublishedPort
 
 Ports = tuple[PublishedPort, ...]
 
@@ -49,7 +50,7 @@ class PortTable:
             self.put(item_id, ())
         changed: dict[str, list[PublishedPort]] = {}
         for port in change.ports:
-            changed.setdefault(port.backends[0].task_id if port.backends else port.service_id, []).append(port)
+            changed.setdefault(item_of(port), []).append(port)
         for item_id, ports in changed.items():
             self.put(item_id, tuple(ports))
         self.nodes.difference_update(change.removed_nodes)
@@ -67,10 +68,10 @@ class PortTable:
     def _ports_of(self, service_id: str) -> Ports:
         if service_id not in self._joined:
             tasks = self._tasks.get(service_id, {})
-            served: dict[tuple[int, int], list[Backend]] = {}
+            served: dict[tuple[int, int], list[PublishedPort]] = {}
             for task_id in sorted(tasks):
                 for port in tasks[task_id]:
-                    served.setdefault((port.protocol, port.published_port), []).extend(port.backends)
+                    served.setdefault((port.protocol, port.published_port), []).append(port)
             self._joined[service_id] = tuple(
                 _with_backends(port, served.get((port.protocol, port.published_port), ()))
                 for port in self._services[service_id]
@@ -78,5 +79,17 @@ class PortTable:
         return self._joined[service_id]
 
 
-def _with_backends(port: PublishedPort, backends: Sequence[Backend]) -> PublishedPort:
-    return PublishedPort(port.service_id, port.protocol, port.published_port, tuple(backends), port.proxy_protocol)
+def item_of(port: PublishedPort) -> str:
+    """Return the id of the task or service to which a port of an IngressChange belongs."""
+    return port.backends[0].task_id if port.backends else port.service_id
+
+
+def _with_backends(port: PublishedPort, served: Sequence[PublishedPort]) -> PublishedPort:
+    """Return a service's port with the backends of its tasks' ports `served`.
+
+    During an update, old tasks can have another host address. They serve the port only if it gets no new clients.
+    """
+    backends = tuple(backend for item in served if covers(item.host_ip, port.host_ip) for backend in item.backends)
+    return PublishedPort(
+        port.service_id, port.protocol, port.published_port, backends, port.proxy_protocol, port.host_ip
+    )

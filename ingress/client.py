@@ -144,7 +144,7 @@ class RelayPorts:
             return
         if (delay := seconds_to_next_start(ages)) is not None:
             self._timer = loop.call_later(delay, self._forward_soon)
-        unbound = {(error.protocol, error.published_port) for error in self._unbound}
+        unbound = {error.binding for error in self._unbound}
         found = targets(self._state, self._network, ages)
         starting = {self._network.tasks.get(task, "") for task, age in ages.items() if age < START_TIME} - {""}
         await self.kernel.apply(
@@ -295,7 +295,10 @@ class RelayPorts:
             _log_event(event)
 
     def _update_unbound(self, message: Message) -> None:
-        errors = tuple(PortError(port, str(text), Protocol(number)) for port, text, number in message.get("errors", ()))
+        errors = tuple(
+            PortError(port, str(text), Protocol(number), str(host_ip))
+            for (number, port, host_ip), text in message.get("errors", ())
+        )
         for error in errors:
             if error not in self._unbound:
                 log.warning("a published port is not served on this node", reason=error.message)

@@ -6,7 +6,7 @@ Never change the calls `hello` and `stop`, because daemons use them to replace r
 
     hello                          -> version, settings, plan_version
     stop    drain (nanoseconds)    -> answered when all ports are closed; open connections may continue for `drain`
-    plan    base, change           -> errors: [[port, message, protocol]]
+    plan    base, change           -> errors: [[[protocol, port, host address], message]]
     names   base, version, change  -> errors: {network ID: message}
     tls     key, certificate, root, cluster_id
     stats                          -> counters
@@ -42,7 +42,7 @@ class Settings(NamedTuple):
     """The addresses on which a relay listens. If a running relay has other settings, the daemon replaces it."""
 
     address: str = ""
-    """The address of the published ports; empty for all addresses of the host."""
+    """The address of published ports without a host address; empty for all addresses of the host."""
     relay_address: str = ""
     """The address for connections from other relays; empty for all addresses of the host."""
     relay_port: int = RELAY_PORT

@@ -8,7 +8,7 @@ from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
-from core.model import Backend, IngressNetwork, IngressState, PortError, Protocol
+from core.model import Backend, Binding, IngressNetwork, IngressState, PortError, Protocol
 
 ExportKey = tuple[str, int]
 """Task ID and container port. For a UDP port, UDP_SUFFIX follows the task ID."""
@@ -43,16 +43,15 @@ Route = Local | Remote
 
 class Plan(NamedTuple):
     version: int
-    listeners: Mapping[int, tuple[Route, ...]]
-    """Maps published TCP ports to routes. A port without routes stays reserved and refuses connections."""
+    listeners: Mapping[Binding, tuple[Route, ...]]
+    """Maps published ports to routes. A port without routes stays reserved, and refuses connections or drops
+    datagrams."""
     exports: Mapping[ExportKey, str]
     """Addresses of this node's containers, for other relays."""
     nodes: frozenset[str]
     """IDs of the nodes whose relays may connect to this relay."""
-    proxied: Mapping[int, int] = MappingProxyType({})
+    proxied: Mapping[Binding, int] = MappingProxyType({})
     """Maps published TCP ports to their version of the PROXY protocol."""
-    datagrams: Mapping[int, tuple[Route, ...]] = MappingProxyType({})
-    """Maps published UDP ports to routes. A port without routes drops datagrams."""
 
 
 EMPTY = Plan(0, {}, {}, frozenset())
@@ -63,21 +62,19 @@ def plan(state: IngressState, node_id: str) -> Plan:
 
     If two services publish the same port, the port gets the tasks of both.
     """
-    listeners: dict[int, tuple[Route, ...]] = {}
-    proxied: dict[int, int] = {}
-    datagrams: dict[int, tuple[Route, ...]] = {}
+    listeners: dict[Binding, tuple[Route, ...]] = {}
+    proxied: dict[Binding, int] = {}
     exports: dict[ExportKey, str] = {}
     for port in state.ports:
         if port.protocol is Protocol.SCTP:
             continue
-        is_udp = port.protocol is Protocol.UDP
-        suffix, served = (UDP_SUFFIX, datagrams) if is_udp else ("", listeners)
+        binding, suffix = port.binding, UDP_SUFFIX if port.protocol is Protocol.UDP else ""
         routes = [route for backend in port.backends if (route := _route(backend, node_id, suffix)) is not None]
         exports.update({(route.task_id, route.port): route.address for route in routes if isinstance(route, Local)})
-        served[port.published_port] = (*served.get(port.published_port, ()), *routes)
+        listeners[binding] = (*listeners.get(binding, ()), *routes)
         if port.proxy_protocol:
-            proxied[port.published_port] = port.proxy_protocol
-    return Plan(state.version, listeners, exports, frozenset(state.nodes), proxied, datagrams)
+            proxied[binding] = port.proxy_protocol
+    return Plan(state.version, listeners, exports, frozenset(state.nodes), proxied)
 
 
 def _route(backend: Backend, node_id: str, suffix: str) -> Route | None:
@@ -93,8 +90,7 @@ def _route(backend: Backend, node_id: str, suffix: str) -> Route | None:
 
 Target = tuple[str, int]
 """A task's address in the ingress network, and its port."""
-Targets = Mapping[tuple[Protocol, int], tuple[Target, ...]]
-"""The keys are published ports."""
+Targets = Mapping[Binding, tuple[Target, ...]]
 
 
 START_TIME = 5.0
@@ -110,10 +106,10 @@ def targets(state: IngressState, network: IngressNetwork, ages: Mapping[str, flo
     `ages` maps task IDs to seconds. A task younger than START_TIME gets no connections yet if the port has a
     task that is more than START_TIME older.
     """
-    found: dict[tuple[Protocol, int], tuple[Target, ...]] = {}
+    found: dict[Binding, tuple[Target, ...]] = {}
     others = set()
     for port in state.ports:
-        key = (port.protocol, port.published_port)
+        key = port.binding
         reached = [backend for backend in port.backends if _is_reached(backend, network)]
         if port.protocol is not Protocol.SCTP and (port.proxy_protocol or len(reached) < len(port.backends)):
             others.add(key)
@@ -126,10 +122,11 @@ def targets(state: IngressState, network: IngressNetwork, ages: Mapping[str, flo
 
 def unserved_without_kernel(state: IngressState) -> tuple[PortError, ...]:
     """Return the errors of a node whose kernel does not forward connections."""
-    numbers = sorted({port.published_port for port in state.ports if port.protocol is Protocol.SCTP})
+    bindings = sorted({port.binding for port in state.ports if port.protocol is Protocol.SCTP})
     reason = "only the kernel forwards SCTP, and this node's kernel does not forward published ports"
     return tuple(
-        PortError(number, f"port {number}/sctp cannot be served: {reason}", Protocol.SCTP) for number in numbers
+        PortError(item.port, f"port {item} cannot be served: {reason}", item.protocol, item.host_ip)
+        for item in bindings
     )
 
 
@@ -141,55 +138,42 @@ class Change(NamedTuple):
     """The difference between two plans. A complete plan is sent as the difference to EMPTY."""
 
     version: int
-    listeners: Mapping[int, tuple[Route, ...]]
-    closed: tuple[int, ...]
-    """TCP ports that are no longer published."""
+    listeners: Mapping[Binding, tuple[Route, ...]]
+    closed: tuple[Binding, ...]
+    """Ports that are no longer published."""
     exports: Mapping[ExportKey, str]
     withdrawn: tuple[ExportKey, ...]
     admitted: tuple[str, ...]
     """IDs of new nodes."""
     expelled: tuple[str, ...]
     """IDs of removed nodes."""
-    proxied: Mapping[int, int]
+    proxied: Mapping[Binding, int]
     """The whole `Plan.proxied`, not a difference."""
-    datagrams: Mapping[int, tuple[Route, ...]]
-    closed_datagrams: tuple[int, ...]
 
 
 def difference(old: Plan, new: Plan) -> Change:
     """Return the change for which `patched(old, change) == new`."""
     return Change(
         version=new.version,
-        listeners=_changed(old.listeners, new.listeners),
+        listeners={port: routes for port, routes in new.listeners.items() if old.listeners.get(port) != routes},
         closed=tuple(sorted(old.listeners.keys() - new.listeners.keys())),
         exports={key: address for key, address in new.exports.items() if old.exports.get(key) != address},
         withdrawn=tuple(sorted(old.exports.keys() - new.exports.keys())),
         admitted=tuple(sorted(new.nodes - old.nodes)),
         expelled=tuple(sorted(old.nodes - new.nodes)),
         proxied=new.proxied,
-        datagrams=_changed(old.datagrams, new.datagrams),
-        closed_datagrams=tuple(sorted(old.datagrams.keys() - new.datagrams.keys())),
     )
-
-
-_Routes = Mapping[int, tuple[Route, ...]]
-
-
-def _changed(old: _Routes, new: _Routes) -> _Routes:
-    return {port: routes for port, routes in new.items() if old.get(port) != routes}
 
 
 def patched(plan: Plan, change: Change) -> Plan:
     listeners = {port: backends for port, backends in plan.listeners.items() if port not in change.closed}
     exports = {key: address for key, address in plan.exports.items() if key not in change.withdrawn}
-    datagrams = {port: routes for port, routes in plan.datagrams.items() if port not in change.closed_datagrams}
     return Plan(
         version=change.version,
         listeners={**listeners, **change.listeners},
         exports={**exports, **change.exports},
         nodes=plan.nodes.union(change.admitted).difference(change.expelled),
         proxied=change.proxied,
-        datagrams={**datagrams, **change.datagrams},
     )
 
 
@@ -203,8 +187,6 @@ def to_json(change: Change) -> dict[str, Any]:
         "admitted": change.admitted,
         "expelled": change.expelled,
         "proxied": list(change.proxied.items()),
-        "datagrams": [[port, routes] for port, routes in change.datagrams.items()],
-        "closed_datagrams": change.closed_datagrams,
     }
 
 
@@ -214,21 +196,19 @@ def from_json(data: Any) -> Change:
         return Change(
             version=_whole(data["version"]),
             listeners=_routes_from_json(data["listeners"]),
-            closed=tuple(_port(port) for port in data["closed"]),
+            closed=tuple(_binding(port) for port in data["closed"]),
             exports={(_text(task), _port(port)): _text(address) for task, port, address in data["exports"]},
             withdrawn=tuple((_text(task), _port(port)) for task, port in data["withdrawn"]),
             admitted=tuple(_text(node) for node in data["admitted"]),
             expelled=tuple(_text(node) for node in data["expelled"]),
-            proxied={_port(port): _proxy_version(version) for port, version in data["proxied"]},
-            datagrams=_routes_from_json(data["datagrams"]),
-            closed_datagrams=tuple(_port(port) for port in data["closed_datagrams"]),
+            proxied={_binding(port): _proxy_version(version) for port, version in data["proxied"]},
         )
     except (KeyError, TypeError, ValueError) as error:
         raise InvalidArgument(f"malformed ingress plan: {error!r}") from error
 
 
-def _routes_from_json(data: Any) -> dict[int, tuple[Route, ...]]:
-    return {_port(port): tuple(_route_from_json(route) for route in routes) for port, routes in data}
+def _routes_from_json(data: Any) -> dict[Binding, tuple[Route, ...]]:
+    return {_binding(port): tuple(_route_from_json(route) for route in routes) for port, routes in data}
 
 
 def _route_from_json(fields: Any) -> Route:
@@ -237,6 +217,13 @@ def _route_from_json(fields: Any) -> Route:
         return Local(_text(task), _port(port), _text(address))
     task, port, node, address = fields
     return Remote(_text(task), _port(port), _text(node), _text(address))
+
+
+def _binding(fields: Any) -> Binding:
+    protocol, port, host_ip = fields
+    if _whole(protocol) not in (Protocol.TCP, Protocol.UDP):
+        raise ValueError(f"{protocol!r} is not a protocol of the relay")
+    return Binding(Protocol(protocol), _port(port), "" if host_ip == "" else _text(host_ip))
 
 
 def _whole(value: Any) -> int:

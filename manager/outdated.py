@@ -4,10 +4,10 @@ from collections.abc import Collection, Iterable
 
 from google.protobuf.message import Message
 
-from core import proxy_protocol
+from core import host_addresses, proxy_protocol
 from core.errors import FailedPrecondition
 from core.levels import FIRST
-from core.model import PortError, Protocol
+from core.model import Binding, PortError, Protocol
 from core.newer import newer_than
 from manager.store import STORED, Kind, View
 from manager.store.level import TooNew, level_for, level_of
@@ -19,12 +19,12 @@ _SERVED_SINCE = {Protocol.UDP: 2, Protocol.SCTP: 3}
 NEEDS_UPDATE = "cannot be served by this node's version of pyswarm"
 
 
-def unsupported_ports(level: int, published: Collection[tuple[Protocol, int]]) -> list[PortError]:
-    """Return an error for each published port that a node of this feature level ignores."""
+def unsupported_ports(level: int, published: Collection[Binding]) -> list[PortError]:
+    """Return an error for each published port that a node of this feature level does not serve."""
     return [
-        PortError(number, f"port {number}/{protocol.name.lower()} {NEEDS_UPDATE}", protocol)
-        for protocol, number in sorted(published)
-        if max(FIRST, level) < _SERVED_SINCE.get(protocol, FIRST)
+        PortError(binding.port, f"port {binding} {NEEDS_UPDATE}", binding.protocol, binding.host_ip)
+        for binding in sorted(published)
+        if max(FIRST, level) < (host_addresses.SINCE if binding.host_ip else _SERVED_SINCE.get(binding.protocol, FIRST))
     ]
 
 

@@ -61,6 +61,7 @@ from core.model.objects import (
     Volume,
 )
 from core.model.spec import (
+    Binding,
     ClusterSpec,
     ConfigSpec,
     EndpointSpec,
@@ -141,6 +142,7 @@ __all__ = [
     "BackupTarget",
     "BackupTargetSpec",
     "BindOptions",
+    "Binding",
     "Cluster",
     "ClusterSpec",
     "Config",

@@ -7,6 +7,7 @@ connections that the kernel cannot forward.
 from collections.abc import Mapping
 from typing import Protocol as TypingProtocol
 
+from core.model.spec import Binding
 from core.model.states import Protocol
 from core.model.status import PortError
 from core.records import dataclass
@@ -31,6 +32,11 @@ class PublishedPort:
     backends: tuple[Backend, ...] = ()
     proxy_protocol: int = 0
     """The version of the PROXY protocol header; 0 for no header."""
+    host_ip: str = ""
+
+    @property
+    def binding(self) -> Binding:
+        return Binding(self.protocol, self.published_port, self.host_ip)
 
 
 @dataclass(frozen=True, slots=True)

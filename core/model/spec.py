@@ -6,7 +6,9 @@ Do not replace it by the default, because the API returns a spec as it was sent.
 
 from collections.abc import Mapping
 from dataclasses import field
+from typing import NamedTuple
 
+from core.host_addresses import with_address
 from core.model.container import ContainerSpec
 from core.model.network import NetworkReference
 from core.model.states import (
@@ -103,6 +105,17 @@ class TaskSpec:
     """The cluster's networks for the containers."""
 
 
+class Binding(NamedTuple):
+    """Where a published port answers."""
+
+    protocol: Protocol
+    port: int
+    host_ip: str = ""
+
+    def __str__(self) -> str:
+        return f"{with_address(self.host_ip, self.port)}/{self.protocol.name.lower()}"
+
+
 @dataclass(frozen=True, slots=True)
 class PortConfig:
     name: str = ""
@@ -112,6 +125,12 @@ class PortConfig:
     """The port on the nodes. In a spec, 0 means an automatic port: the allocator chooses it in ingress mode, and the
     Docker Engine in host mode."""
     publish_mode: PublishMode = PublishMode.INGRESS
+    host_ip: str = ""
+    """The port answers only on this address of the nodes; see core.host_addresses."""
+
+    @property
+    def binding(self) -> Binding:
+        return Binding(self.protocol, self.published_port, self.host_ip)
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import field
 
 from core.levels import LEVEL
-from core.model.spec import Platform, PortConfig, Resources
+from core.model.spec import Binding, Platform, PortConfig, Resources
 from core.model.states import NodeState, Protocol, Reachability, TaskState, UpdateState
 from core.records import dataclass
 
@@ -71,6 +71,11 @@ class PortError:
     published_port: int = 0
     message: str = ""
     protocol: Protocol = Protocol.TCP
+    host_ip: str = ""
+
+    @property
+    def binding(self) -> Binding:
+        return Binding(self.protocol, self.published_port, self.host_ip)
 
 
 @dataclass(frozen=True, slots=True)

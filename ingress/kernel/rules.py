@@ -13,7 +13,8 @@ from functools import lru_cache
 from ipaddress import IPv4Address, ip_address
 
 from core.filter_tables import Table
-from core.model import IngressNetwork, Protocol
+from core.host_addresses import ANY_IPV4, ANY_IPV6, is_loopback, is_wildcard
+from core.model import Binding, IngressNetwork, Protocol
 from core.model.network import node_mac_address
 from ingress.plan import Target, Targets
 
@@ -26,8 +27,8 @@ node's number."""
 
 _SETS = {
     "services": "map { type inet_proto . inet_service : verdict; }",
+    "addressed_services": "map { type ipv4_addr . inet_proto . inet_service : verdict; }",
     "nodes": "set { type ipv4_addr; }",
-    "refused": "set { type inet_service; }",
     "starting": "set { type ipv4_addr; }",
     "node_marks": "map { type ether_addr : mark; }",
     "answer_marks": "map { type mark : mark; }",
@@ -46,6 +47,7 @@ _BRIDGE_SETS = {"node_addresses": "map { type mark : ether_addr; }"}
 _BRIDGE_HOOKS = {"sending": "type filter hook output priority 0;"}
 
 _CONTAINERS = 'iifname "psw*"'
+_WILDCARDS = {"": "", ANY_IPV4: "meta nfproto ipv4 ", ANY_IPV6: "meta nfproto ipv6 "}
 _ANSWERED = 0x80000000
 """The bit of a TCP or SCTP connection's mark that changes with the task's first answer."""
 
@@ -56,15 +58,15 @@ def tables(
     """Return the tables that forward connections to `targets`.
 
     `bridge` is the interface number of the network's bridge. `starting` contains the addresses of new tasks, which may
-    still refuse connections. `address` limits the published ports to one address of this node.
+    still refuse connections. `address` limits the ports without a host address to one address of this node.
     """
     macs = [node_mac_address(node) for node in network.nodes if node != node_id]
     marks = {mac: _mark_of_node(mac) for mac in macs}
     answers = _marks_of_answers(network, node_id)
-    served = {port: tasks for port, tasks in targets.items() if tasks}
+    served = {port: tasks for port, tasks in targets.items() if tasks and is_forwarded(port)}
     clients = [item for item in network.nodes.values() if isinstance(ip_address(item), IPv4Address)]
     # Only UDP ports, because the relay refuses connections to TCP ports without tasks.
-    refused = [str(port[1]) for port in targets.keys() - served.keys() if port[0] is Protocol.UDP]
+    refused = [port for port, tasks in targets.items() if port.protocol is Protocol.UDP and not tasks]
     filtering = Table(
         name=TABLES[0],
         sets=_SETS,
@@ -72,11 +74,11 @@ def tables(
         chains={
             **_fixed_chains(network.bridge, bridge, address),
             **dict(_temporary_chains(refused, starting)),
-            **{_chain(*port): _forward_to(port[0], tasks) for port, tasks in served.items()},
+            **{_chain(port): _forward_to(port.protocol, tasks) for port, tasks in served.items()},
         },
         elements={
-            "services": {f"{port[0].name.lower()} . {port[1]}": f"goto {_chain(*port)}" for port in served},
-            "refused": dict.fromkeys(refused, ""),
+            "services": dict(_verdict(port) for port in served if is_wildcard(port.host_ip)),
+            "addressed_services": dict(_verdict(port) for port in served if not is_wildcard(port.host_ip)),
             "nodes": dict.fromkeys(clients, ""),
             "starting": dict.fromkeys(starting, ""),
             "node_marks": marks,
@@ -100,6 +102,15 @@ def tables(
         elements={"node_addresses": {mark: mac for mac, mark in answers.items()}},
     )
     return filtering, bridging
+
+
+def is_forwarded(port: Binding) -> bool:
+    """Return whether the kernel forwards connections to the port's host address. It forwards only IPv4.
+
+    A rule for a loopback address would open the port to other hosts: the kernel drops their packets to such an
+    address only after the translation.
+    """
+    return ":" not in port.host_ip and not is_loopback(port.host_ip)
 
 
 def shortcuts(network: IngressNetwork, node_id: str, device: int, bridges: Mapping[str, int]) -> Table:
@@ -156,14 +167,33 @@ def _last_digits(mac: str) -> int:
 
 
 @lru_cache(maxsize=10_000)
-def _chain(protocol: Protocol, port: int) -> str:
-    return f"{protocol.name.lower()}_{port}"
+def _chain(port: Binding) -> str:
+    name = f"{port.protocol.name.lower()}_{port.port}"
+    return name if is_wildcard(port.host_ip) else f"{name}_{port.host_ip}"
 
 
-def _temporary_chains(refused: Collection[str], starting: Collection[str]) -> Iterator[tuple[str, tuple[str, ...]]]:
+@lru_cache(maxsize=10_000)
+def _verdict(port: Binding) -> tuple[str, str]:
+    """Return the port's element of the map `services` or `addressed_services`."""
+    key = f"{port.protocol.name.lower()} . {port.port}"
+    return key if is_wildcard(port.host_ip) else f"{port.host_ip} . {key}", f"goto {_chain(port)}"
+
+
+def _udp_matches(ports: Collection[Binding]) -> Iterator[str]:
+    """Yield one condition for each host address. Together, they match the datagrams to the ports."""
+    numbers: dict[str, list[str]] = {}
+    for port in sorted(ports):
+        numbers.setdefault(port.host_ip, []).append(str(port.port))
+    for address, found in numbers.items():
+        version = "ip6" if ":" in address else "ip"
+        where = _WILDCARDS.get(address, f"{version} daddr {address} ")
+        yield f"{where}udp dport {{ {', '.join(found)} }}"
+
+
+def _temporary_chains(refused: Collection[Binding], starting: Collection[str]) -> Iterator[tuple[str, tuple[str, ...]]]:
     """Yield the chains that exist only while they have an effect, because every packet passes them."""
     if refused:
-        yield "arriving", ("ct state new udp dport @refused reject",)
+        yield "arriving", tuple(f"ct state new {match} reject" for match in _udp_matches(refused))
     if starting:
         # Drop refusals from new tasks, so that the client's kernel tries again.
         refusal = "tcp flags & (rst | ack) == rst | ack tcp sequence 0 ip saddr @starting"
@@ -185,6 +215,7 @@ def _fixed_chains(bridge: str, number: int, address: str) -> Mapping[str, tuple[
             f"{_CONTAINERS} return",
             "ip saddr @nodes return",
             f"{published}fib daddr type local meta l4proto . th dport vmap @services",
+            "fib daddr type local ip daddr . meta l4proto . th dport vmap @addressed_services",
         ),
         # Two entry nodes can forward connections with the same client, source port and task. Zones keep
         # these connections apart.

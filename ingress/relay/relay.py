@@ -12,6 +12,7 @@ from typing import Protocol
 from core import bulk
 from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument
+from core.model import Binding
 from core.model import Protocol as Transport
 from identity.model import PemBundle
 from ingress import control
@@ -54,8 +55,7 @@ class Relay:
         self._inherited = inherited_sockets(sockets)
         self._resources = Resources(self.loop, self._peers, capacity, self._counters, self._inherited)
         self._entrance = Entrance(self._resources, budget, self._log, bulk.socket_path(path))
-        self._services: dict[int, Service] = {}
-        self._udp_ports: dict[int, UdpPort] = {}
+        self._ports: dict[Binding, Service | UdpPort] = {}
         self._names = NameServer(self.loop, self._send_name_errors, settings.names_port)
         self._names_version = 0
         self._plan = EMPTY
@@ -99,23 +99,22 @@ class Relay:
             raise FailedPrecondition(f"the relay has version {self._plan.version} of the plan, not {base}")
         new = patched(EMPTY if base is None else self._plan, change)
         self._plan = new
-        for port in self._services.keys() - new.listeners.keys():
-            self._services.pop(port).close()
-        for port in change.listeners if base is not None else new.listeners:
-            self._services.setdefault(port, Service(self._resources)).replace(new.listeners[port])
-        for port, service in self._services.items():
-            service.proxy_version = new.proxied.get(port, 0)
-        for port in self._udp_ports.keys() - new.datagrams.keys():
-            self._udp_ports.pop(port).close()
-        for port in change.datagrams if base is not None else new.datagrams:
-            self._udp_ports.setdefault(port, UdpPort(self._resources)).replace(new.datagrams[port])
+        for binding in self._ports.keys() - new.listeners.keys():
+            self._ports.pop(binding).close()
+        for binding in change.listeners if base is not None else new.listeners:
+            kind = UdpPort if binding.protocol is Transport.UDP else Service
+            self._ports.setdefault(binding, kind(self._resources)).replace(new.listeners[binding])
+        for binding, port in self._ports.items():
+            if isinstance(port, Service):
+                port.proxy_version = new.proxied.get(binding, 0)
         self._entrance.admit(new.exports, new.nodes)
-        served = (*new.listeners.values(), *new.datagrams.values())
-        remotes = (backend for backends in served for backend in backends)
+        remotes = (backend for backends in new.listeners.values() for backend in backends)
         self._peers.keep({(item.node_id, item.address) for item in remotes if isinstance(item, Remote)})
         self._bind()
-        while self._inherited:  # these ports are no longer published
-            self._inherited.popitem()[1].close()
+        if self._inherited:  # these ports are no longer published, and may block the same ports on other addresses
+            while self._inherited:
+                self._inherited.popitem()[1].close()
+            self._bind()
         return {"errors": self._port_errors()}
 
     def _set_names(self, message: Message) -> Message:
@@ -162,10 +161,8 @@ class Relay:
         if type(drain) is not int or drain < 0:
             raise InvalidArgument("drain must be a number of nanoseconds, 0 or more")
         self._stopping = True
-        for service in self._services.values():
-            service.close()
-        for udp_port in self._udp_ports.values():
-            udp_port.close()
+        for port in self._ports.values():
+            port.close()
         self._names.close()
         self._entrance.retire()
         self.loop.at_end_of_turn(self._control.close)
@@ -181,14 +178,12 @@ class Relay:
     def _bind(self) -> bool:
         """Bind all ports that are not bound yet. Return whether the errors have changed."""
         errors: _Errors = {}
-        for port, service in self._services.items():
-            if not service.bound:
-                _try_to_bind(service, self._settings.address, port, errors)
-        for port, udp_port in self._udp_ports.items():
-            if not udp_port.bound:
-                _try_to_bind(udp_port, self._settings.address, port, errors, Transport.UDP)
+        for binding, port in self._ports.items():
+            if not port.bound:
+                _try_to_bind(port, binding.host_ip or self._settings.address, binding, errors)
         if not self._entrance.bound:
-            _try_to_bind(self._entrance, self._settings.relay_address, self._settings.relay_port, errors)
+            entrance = Binding(Transport.TCP, self._settings.relay_port)
+            _try_to_bind(self._entrance, self._settings.relay_address, entrance, errors)
         changed = errors != self._errors
         self._errors = errors
         if errors and not self._retrying:
@@ -202,8 +197,8 @@ class Relay:
             event = {"event": "ports", "version": self._plan.version, "errors": self._port_errors()}
             self._control.send_event(event)
 
-    def _port_errors(self) -> list[tuple[int, str, int]]:
-        return [(port, message, protocol) for (port, protocol), message in sorted(self._errors.items())]
+    def _port_errors(self) -> list[tuple[Binding, str]]:
+        return sorted(self._errors.items())
 
     def _send_name_errors(self, errors: Mapping[str, str]) -> None:
         self._control.send_event({"event": "names", "errors": errors})
@@ -217,21 +212,18 @@ class Relay:
             self._control.send_event({"event": "log", "message": message, "fields": fields})
 
 
-_Errors = dict[tuple[int, Transport], str]
-"""Maps (port, protocol) to the reason why the port cannot be served."""
+_Errors = dict[Binding, str]
+"""Maps each port to the reason why it cannot be served."""
 
 
 class _Bindable(Protocol):
     def bind(self, address: str, port: int) -> None: ...
 
 
-def _try_to_bind(
-    bindable: _Bindable, address: str, port: int, errors: _Errors, protocol: Transport = Transport.TCP
-) -> None:
+def _try_to_bind(bindable: _Bindable, address: str, binding: Binding, errors: _Errors) -> None:
     try:
-        bindable.bind(address, port)
+        bindable.bind(address, binding.port)
     except OSError as error:
         taken = error.errno == errno.EADDRINUSE
         cause = "another program on this node uses it" if taken else os.strerror(error.errno or 0)
-        name = f"{port}/udp" if protocol is Transport.UDP else str(port)
-        errors[port, protocol] = f"port {name} cannot be served: {cause}"
+        errors[binding] = f"port {str(binding).removesuffix('/tcp')} cannot be served: {cause}"

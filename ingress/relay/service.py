@@ -164,12 +164,12 @@ class Service:
         return self._listener is not None
 
     def bind(self, address: str, port: int) -> None:
-        """Listen on the port. Raises OSError if the port is in use."""
+        """Listen on the port, even if this node does not have `address` yet. Raises OSError if the port is in use."""
         if self._listener is None:
             resources = self._resources
             inherited = resources.inherited.pop((address, port), None)
             self._listener = Listener(
-                resources.loop, address, port, self._accept, resources.capacity, inherited=inherited
+                resources.loop, address, port, self._accept, resources.capacity, early=True, inherited=inherited
             )
         self._listen_or_refuse()
 

@@ -7,13 +7,13 @@ import struct
 from collections.abc import Callable, Sequence
 
 from core.clock import MILLISECOND, SECOND
+from core.host_addresses import ANY_IPV4, ANY_IPV6
 from ingress.relay.capacity import Capacity
 from ingress.relay.loop import BROKEN, READ, WRITE, Loop
 
 _IP_FREEBIND = 15
 _IPV6_FREEBIND = 78
 """Python's socket module lacks these options of Linux."""
-_ANY = ("::", "0.0.0.0")  # noqa: S104
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 
 
@@ -126,8 +126,14 @@ def inherited_sockets(files: Sequence[int]) -> InheritedSockets:
         sock = socket.socket(fileno=file)
         sock.setblocking(False)
         address, port, *_ = sock.getsockname()
-        found["" if address in _ANY else address, port] = sock
+        found["" if _has_all_addresses(sock, address) else address, port] = sock
     return found
+
+
+def _has_all_addresses(sock: socket.socket, address: str) -> bool:
+    if address == ANY_IPV6:
+        return not sock.getsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY)
+    return address == ANY_IPV4 and not socket.has_dualstack_ipv6()
 
 
 BACKLOG = 1024
@@ -236,12 +242,14 @@ def _any_address(port: int) -> socket.socket:
         sock = socket.socket(socket.AF_INET6)
         sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
     except OSError:
-        return _one_address("0.0.0.0", port)  # a kernel without IPv6  # noqa: S104
-    return _bind(sock, "::", port)
+        return _one_address(ANY_IPV4, port)  # a kernel without IPv6
+    return _bind(sock, ANY_IPV6, port)
 
 
 def _one_address(address: str, port: int, early: bool = False) -> socket.socket:
     sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
+    if address == ANY_IPV6:
+        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
     if early:
         bind_early(sock)
     return _bind(sock, address, port)

@@ -7,12 +7,14 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from core.clock import SECOND
+from core.host_addresses import ANY_IPV4, ANY_IPV6
 from ingress.plan import Local, Route
 from ingress.relay.balance import Balancer, Choice
 from ingress.relay.datagrams import MAX_DATAGRAM, MAX_READS, DatagramLeg, Datagrams, Sender
 from ingress.relay.leg import Ended, Leg, join
 from ingress.relay.loop import READ, Timer
 from ingress.relay.service import ANSWER_LIMIT, Resources
+from ingress.relay.sockets import bind_early
 from ingress.relay.stream import Stream
 
 IDLE_LIMIT = 60 * SECOND
@@ -22,7 +24,6 @@ MAX_FLOWS = 4096
 MAX_WAITING = 16
 """The maximum number of a client's datagrams that wait until a backend is connected."""
 
-_ANY_IPV4 = "0.0.0.0"  # noqa: S104
 _IP_PKTINFO = 8
 """The option's number on Linux. Python's socket module does not have it in all versions."""
 _IPV4_INFO = struct.Struct("I4s4s")
@@ -294,16 +295,18 @@ class UdpPort:
 
 
 def _bound_socket(address: str, port: int) -> socket.socket:
-    """Return a socket for the port, on all addresses if `address` is empty."""
-    address = address or ("::" if socket.has_dualstack_ipv6() else _ANY_IPV4)
+    """Return a socket for the port, on all addresses if `address` is empty. This node need not have the address."""
+    is_dual_stack = not address and socket.has_dualstack_ipv6()
+    address = address or (ANY_IPV6 if is_dual_stack else ANY_IPV4)
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     # SO_REUSEADDR is not set, because it would let two programs bind the same UDP port.
     sock = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
     try:
-        if address == "::":
-            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        bind_early(sock)
+        if address == ANY_IPV6:
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack)
             sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
-        elif address == _ANY_IPV4:
+        elif address == ANY_IPV4:
             sock.setsockopt(socket.IPPROTO_IP, _IP_PKTINFO, 1)
         sock.bind((address, port))
     except OSError:

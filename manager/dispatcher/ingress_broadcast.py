@@ -37,10 +37,10 @@ class IngressBroadcast:
         while True:
             await self._changed.wait()
             self._changed.clear()
-            change = self._table.message_since(sent, None).ByteSize()
+            change = self._table.message_since(sent, None, host_addresses=True).ByteSize()
             sent = self._table.version
             size = 0
             for session in self._sessions.values():
                 session.send_ports()
-                size += change if session.ports.accepts_changes else self._table.whole_message().ByteSize()
+                size += change if session.ports.accepts_changes else self._table.whole_message(False).ByteSize()
             await asyncio.sleep(len(self._sessions) * _TIME_PER_SESSION + size / _BYTES_PER_SECOND)

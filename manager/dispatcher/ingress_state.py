@@ -7,6 +7,7 @@ from core.codec import encode
 from core.errors import InvalidArgument
 from core.model import (
     Backend,
+    Binding,
     IngressChange,
     IngressState,
     Node,
@@ -19,7 +20,7 @@ from core.model import (
     Task,
     TaskState,
 )
-from core.port_table import Ports, PortTable
+from core.port_table import Ports, PortTable, item_of
 from core.proxy_protocol import proxy_versions
 from manager.dispatcher import change_log
 from manager.dispatcher.change_log import Log
@@ -44,9 +45,9 @@ class IngressTable:
         self._ports: Log[Ports] = Log()
         """The ports of services and tasks, by their ids."""
         self._nodes: Log[str] = Log()
-        self._messages: dict[tuple[int, int | None], pb.DispatcherMessage] = {}
+        self._messages: dict[tuple[int, int | None, bool], pb.DispatcherMessage] = {}
         """A cache for `message_since`, because many nodes receive the same changes."""
-        self._whole: pb.DispatcherMessage | None = None
+        self._whole: dict[bool, pb.DispatcherMessage] = {}
         """A cache for `whole_message`."""
         for node in view.nodes():
             self._add_node(node.id, version)
@@ -76,7 +77,7 @@ class IngressTable:
         if is_new:
             self.version = version
             self._messages.clear()
-            self._whole = None
+            self._whole.clear()
         return Change(is_new, tuple(stopping))
 
     @property
@@ -91,29 +92,35 @@ class IngressTable:
     def state(self) -> IngressState:
         return self._table.state(self.version)
 
-    def published_ports(self) -> set[tuple[Protocol, int]]:
-        return {(port.protocol, port.published_port) for port in self._table.published()}
+    def published_ports(self) -> set[Binding]:
+        return {port.binding for port in self._table.published()}
 
-    def whole_message(self) -> pb.DispatcherMessage:
+    def whole_message(self, host_addresses: bool) -> pb.DispatcherMessage:
         """Return the message for nodes with an older version of pyswarm, which accept no IngressChange."""
-        if self._whole is None:
-            self._whole = pb.DispatcherMessage(ingress=encode(self.state()))
-        return self._whole
+        if host_addresses not in self._whole:
+            state = self.state()
+            state = state if host_addresses else replace(state, ports=_on_all_addresses(state.ports))
+            self._whole[host_addresses] = pb.DispatcherMessage(ingress=encode(state))
+        return self._whole[host_addresses]
 
-    def message_since(self, version: int, nodes_since: int | None) -> pb.DispatcherMessage:
+    def message_since(self, version: int, nodes_since: int | None, host_addresses: bool) -> pb.DispatcherMessage:
         """Return the changes after `version`, or the whole state if necessary.
 
         The message contains the nodes that have changed after the version `nodes_since`, or no nodes if this is None.
+        Unless `host_addresses` is true, ports with a host address count as not published.
         """
         if version < self._ports.forgotten or (nodes_since is not None and -1 < nodes_since < self._nodes.forgotten):
             version, nodes_since = -1, None if nodes_since is None else -1
-        known = version, nodes_since
+        known = version, nodes_since, host_addresses
         if known not in self._messages:
             self._messages[known] = pb.DispatcherMessage(ingress_change=encode(self._change_since(*known)))
         return self._messages[known]
 
-    def _change_since(self, version: int, nodes_since: int | None) -> IngressChange:
+    def _change_since(self, version: int, nodes_since: int | None, host_addresses: bool) -> IngressChange:
         items, removed = self._ports.since(version)
+        if not host_addresses:
+            removed = [*removed, *(item_of(item[0]) for item in items if not _on_all_addresses(item))]
+            items = [_on_all_addresses(item) for item in items]
         nodes, removed_nodes = self._nodes.since(nodes_since) if nodes_since is not None else ([], [])
         ports = tuple(port for item in items for port in item)
         if version == -1:
@@ -179,7 +186,11 @@ def _ports_of_task(task: Task, view: View) -> Ports:
 
 
 def _published(service_id: str, port: PortConfig, *backends: Backend) -> PublishedPort:
-    return PublishedPort(service_id, port.protocol, port.published_port, backends)
+    return PublishedPort(service_id, port.protocol, port.published_port, backends, host_ip=port.host_ip)
+
+
+def _on_all_addresses(ports: Ports) -> Ports:
+    return tuple(port for port in ports if not port.host_ip)
 
 
 def _reachability(node: Node) -> tuple[str, bool]:
@@ -198,6 +209,8 @@ class NodePorts:
     def __init__(self) -> None:
         self.accepts_changes = False
         """Whether the node's version of pyswarm accepts an IngressChange."""
+        self.accepts_host_addresses = False
+        """Whether it supports ports with a host address. Earlier versions would open them on all addresses."""
         self._version = -1
         """The version of the last message."""
         self._has_nodes = False
@@ -208,13 +221,17 @@ class NodePorts:
             if self._version == table.version:
                 return None
             self._version = table.version
-            return table.whole_message()
+            return table.whole_message(self.accepts_host_addresses)
         needs_nodes = self._has_nodes or not table.is_large or any(map(is_published, tasks))
         if self._version == table.version and self._has_nodes == needs_nodes:
             return None
         version, self._version = self._version, table.version
         if not needs_nodes:
-            return table.message_since(version, None) if version < table.ports_version else None
+            return (
+                table.message_since(version, None, self.accepts_host_addresses)
+                if version < table.ports_version
+                else None
+            )
         nodes_since = version if self._has_nodes else -1
         self._has_nodes = True
-        return table.message_since(version, nodes_since)
+        return table.message_since(version, nodes_since, self.accepts_host_addresses)

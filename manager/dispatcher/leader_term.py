@@ -225,7 +225,7 @@ class LeaderTerm:
         node = self._store.node(node_id)
         level = node.description.level if node is not None and node.description is not None else LEVEL
         published = self._ingress.published_ports() if ack.errors or level < LEVEL else set()
-        errors = [error for error in ack.errors if (error.protocol, error.published_port) in published]
+        errors = [error for error in ack.errors if error.binding in published]
         errors += unsupported_ports(level, published)
         self._port_errors.update(node_id, partial(nodes.with_port_errors, errors=errors))
 

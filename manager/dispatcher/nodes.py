@@ -84,9 +84,8 @@ def with_certificate(node: Node, issuer: str, trust_root: str) -> Node:
 
 
 def with_port_errors(node: Node, errors: Iterable[PortError]) -> Node:
-    messages = {(error.published_port, error.protocol): error.message[:MAX_TEXT] for error in errors}
-    kept = islice(messages.items(), MAX_PORT_ERRORS)
-    return replace(node, port_errors=tuple(PortError(port, message, protocol) for (port, protocol), message in kept))
+    kept = {error.binding: replace(error, message=error.message[:MAX_TEXT]) for error in errors}
+    return replace(node, port_errors=tuple(islice(kept.values(), MAX_PORT_ERRORS)))
 
 
 def with_network_errors(node: Node, errors: Iterable[NetworkError]) -> Node:

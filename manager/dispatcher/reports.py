@@ -62,7 +62,7 @@ def _changes(status: TaskStatus, task: Task) -> bool:
 
 
 def size_of(status: TaskStatus) -> int:
-    texts = (status.message, status.err, *(port.name for port in status.ports))
+    texts = (status.message, status.err, *(port.name + port.host_ip for port in status.ports))
     return sum(_bytes(text) for text in texts) + _PORT_SIZE * len(status.ports)
 
 
@@ -79,7 +79,8 @@ def _checked(status: TaskStatus) -> TaskStatus:
             raise InvalidArgument("the id of a container is too long")
         if container.address:
             _check_address(container.address)
-    if len(status.ports) > _MAX_PORTS or any(_bytes(port.name) > _MAX_NAME for port in status.ports):
+    texts = (text for port in status.ports for text in (port.name, port.host_ip))
+    if len(status.ports) > _MAX_PORTS or any(_bytes(text) > _MAX_NAME for text in texts):
         raise InvalidArgument("a status has too many ports, or the name of a port is too long")
     return replace(status, message=_shared(status.message[:MAX_TEXT]), err=status.err[:MAX_TEXT])
 

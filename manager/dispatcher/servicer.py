@@ -4,6 +4,7 @@ statuses."""
 import asyncio
 from collections.abc import AsyncIterator, Awaitable
 
+from core import host_addresses
 from core.errors import DeadlineExceeded, Internal, InvalidArgument, PyswarmError
 from core.following import separated
 from core.logs import logger
@@ -49,6 +50,7 @@ class DispatcherServicer(dispatcher_pb2_grpc.DispatcherServicer):
         session.accepts_following = first.accepts_following
         session.assignments.has_tasks = first.has_tasks
         session.ports.accepts_changes = first.accepts_ingress_changes
+        session.ports.accepts_host_addresses = description.level >= host_addresses.SINCE
         # A second message that has arrived already only asked for an answer.
         reading = anext(requests, None) if second is None or second.done() else second
         reader = asyncio.create_task(_read(term, session, reading, requests))

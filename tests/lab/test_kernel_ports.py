@@ -10,6 +10,7 @@ import pytest
 
 from core.model import (
     Backend,
+    Binding,
     IngressNetwork,
     IngressState,
     NetworkPeer,
@@ -21,7 +22,7 @@ from core.model import (
 from core.model.network import node_mac_address
 from ingress.kernel.ports import KernelPorts, remove_from_kernel
 from ingress.plan import targets
-from tests.support.namespaces import Hosts, ask, ask_again, run, serve, tcp_client, udp_client
+from tests.support.namespaces import Hosts, ask, ask_again, run, serve, tcp_client, udp_client, udp_server
 from tests.support.sctp import Association, serve_sctp
 from tests.support.waiting import wait_for
 from worker.network.kernel import Kernel
@@ -74,10 +75,10 @@ class Mesh:
         """Simulate a restart of the node's agent. The node then checks the kernel's state before its next change."""
         self.ports[number] = KernelPorts(f"node{number}")
 
-    def publish(self, *tasks: str) -> None:
+    def publish(self, *tasks: str, host_ip: str = "") -> None:
         """Forward connections of all protocols to exactly these tasks."""
         backends = tuple(Backend(task, f"node{TASKS[task]}", target_port=80) for task in tasks)
-        ports = tuple(PublishedPort("web", protocol, PORT, backends) for protocol in Protocol)
+        ports = tuple(PublishedPort("web", protocol, PORT, backends, host_ip=host_ip) for protocol in Protocol)
         wanted = targets(IngressState(1, ports), self.network, dict.fromkeys(tasks, 60.0))
         for number, host in self.hosts.items():
             host.call(self.ports[number].change, wanted, self.network)
@@ -106,6 +107,42 @@ def test_tasks_see_the_address_of_the_client_through_every_node(mesh: Mesh, entr
         with closing(mesh.udp_client(entry)) as client:
             udp.add(ask_again(client))
         assert tcp | udp <= expected
+
+
+def test_port_with_a_host_address_answers_only_on_this_address(mesh: Mesh) -> None:
+    """The address is a floating IP, which a node gets after the port is published."""
+    floating = 103
+    mesh.publish("a", host_ip=f"192.168.55.{floating}")
+    mesh.hosts[3].ip(f"address add 192.168.55.{floating}/24 dev eth0")
+    assert mesh.ask(floating) == f"a {CLIENT}"
+    with closing(mesh.udp_client(floating)) as client:
+        assert ask_again(client) == f"a {CLIENT}"
+    with closing(mesh.client.call(Association, f"192.168.55.{floating}", PORT)) as association:
+        assert association.server == f"a {CLIENT}"
+    for number in (1, 3):
+        with pytest.raises(ConnectionRefusedError):
+            mesh.ask(number)
+    mesh.hosts[3].ip(f"address delete 192.168.55.{floating}/24 dev eth0")
+
+
+@pytest.mark.parametrize("host_ip", ["127.0.0.1", "::1", "::"])
+def test_kernel_has_no_rule_for_a_loopback_or_ipv6_address(mesh: Mesh, host_ip: str) -> None:
+    mesh.publish("a", host_ip=host_ip)
+    assert "dnat ip to" not in mesh.hosts[3].call(run, "nft", "list", "table", "inet", "pyswarm_ports")
+
+
+def test_port_on_all_ipv4_addresses_is_forwarded(mesh: Mesh) -> None:
+    mesh.publish("a", host_ip="0.0.0.0")
+    assert mesh.ask(3) == f"a {CLIENT}"
+
+
+@pytest.mark.parametrize("host_ip", ["127.0.0.1", "192.168.55.4", "::1", "::"])
+def test_udp_port_without_tasks_refuses_nothing_on_other_addresses(mesh: Mesh, host_ip: str) -> None:
+    mesh.publish(host_ip=host_ip)
+    with closing(mesh.hosts[3].call(udp_server, PORT)) as server, closing(mesh.udp_client(3)) as client:
+        client.send(b"hello")
+        server.settimeout(10)
+        assert server.recv(100) == b"hello"
 
 
 def test_udp_client_of_a_removed_task_gets_another_task(mesh: Mesh) -> None:
@@ -230,7 +267,7 @@ def test_clients_soon_reach_another_task_if_one_does_not_answer(mesh: Mesh) -> N
 
 
 def test_client_waits_only_for_a_starting_task(mesh: Mesh) -> None:
-    wanted = {(Protocol.TCP, PORT): ((mesh.addresses["b"], 81),)}
+    wanted = {Binding(Protocol.TCP, PORT): ((mesh.addresses["b"], 81),)}
     for number, host in mesh.hosts.items():
         host.call(mesh.ports[number].change, wanted, mesh.network, {mesh.addresses["b"]})
     waiting = mesh.client.begin(ask, "192.168.55.3", PORT)
@@ -238,7 +275,7 @@ def test_client_waits_only_for_a_starting_task(mesh: Mesh) -> None:
     mesh.containers["b"].call(serve, "late b", 81)
     assert waiting.result() == f"late b {CLIENT}"
     for number, host in mesh.hosts.items():
-        host.call(mesh.ports[number].change, {(Protocol.TCP, PORT): ((mesh.addresses["b"], 82),)}, mesh.network)
+        host.call(mesh.ports[number].change, {Binding(Protocol.TCP, PORT): ((mesh.addresses["b"], 82),)}, mesh.network)
     with pytest.raises(ConnectionRefusedError):
         mesh.ask(3)
 

@@ -8,7 +8,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
-    "core": "backup_credentials defaults images newer port_table proxy_protocol sources task_template text volumes",
+    "core": "backup_credentials defaults host_addresses images newer port_table proxy_protocol sources task_template"
+    " text volumes",
     "core/gotemplate": "*",
     "core/model": "dependencies",
     "ingress": "names plan",

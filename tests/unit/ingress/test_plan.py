@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from core.errors import InvalidArgument
-from core.model import Backend, IngressNetwork, IngressState, Protocol, PublishedPort
+from core.model import Backend, Binding, IngressNetwork, IngressState, Protocol, PublishedPort
 from ingress.kernel.ages import Ages, seconds_to_next_start
 from ingress.plan import (
     EMPTY,
@@ -31,6 +31,7 @@ from ingress.plan import (
 
 OWN = Backend("task1", "node1", "192.0.2.1", "172.17.0.2", 80)
 OTHER = Backend("task2", "node2", "192.0.2.2", "172.17.0.2", 80)
+TCP, UDP = Binding(Protocol.TCP, 8080), Binding(Protocol.UDP, 8080)
 
 
 def state(*backends: Backend, port: int = 8080, protocol: Protocol = Protocol.TCP) -> IngressState:
@@ -40,21 +41,20 @@ def state(*backends: Backend, port: int = 8080, protocol: Protocol = Protocol.TC
 def test_remote_tasks_are_reached_through_their_node() -> None:
     assert plan(state(OWN, OTHER), "node1") == Plan(
         version=7,
-        listeners={8080: (Local("task1", 80, "172.17.0.2"), Remote("task2", 80, "node2", "192.0.2.2"))},
+        listeners={TCP: (Local("task1", 80, "172.17.0.2"), Remote("task2", 80, "node2", "192.0.2.2"))},
         exports={("task1", 80): "172.17.0.2"},
         nodes=frozenset({"node1", "node2"}),
-        datagrams={},
     )
 
 
 def test_node_without_tasks_serves_the_port() -> None:
     result = plan(state(OWN, OTHER), "node3")
-    assert [type(backend) for backend in result.listeners[8080]] == [Remote, Remote]
+    assert [type(backend) for backend in result.listeners[TCP]] == [Remote, Remote]
     assert result.exports == {}
 
 
 def test_port_without_running_tasks_is_reserved() -> None:
-    assert plan(state(), "node1").listeners == {8080: ()}
+    assert plan(state(), "node1").listeners == {TCP: ()}
 
 
 @pytest.mark.parametrize(
@@ -62,16 +62,16 @@ def test_port_without_running_tasks_is_reserved() -> None:
 )
 def test_a_backend_without_an_address_is_left_out(unreachable: Backend) -> None:
     result = plan(state(unreachable), "node1")
-    assert result.listeners == {8080: ()}
+    assert result.listeners == {TCP: ()}
     assert result.exports == {}
 
 
 def test_udp_port_has_its_own_routes_and_exports() -> None:
     both = IngressState(1, (*state(OWN).ports, *state(OWN, OTHER, protocol=Protocol.UDP).ports))
     result = plan(both, "node1")
-    assert result.listeners == {8080: (Local("task1", 80, "172.17.0.2"),)}
-    assert result.datagrams == {
-        8080: (Local("task1/udp", 80, "172.17.0.2"), Remote("task2/udp", 80, "node2", "192.0.2.2"))
+    assert result.listeners == {
+        TCP: (Local("task1", 80, "172.17.0.2"),),
+        UDP: (Local("task1/udp", 80, "172.17.0.2"), Remote("task2/udp", 80, "node2", "192.0.2.2")),
     }
     assert result.exports.keys() == {("task1", 80), ("task1/udp", 80)}
 
@@ -79,20 +79,19 @@ def test_udp_port_has_its_own_routes_and_exports() -> None:
 def test_relay_ignores_sctp_ports() -> None:
     result = plan(state(OWN, protocol=Protocol.SCTP), "node1")
     assert not result.listeners
-    assert not result.datagrams
     assert not result.exports
 
 
 def test_port_of_two_services_gets_the_tasks_of_both() -> None:
     both = IngressState(1, (*state(OWN).ports, *state(OTHER).ports))
-    assert len(plan(both, "node1").listeners[8080]) == 2
+    assert len(plan(both, "node1").listeners[TCP]) == 2
 
 
 def test_change_contains_only_the_differences() -> None:
     old = plan(state(OWN, OTHER), "node1")
-    new = old._replace(version=8, listeners={**old.listeners, 9090: ()}, nodes=frozenset({"node1"}))
+    new = old._replace(version=8, listeners={**old.listeners, UDP: ()}, nodes=frozenset({"node1"}))
     change = difference(old, new)
-    assert change.listeners == {9090: ()}
+    assert change.listeners == {UDP: ()}
     assert change.expelled == ("node2",)
     assert not change.closed + change.withdrawn + change.admitted
     assert not change.exports
@@ -100,15 +99,15 @@ def test_change_contains_only_the_differences() -> None:
 
 names = st.text("abc123", min_size=1, max_size=4)
 ports = st.integers(1, 65535)
+bindings = st.builds(Binding, st.sampled_from([Protocol.TCP, Protocol.UDP]), ports, st.sampled_from(["", "::1"]))
 routes: st.SearchStrategy[Route] = st.builds(Local, names, ports, names) | st.builds(Remote, names, ports, names, names)
 plans = st.builds(
     Plan,
     version=st.integers(0, 2**63),
-    listeners=st.dictionaries(ports, st.lists(routes, max_size=3).map(tuple), max_size=4),
+    listeners=st.dictionaries(bindings, st.lists(routes, max_size=3).map(tuple), max_size=4),
     exports=st.dictionaries(st.tuples(names, ports), names, max_size=4),
     nodes=st.frozensets(names, max_size=4),
-    proxied=st.dictionaries(ports, st.sampled_from([1, 2]), max_size=4),
-    datagrams=st.dictionaries(ports, st.lists(routes, max_size=3).map(tuple), max_size=4),
+    proxied=st.dictionaries(bindings, st.sampled_from([1, 2]), max_size=4),
 )
 
 
@@ -169,7 +168,7 @@ states = st.builds(
 @given(states)
 def test_every_remote_route_leads_to_a_task_that_its_node_exports(state: IngressState) -> None:
     entry, exit_ = plan(state, "node1"), plan(state, "node2")
-    for listener in (*entry.listeners.values(), *entry.datagrams.values()):
+    for listener in entry.listeners.values():
         for route in listener:
             if isinstance(route, Remote) and route.node_id == "node2":
                 assert (route.task_id, route.port) in exit_.exports
@@ -190,9 +189,9 @@ def published(*tasks: str, port: int = 80, node: str = "node1", **fields: Any) -
 def test_kernel_forwards_ports_to_addresses_in_the_ingress_network() -> None:
     ports = (published("a", "b"), published(port=81), published("a", port=82, protocol=Protocol.UDP))
     assert targets(IngressState(1, ports), NETWORK, OLD) == {
-        (Protocol.TCP, 80): (("10.255.0.2", 8000), ("10.255.0.3", 8000)),
-        (Protocol.TCP, 81): (),
-        (Protocol.UDP, 82): (("10.255.0.2", 8000),),
+        Binding(Protocol.TCP, 80): (("10.255.0.2", 8000), ("10.255.0.3", 8000)),
+        Binding(Protocol.TCP, 81): (),
+        Binding(Protocol.UDP, 82): (("10.255.0.2", 8000),),
     }
 
 
@@ -212,7 +211,7 @@ def test_relay_serves_ports_that_the_kernel_cannot_forward(port: PublishedPort) 
 
 def test_kernel_forwards_sctp_ports_to_all_tasks_that_it_reaches() -> None:
     ports = (published("a", "old", protocol=Protocol.SCTP),)
-    assert targets(IngressState(1, ports), NETWORK, OLD) == {(Protocol.SCTP, 80): (("10.255.0.2", 8000),)}
+    assert targets(IngressState(1, ports), NETWORK, OLD) == {Binding(Protocol.SCTP, 80): (("10.255.0.2", 8000),)}
 
 
 @pytest.mark.parametrize(

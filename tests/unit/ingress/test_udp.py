@@ -313,7 +313,7 @@ async def test_relay_of_the_first_release_serves_only_tcp(tmp_path: Path) -> Non
             texts = {name: text.decode() for name, text in pem.items()}
             await channel.call("tls", cluster_id=credentials.identity.cluster_id, **texts)
             change = difference(EMPTY, plan(state, "node3"))
-            tcp_only = change._replace(exports={("tcp", tcp.port): "127.0.0.1"})
+            tcp_only = change._replace(listeners={}, exports={("tcp", tcp.port): "127.0.0.1"})
             await channel.call("plan", base=None, change=to_json(tcp_only))
             await cluster.apply(state)
             reader, writer = await asyncio.open_connection("127.0.0.2", port)

@@ -7,6 +7,7 @@ import pytest
 from core.clock import SECOND
 from core.levels import LEVEL
 from core.model import (
+    Binding,
     ContainerSpec,
     DependencyCondition,
     Endpoint,
@@ -309,7 +310,7 @@ async def test_explanation_reports_ports_that_nodes_cannot_serve(world: ControlW
 async def test_explanation_advises_to_update_nodes_that_do_not_support_a_protocol(
     world: ControlWorld, protocol: Protocol, level: int
 ) -> None:
-    published = {(protocol, 53), (Protocol.TCP, 80)}
+    published = {Binding(protocol, 53), Binding(Protocol.TCP, 80)}
     assert unsupported_ports(LEVEL, published) == []
     await put(world, "old", port_errors=tuple(unsupported_ports(level, published)))
     service = await world.create()

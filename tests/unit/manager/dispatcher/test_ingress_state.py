@@ -8,7 +8,9 @@ import pytest
 
 from core.codec import decode
 from core.model import (
+    Binding,
     IngressChange,
+    IngressState,
     Node,
     NodeState,
     NodeStatus,
@@ -163,7 +165,7 @@ def test_table_omits_host_mode_ports_and_ports_of_removed_services() -> None:
     world.put(make_service("host", (host,)))
     world.put(running())
     assert [port.published_port for port in world.table.state().ports] == [8080]
-    assert world.table.published_ports() == {(Protocol.TCP, 8080)}
+    assert world.table.published_ports() == {Binding(Protocol.TCP, 8080)}
     assert world.remove(Service, "web").is_new
     assert world.table.state().ports == ()
     assert world.table.published_ports() == set()
@@ -227,6 +229,34 @@ class Agent:
             if change.complete:
                 self.table = PortTable()
             self.table.apply(change)
+
+
+LOCAL = (replace(WEB[0], host_ip="127.0.0.1"),)
+
+
+@pytest.mark.parametrize(("before", "after", "serves"), [(WEB, LOCAL, True), (LOCAL, WEB, False)])
+def test_old_task_serves_a_new_host_address_only_if_it_gets_no_new_clients(
+    before: tuple[PortConfig, ...], after: tuple[PortConfig, ...], serves: bool
+) -> None:
+    world = World(Node(id="n1", status=READY), make_service(ports=before), running(ports=before))
+    world.put(make_service(ports=after))
+    assert [port.binding for port in world.table.state().ports] == [after[0].binding]
+    assert bool(world.backends()) == serves
+
+
+@pytest.mark.parametrize("others", [(), (PortConfig(target_port=81, published_port=8081),)])
+def test_node_with_an_old_version_closes_a_port_that_gets_a_host_address(others: tuple[PortConfig, ...]) -> None:
+    world = web()
+    world.put(running())
+    agent = Agent(world, "n2")
+    agent.follow()
+    world.put(make_service(ports=LOCAL + others), running("b", ports=LOCAL + others))
+    agent.follow()
+    late = Agent(world, "n2")
+    late.follow()
+    first_version = decode(IngressState, NodePorts().next(world.table, ()).ingress)
+    for state in (agent.table.state(0), late.table.state(0), first_version):
+        assert [port.binding for port in state.ports] == [port.binding for port in others]
 
 
 def test_nodes_receive_only_the_changes() -> None:

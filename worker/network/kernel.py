@@ -3,6 +3,7 @@
 import socket
 import threading
 from collections.abc import Mapping
+from contextlib import suppress
 
 import psutil
 
@@ -10,11 +11,13 @@ from core.conntrack import Connections
 from core.errors import FailedPrecondition, PyswarmError
 from core.filter_tables import FilterTables, OptionalTable
 from core.logs import logger
+from core.names_link import NAMES_LINK
 from core.nftables import Nftables
 from worker.network.attempts import ATTEMPTS
 from worker.network.links import Links, adapt_ports
 from worker.network.plan import DEFAULT_LINK, EMPTY, NodeLink, plan, short
 from worker.network.probe import prepare, problems
+from worker.network.queries import QUERIES, queries
 from worker.network.rules import MARK, TABLE, backends, rules
 from worker.network.shortcuts import SHORTCUTS, shortcuts
 from worker.network.state import Networks
@@ -61,6 +64,9 @@ class Kernel:
         """The links on the bridges, each with the name of its bridge; None if unknown."""
         self._numbers: Mapping[str, int] = {}
         """The interface number of each link that `_shortcuts` uses."""
+        self._queries = FilterTables(self._nftables)
+        self._names_link: int | None = None
+        """The interface number of NAMES_LINK at the last call of `connect_names`."""
         self._connections = Connections()
         self._backends: Mapping[str, frozenset[str]] = {}
         """For each network id: the addresses to which virtual IPs forward new connections."""
@@ -93,6 +99,25 @@ class Kernel:
             if short(network_id) in command or "route" in command
         }
 
+    def connect_names(self, networks: Networks) -> dict[str, str]:
+        """Send the DNS queries in `networks` to the relay. The result maps network ids to errors.
+
+        Change nothing while the relay's link is missing. A relay of version 0.2.0 has no link and needs no rules.
+        """
+        numbers = _link_numbers()
+        self._names_link = numbers.get(NAMES_LINK)
+        if self._names_link is not None:
+            try:
+                self._queries.apply([queries(networks, numbers)])
+            except FailedPrecondition as error:
+                reason = f"names do not resolve ({error.message}): run `modprobe nft_fwd_netdev`"
+                return dict.fromkeys(networks, reason)
+        return {}
+
+    def has_names_link(self) -> bool:
+        """Return whether the relay's link is the same as at the last call of `connect_names`."""
+        return _link_numbers().get(NAMES_LINK) == self._names_link
+
     def adapt_ports(self) -> None:
         """Configure new links on the bridges. Call this when the host's links have changed."""
         with self._shortened:
@@ -106,7 +131,7 @@ class Kernel:
                 self._networks = networks
             if self._ports is None:
                 self._ports = adapt_ports()
-            numbers = {name: number for number, name in socket.if_nameindex()}
+            numbers = _link_numbers()
             if any(numbers.get(name) != number for name, number in self._numbers.items()):
                 self._shortcuts.check()  # the kernel has removed the chains of removed links
             self._numbers = {name: numbers[name] for name in self._ports if name in numbers}
@@ -143,6 +168,7 @@ class Kernel:
         self._links.forget()
         self._own_links = {}
         self._filter.check()
+        self._queries.check()
         with self._shortened:
             self._ports = None
             self._shortcuts.check()
@@ -154,6 +180,8 @@ class Kernel:
         self._links.apply(EMPTY)
         self._filter.remove([TABLE, ATTEMPTS.name])
         self._shortcuts.remove()
+        with suppress(FailedPrecondition):  # the kernel does not support the table
+            self._queries.remove([QUERIES])
 
     def close(self) -> None:
         self._nftables.close()
@@ -177,6 +205,10 @@ def _explained(command: str, reason: str) -> str:
 
 def interfaces() -> set[str]:
     return {name for _, name in socket.if_nameindex()}
+
+
+def _link_numbers() -> dict[str, int]:
+    return {name: number for number, name in socket.if_nameindex()}
 
 
 def own_address(networks: Networks, node_id: str) -> str:

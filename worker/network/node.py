@@ -195,7 +195,7 @@ class NodeNetworks:
             log.warning("cannot configure the ports of bridges", reason=error.message)
         existing = interfaces()
         has_links = all({bridge_name(key), device_name(key)} <= existing for key in self._ready)
-        return has_links and self._kernel.has_addresses()
+        return has_links and self._kernel.has_names_link() and self._kernel.has_addresses()
 
     def _are_ready(self, network_ids: Iterable[str]) -> bool:
         """Return whether all these networks are set up.
@@ -239,6 +239,7 @@ class NodeNetworks:
         errors |= await asyncio.to_thread(self._kernel.apply, present)
         self._ready = present.keys() - errors.keys()
         errors |= await self._publish_names(present)
+        errors |= await asyncio.to_thread(self._kernel.connect_names, present)
         errors |= await self._connect_published_ports()
         self._changed.notify_all()
         found = [NetworkError(key, f"network {self._name(key)}: {reason}") for key, reason in sorted(errors.items())]

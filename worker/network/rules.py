@@ -15,6 +15,7 @@ from string import Template
 from core.filter_tables import Table
 from core.model.network import node_mac_address
 from worker.network.plan import BRIDGE_PREFIX, DEFAULT_PORT, bridge_name
+from worker.network.queries import QUERY
 from worker.network.shortcuts import CLIENT_PORTS
 from worker.network.state import KnownNetwork, Networks
 
@@ -66,6 +67,8 @@ _HOOKS = {
 # A container's packets can leave through the bridge on which they arrive. Drop the ICMP redirects that the
 # kernel then sends.
 _NO_REDIRECTS = f"icmp type redirect oifname {_BRIDGES} drop"
+# Untracked packets skip NAT. Otherwise, a container that publishes port 53 on the host would get all DNS queries.
+_UNTRACKED_QUERIES = f"{QUERY} iifname . ip daddr @own_addresses4 notrack"
 
 
 def _both(rule: str) -> Iterator[str]:
@@ -117,7 +120,7 @@ def rules(networks: Networks, node_id: str) -> Table:
         # Without `notrack`, the kernel would track each connection between containers twice.
         "from_nodes": (*_both("$ip saddr @nodes$n notrack accept"), *_from_others(networks)),
         "to_nodes": (*_both("$ip daddr @nodes$n notrack accept"),),
-        "receiving": (f"udp dport {{ {ports} }} jump from_nodes",) if ports else (),
+        "receiving": (f"udp dport {{ {ports} }} jump from_nodes", _UNTRACKED_QUERIES) if ports else (),
         "sending": (*((f"udp dport {{ {ports} }} jump to_nodes",) if ports else ()), _NO_REDIRECTS),
     }
     elements: dict[str, dict[str, str]] = {name: {} for name in _SETS}

@@ -31,7 +31,7 @@ class Clients:
         self._respond = respond
         self._capacity = SourceCapacity(MAX_CLIENTS, MAX_CLIENTS_PER_CONTAINER)
         self._clients: set[_Client] = set()
-        self._listener = Listener(loop, address, port, self._accept, self._capacity, early=True)
+        self._listener = Listener(loop, address, port, self._accept, self._capacity)
         try:
             self._listener.listen()
         except OSError:

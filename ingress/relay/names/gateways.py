@@ -1,15 +1,16 @@
 """Receives the DNS queries of containers on the gateway address of each network."""
 
 import errno
-import os
 import socket
 from collections.abc import Callable, Mapping
+from contextlib import nullcontext
 from functools import partial
+from ipaddress import ip_address
 
 from core.clock import SECOND
 from ingress.relay.loop import READ, Loop
 from ingress.relay.names.clients import Clients
-from ingress.relay.sockets import bind_early
+from ingress.relay.names.namespace import ServerNamespace
 
 BIND_RETRY = 1 * SECOND
 MAX_READS = 64
@@ -23,7 +24,7 @@ Respond = Callable[[bytes], None]
 
 
 class Gateways:
-    """The sockets of all networks.
+    """The sockets of all networks. They are in a ServerNamespace, except for loopback addresses, which no link reaches.
 
     `respond` is called for each query with the network's ID, the container's address, the query, whether it arrived
     over TCP, and a function that sends the answer. If a socket cannot be bound, it is tried again later. If a retry
@@ -43,6 +44,7 @@ class Gateways:
         self._respond = respond
         self._changed = changed
         self._gateways: dict[str, _Gateway] = {}
+        self._namespace = ServerNamespace()
         self._retrying = False
 
     def listen(self, addresses: Mapping[str, str]) -> None:
@@ -57,17 +59,20 @@ class Gateways:
 
     def close(self) -> None:
         self.listen({})
+        self._namespace.close()
 
     def _bind(self) -> None:
         errors = {}
         for network_id, gateway in self._gateways.items():
             try:
-                gateway.bind(self._port)
+                if not gateway.is_loopback:
+                    self._namespace.connect()
+                if not gateway.is_bound:
+                    with nullcontext() if gateway.is_loopback else self._namespace.entered():
+                        gateway.bind(self._port)
             except OSError as problem:
                 taken = problem.errno == errno.EADDRINUSE
-                cause = (
-                    "another program uses this port; stop that program" if taken else os.strerror(problem.errno or 0)
-                )
+                cause = "another program uses this port; stop that program" if taken else problem.strerror
                 errors[network_id] = (
                     f"containers cannot look up names at {gateway.address} port {self._port} of this node: {cause}"
                 )
@@ -89,10 +94,15 @@ class _Gateway:
 
     def __init__(self, loop: Loop, address: str, respond: Callable[[str, bytes, bool, Respond], None]) -> None:
         self.address = address
+        self.is_loopback = ip_address(address).is_loopback
         self._loop = loop
         self._respond = respond
         self._sock: socket.socket | None = None
         self._clients: Clients | None = None
+
+    @property
+    def is_bound(self) -> bool:
+        return self._sock is not None
 
     def bind(self, port: int) -> None:
         """Raises OSError if the port is in use."""
@@ -136,7 +146,6 @@ def _bound_socket(address: str, port: int) -> socket.socket:
     # SO_REUSEADDR is not set, because it would let two programs bind the same UDP port.
     sock = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
     try:
-        bind_early(sock)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER)
         sock.bind((address, port))
     except OSError:

@@ -46,7 +46,7 @@ def test_rules_apply_to_the_data_path_ports_of_all_networks() -> None:
     change = network(1)
     assert change.settings is not None
     found = rules(known(replace(change, settings=replace(change.settings, data_path_port=4790)), network(2)), HERE)
-    assert found.chains["receiving"] == ("udp dport { 4789, 4790 } jump from_nodes",)
+    assert found.chains["receiving"][:1] == ("udp dport { 4789, 4790 } jump from_nodes",)
     assert found.chains["sending"][0] == "udp dport { 4789, 4790 } jump to_nodes"
 
 

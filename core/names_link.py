@@ -1,0 +1,9 @@
+"""The veth link between a host and the network namespace of its DNS server.
+
+The relay creates the link, and the daemon's rules send the containers' queries through it.
+"""
+
+NAMES_LINK = "pyswarm-dns"
+"""The name of the host's end."""
+NAMES_MAC = "02:70:73:77:00:35"
+"""The MAC address of both ends."""

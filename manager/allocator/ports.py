@@ -1,11 +1,12 @@
 """Assigns published ports to services."""
 
-from collections import Counter, defaultdict, deque
+from collections import defaultdict, deque
 from collections.abc import Sequence
 from dataclasses import replace
 
 from core.errors import FailedPrecondition
-from core.model import PortConfig, Protocol, PublishMode
+from core.host_addresses import PortHolders
+from core.model import Binding, PortConfig, Protocol, PublishMode
 
 FIRST_AUTOMATIC = 30_000
 LAST_AUTOMATIC = 32_767
@@ -14,27 +15,22 @@ Key = tuple[Protocol, int]
 
 
 class PortTable:
-    """An ingress port belongs to one service. Several services can publish the same port in host mode."""
+    """An ingress port belongs to one service on each host address. Services can share a port in host mode."""
 
     def __init__(self) -> None:
         self._ports: dict[str, Sequence[PortConfig]] = {}
-        self._ingress: dict[Key, str] = {}
-        self._host: Counter[Key] = Counter()
+        self._holders = {mode: PortHolders[str]() for mode in PublishMode}
         self._next: dict[Protocol, int] = {}
 
     def restore(self, service_id: str, ports: Sequence[PortConfig]) -> None:
         """Record ports that were allocated earlier, except ports that another service holds."""
-        self._hold(service_id, [port for port in ports if self._holder(port) in (None, service_id)])
+        self._hold(service_id, [port for port in ports if not self._other_holder(port, service_id)])
 
     def release(self, service_id: str) -> bool:
         """Release the service's ports. Return whether it held any."""
         ports = self._ports.pop(service_id, ())
         for port in ports:
-            key = (port.protocol, port.published_port)
-            if port.publish_mode is PublishMode.INGRESS:
-                del self._ingress[key]
-            else:
-                self._host[key] -= 1
+            self._holders[port.publish_mode].remove(port.binding, service_id)
         return bool(ports)
 
     def allocate(self, service_id: str, wanted: Sequence[PortConfig]) -> tuple[PortConfig, ...]:
@@ -65,17 +61,16 @@ class PortTable:
 
     def _check(self, service_id: str, ports: Sequence[PortConfig]) -> None:
         for port in ports:
-            holder = self._holder(port)
-            if holder not in (None, service_id):
+            if holder := self._other_holder(port, service_id):
                 raise FailedPrecondition(
-                    f"port {port.published_port}/{port.protocol.name.lower()} is used by service {holder}: "
+                    f"port {port.binding} is used by service {holder}: "
                     "publish another port, or remove the port from that service"
                 )
 
-    def _holder(self, port: PortConfig) -> str | None:
+    def _other_holder(self, port: PortConfig, service_id: str) -> str | None:
         if port.publish_mode is not PublishMode.INGRESS:
             return None
-        return self._ingress.get((port.protocol, port.published_port))
+        return next((item for item in self._holders[PublishMode.INGRESS].of(port.binding) if item != service_id), None)
 
     def _pick(self, protocol: Protocol, taken: set[Key]) -> int:
         """Return the next free number. A released number is not reused at once."""
@@ -83,8 +78,8 @@ class PortTable:
         begin = self._next.get(protocol, FIRST_AUTOMATIC) - FIRST_AUTOMATIC
         for offset in range(count):
             number = FIRST_AUTOMATIC + (begin + offset) % count
-            key = (protocol, number)
-            if key not in self._ingress and key not in taken and not self._host[key]:
+            is_free = all(holders.is_free(Binding(protocol, number)) for holders in self._holders.values())
+            if is_free and (protocol, number) not in taken:
                 self._next[protocol] = number + 1
                 return number
         raise FailedPrecondition(
@@ -95,11 +90,7 @@ class PortTable:
     def _hold(self, service_id: str, ports: Sequence[PortConfig]) -> None:
         self._ports[service_id] = ports
         for port in ports:
-            key = (port.protocol, port.published_port)
-            if port.publish_mode is PublishMode.INGRESS:
-                self._ingress[key] = service_id
-            else:
-                self._host[key] += 1
+            self._holders[port.publish_mode].add(port.binding, service_id)
 
 
 def _is_automatic(port: PortConfig) -> bool:

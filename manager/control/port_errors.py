@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from core.model import Node, NodeState, Service
-from manager.control.services import ingress_ports
+from manager.control.services import ingress_bindings
 from manager.store import Commit, EventKind, Store
 
 
@@ -24,12 +24,12 @@ class PortErrors:
         """Return `service` with an `error` that also names the nodes that cannot serve its ports."""
         if not self._nodes:
             return service
-        own = ingress_ports(service)
+        own = ingress_bindings(service)
         errors = [
             f"node {node.description.hostname if node.description else node.id}: {error.message}"
             for node in self._nodes.values()
             for error in node.port_errors
-            if (error.protocol, error.published_port) in own
+            if error.binding in own
         ]
         return replace(service, error="; ".join(filter(None, (service.error, *errors)))) if errors else service
 

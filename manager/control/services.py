@@ -4,7 +4,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, OutOfSequence
+from core.host_addresses import PortHolders, with_address
 from core.model import (
+    Binding,
     JobStatus,
     PortConfig,
     Protocol,
@@ -129,6 +131,11 @@ def ingress_ports(service: Service) -> set[tuple[Protocol, int]]:
     return {(port.protocol, port.published_port) for port in ports if port.publish_mode is PublishMode.INGRESS}
 
 
+def ingress_bindings(service: Service) -> set[Binding]:
+    """Return the ports that the service publishes on every node."""
+    return {port.binding for port in service.endpoint.ports if port.publish_mode is PublishMode.INGRESS}
+
+
 def _at_version(tx: Transaction, service_id: str, version: int) -> Service:
     service = tx.service(service_id)
     if service is None:
@@ -164,25 +171,23 @@ def _check_ports(view: View, service_id: str, spec: ServiceSpec) -> None:
 
     Several services may publish the same port in host mode: the scheduler places their tasks on different nodes.
     """
-    wanted = {
-        (port.protocol, port.published_port): port
-        for port in (spec.endpoint.ports if spec.endpoint else ())
-        if port.published_port
-    }
-    if not wanted:
+    ports = [port for port in (spec.endpoint.ports if spec.endpoint else ()) if port.published_port]
+    if not ports:
         return
+    wanted = PortHolders[PublishMode]()
+    for port in ports:
+        wanted.add(port.binding, port.publish_mode)
     for number in _own_ports(view):
-        if (Protocol.TCP, number) in wanted:
+        if not wanted.is_free(Binding(Protocol.TCP, number)):
             raise InvalidArgument(f"port '{number}' is used by pyswarm itself: publish another port")
     for other in view.services():
         if other.id == service_id:
             continue
         for held in _ports_of(other):
-            port = wanted.get((held.protocol, held.published_port))
-            if port is not None and PublishMode.INGRESS in (port.publish_mode, held.publish_mode):
+            if any(PublishMode.INGRESS in (mode, held.publish_mode) for mode in wanted.of(held.binding)):
                 kind = "an ingress port" if held.publish_mode is PublishMode.INGRESS else "a host-published port"
                 raise InvalidArgument(
-                    f"port '{held.published_port}' is already in use by service "
+                    f"port '{with_address(held.host_ip, held.published_port)}' is already in use by service "
                     f"'{other.spec.name}' ({other.id}) as {kind}"
                 )
 

@@ -84,9 +84,8 @@ def on_networks(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
 
 def on_host_ports(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
     for port in wanted.host_ports:
-        if port in node.host_ports:
-            protocol, number = port
-            yield f"its port {number}/{protocol.name.lower()} is used by task {node.host_ports[port]}"
+        if task_id := next(node.host_ports.of(port), ""):
+            yield f"its port {port} is used by task {task_id}"
 
 
 def on_max_replicas(wanted: Requirements, node: NodeInfo) -> Iterator[str]:

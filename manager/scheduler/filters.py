@@ -137,7 +137,7 @@ FILTERS = (
     Filter(
         name="host ports",
         concerns=lambda wanted: bool(wanted.host_ports),
-        accepts=lambda wanted, node: node.host_ports.keys().isdisjoint(wanted.host_ports),
+        accepts=lambda wanted, node: all(map(node.host_ports.is_free, wanted.host_ports)),
         objection="host-mode port already in use on {nodes}",
         advise=advice.on_host_ports,
         follows_load=True,

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from core.host_addresses import PortHolders
 from core.levels import FIRST
 from core.model import (
     Availability,
@@ -12,7 +13,6 @@ from core.model import (
     NodeDescription,
     NodeState,
     Platform,
-    Protocol,
     Resources,
 )
 from manager.scheduler.requirements import Requirements, normal_platform, units
@@ -55,7 +55,8 @@ class NodeInfo:
         self.claims: dict[str, Claim] = {}
         self.load = 0
         """The number of tasks that are not being stopped."""
-        self.host_ports: dict[tuple[Protocol, int], str] = {}
+        self.host_ports = PortHolders[str]()
+        """The holders are task ids."""
         self.nano_cpus = 0
         """Free CPU time; negative if the node now has less than its tasks reserve."""
         self.memory_bytes = 0
@@ -89,7 +90,7 @@ class NodeInfo:
         self.claims[task_id] = claim
         self._take(claim)
         for port in claim.requirements.host_ports:
-            self.host_ports.setdefault(port, task_id)
+            self.host_ports.add(port, task_id)
 
     def release(self, task_id: str) -> Claim:
         claim = self.claims.pop(task_id)
@@ -99,8 +100,7 @@ class NodeInfo:
         for kind, number in _numbers(claim.generic):
             self.generic[kind] += number
         for port in held.host_ports:
-            if self.host_ports.get(port) == task_id:
-                del self.host_ports[port]
+            self.host_ports.remove(port, task_id)
         return claim
 
     def tasks_of(self, service_id: str) -> int:

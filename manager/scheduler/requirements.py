@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from core.levels import FIRST
 from core.model import (
+    Binding,
     GenericResource,
     Mount,
     MountType,
@@ -49,7 +50,7 @@ class Requirements(NamedTuple):
     constraints: tuple[Constraint, ...] = ()
     platforms: tuple[Platform, ...] = ()
     """The node must match one of these platforms. If empty, any platform matches."""
-    host_ports: tuple[tuple[Protocol, int], ...] = ()
+    host_ports: tuple[Binding, ...] = ()
     max_replicas: int = 0
     """The maximum number of tasks of `service_id` on a node; 0 for no limit."""
     service_id: str = ""
@@ -147,12 +148,8 @@ def _volume_driver(mount: Mount) -> str:
     return mount.volume.driver
 
 
-def _host_ports(task: Task) -> tuple[tuple[Protocol, int], ...]:
-    return tuple(
-        (port.protocol, port.published_port)
-        for port in task.ports
-        if port.publish_mode is PublishMode.HOST and port.published_port
-    )
+def _host_ports(task: Task) -> tuple[Binding, ...]:
+    return tuple(port.binding for port in task.ports if port.publish_mode is PublishMode.HOST and port.published_port)
 
 
 class RequirementsCache:

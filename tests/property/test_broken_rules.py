@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from core.host_addresses import PortHolders
 from core.model import NodeState, ServiceSpec, TaskState, UpdateOrder, UpdateState, VolumeJobKind
 from core.volumes import Policy
 from manager.allocator.ports import PortTable
@@ -90,7 +91,8 @@ def ignored_reservations(patch: pytest.MonkeyPatch) -> None:
 
 
 def shared_host_ports(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(NodeInfo, "host_ports", property(lambda self: {}, _ignored))
+    patch.setattr(NodeInfo, "host_ports", property(lambda self: PortHolders(), _ignored))
+    patch.setattr(PortHolders, "remove", lambda *_: None)
 
 
 def shared_named_resource(patch: pytest.MonkeyPatch) -> None:

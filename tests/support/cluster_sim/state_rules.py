@@ -4,7 +4,8 @@ A slot is the number of a replica or, in a global service, the ID of a node. A t
 it replaces.
 """
 
-from collections import Counter, defaultdict
+from collections import defaultdict
+from itertools import combinations
 
 from core.model import (
     Availability,
@@ -119,13 +120,16 @@ class StateRules:
                 assert len(live) <= most, f"slot {slot} of {service.id} has {len(live)} live tasks"
 
     def ports_are_unique(self) -> None:
-        held = Counter(
-            (port.protocol, port.published_port)
+        held = [
+            port.binding
             for service in self._cluster.store.services()
             for port in service.endpoint.ports
             if port.publish_mode is PublishMode.INGRESS
-        )
-        assert all(count == 1 for count in held.values()), f"two services publish the same port: {held}"
+        ]
+        for one, other in combinations(held, 2):
+            addresses = {one.host_ip, other.host_ip}
+            is_apart = addresses in ({"127.0.0.1", "::1"}, {"127.0.0.1", "::"})
+            assert one[:2] != other[:2] or is_apart, f"two services publish the same port: {one} and {other}"
 
     def references_are_valid(self) -> None:
         """Check that all secrets and configs of services exist."""

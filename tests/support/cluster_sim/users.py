@@ -55,6 +55,7 @@ SMALL_SIZE = 12
 """The largest number of tasks for which a small network has enough addresses, if only one service uses it."""
 ZONES = ("a", "b")
 INGRESS_PORTS = (0, 8080, 8081)
+HOST_ADDRESSES = ("", "", "", "127.0.0.1", "::1", "::")
 HOST_PORT = 9090
 GENERIC = ("gpu", "ssd")
 REFUSALS = (
@@ -298,7 +299,9 @@ class Users:
         rng = self._rng
         kind = rng.random()
         if kind < 0.35:
-            return EndpointSpec(ports=(PortConfig(target_port=80, published_port=rng.choice(INGRESS_PORTS)),))
+            address = HOST_ADDRESSES[int(kind * 1000) % len(HOST_ADDRESSES)]
+            port = PortConfig(target_port=80, published_port=rng.choice(INGRESS_PORTS), host_ip=address)
+            return EndpointSpec(ports=(port,))
         if kind < 0.45:
             port = PortConfig(target_port=80, published_port=HOST_PORT, publish_mode=PublishMode.HOST)
             return EndpointSpec(ports=(port,))

@@ -5,7 +5,7 @@ The ids in the test names refer to docs/swarm-behaviour.md.
 
 from dataclasses import replace
 
-from core.model import NodeState, TaskState
+from core.model import Binding, NodeState, Protocol, TaskState
 from manager.scheduler.nodes import MAX_POOLS, Nodes
 from manager.scheduler.requirements import Requirements, RequirementsCache
 from tests.support.scheduling import waiting_task
@@ -34,12 +34,12 @@ def test_SCH_23_resources_of_a_task_are_released_exactly_once():
     for _ in range(2):
         nodes.observe(task)
     assert (info.nano_cpus, info.memory_bytes, info.load) == (before[0] - 10**9, before[1] - (1 << 30), 1)
-    assert list(info.host_ports.values()) == ["t"]
+    assert list(info.host_ports.of(Binding(Protocol.TCP, 80))) == ["t"]
     for _ in range(2):
         nodes.observe(replace(task, status=replace(task.status, state=TaskState.FAILED)))
         nodes.forget(task)
     assert (info.nano_cpus, info.memory_bytes, info.load) == before
-    assert info.host_ports == {}
+    assert info.host_ports.is_free(Binding(Protocol.TCP, 80))
     assert nodes.copies("a") == {}
 
 
@@ -50,7 +50,7 @@ def test_SCH_23_host_port_stays_with_the_first_of_two_tasks():
     nodes.observe(first)
     nodes.observe(second)
     nodes.forget(second)
-    assert list(info.host_ports.values()) == ["first"]
+    assert list(info.host_ports.of(Binding(Protocol.TCP, 80))) == ["first"]
 
 
 def test_changed_node_keeps_the_reservations_of_its_tasks():

@@ -3,6 +3,7 @@
 import logging
 import sys
 import threading
+from collections.abc import Callable
 from types import TracebackType
 from typing import Literal
 
@@ -11,6 +12,9 @@ import structlog
 from core.text import printable
 
 Format = Literal["human", "json"]
+
+exception_listeners: set[Callable[[str, str, BaseException], None]] = set()
+"""Called with the package, the event and the exception of each event that has one, in the thread that logs it."""
 
 
 def configure(format: Format = "human", level: str = "info") -> None:
@@ -30,6 +34,7 @@ def configure(format: Format = "human", level: str = "info") -> None:
             structlog.contextvars.merge_contextvars,
             structlog.processors.add_log_level,
             timestamp,
+            _call_listeners,
             structlog.processors.format_exc_info,
             *renderers,
         ],
@@ -46,6 +51,15 @@ def logger(package: str) -> structlog.typing.FilteringBoundLogger:
     """Return a logger that adds the name of the package to each event, under the key `room`."""
     bound: structlog.typing.FilteringBoundLogger = structlog.get_logger(room=package)
     return bound
+
+
+def _call_listeners(_: object, __: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:
+    info = event.get("exc_info")
+    error = sys.exception() if info is True else info[1] if isinstance(info, tuple) else info
+    if isinstance(error, BaseException):
+        for listener in tuple(exception_listeners):
+            listener(event.get("room", ""), event["event"], error)
+    return event
 
 
 def _escape_control_characters(_: object, __: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:

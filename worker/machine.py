@@ -95,6 +95,11 @@ def failed(status: TaskStatus, reason: str, observed: Observed, now: int) -> Tas
     )
 
 
+def delayed(status: TaskStatus, reason: str, now: int) -> TaskStatus:
+    """Return the status with the reason why the task cannot start yet. The next step that succeeds clears it."""
+    return dataclasses.replace(status, timestamp=now, err=reason)
+
+
 def withdrawn(status: TaskStatus, reason: str, now: int) -> TaskStatus:
     """Return the status without the container's address, so that no node sends new connections to an unhealthy task."""
     container = status.container and dataclasses.replace(status.container, address="")

@@ -125,7 +125,7 @@ class TaskManager:
             if step.call is not None:
                 await self._call(step.call)
         except TemporaryError as error:
-            log.warning("temporary error; retrying", task=self.task.id, call=step.call, error=str(error))
+            self._report_delay(step, str(error))
             await asyncio.sleep(RETRY_DELAY)
             return
         except TaskError as error:
@@ -136,6 +136,13 @@ class TaskManager:
             self._set_status(machine.failed(self.status, reason, self.controller.observed, self._clock.now()))
         else:
             self._set_status(machine.succeeded(self.status, step, self.controller.observed, self._clock.now()))
+
+    def _report_delay(self, step: machine.Step, reason: str) -> None:
+        """Log a temporary error. If it keeps the task from starting, also show it in the task's status."""
+        if reason != self.status.err:
+            log.warning("temporary error; retrying", task=self.task.id, call=step.call, error=reason)
+            if step.call in (machine.Call.PREPARE, machine.Call.START):
+                self._set_status(machine.delayed(self.status, reason, self._clock.now()))
 
     async def _call(self, call: machine.Call) -> None:
         try:

@@ -9,9 +9,11 @@ import asyncio
 from collections.abc import AsyncIterable, Awaitable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
+from itertools import count
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
+from core.faults import describe, keep_running
 from core.late_imports import import_late
 from core.logs import logger
 from core.model import Role
@@ -34,6 +36,7 @@ from pyswarm.node.attachments import NodeAttachments
 from pyswarm.node.config import DaemonConfig
 from pyswarm.node.engine import engine_info
 from pyswarm.node.entering import join_cluster
+from pyswarm.node.failed_start import report_failed_start
 from pyswarm.node.keychain import load_keychain
 from pyswarm.node.leaving import leave_warning, take_down, wipe_state
 from pyswarm.node.member import Member
@@ -48,6 +51,8 @@ if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
     from manager.streams import Streams
 
 _RESUME_RETRY = 5.0
+_QUIET_ATTEMPTS = 3
+"""The number of failed starts that are not reported to the managers. A report makes them replace the node's tasks."""
 _ADDRESS_SECONDS = 5.0
 """Seconds between checks of the machine's addresses. A new address is used after two checks in a row have found it."""
 _STARTING = "the manager is starting; try again in a moment"
@@ -101,7 +106,8 @@ class LocalNodeApi:
         Retry after failures, until the node leaves its cluster. On a locked manager, return at once: `unlock` starts
         the Member later.
         """
-        while True:
+        reported = ""
+        for attempt in count():
             async with self._change_lock:
                 try:
                     await self._resume()
@@ -112,11 +118,15 @@ class LocalNodeApi:
                         log.warning("this manager is locked", advice=error.message)
                     self._locked = True
                     return
-                except (PyswarmError, OSError) as error:
-                    reason = str(error) or repr(error)
+                except Exception as error:
+                    reason = describe(error)
                     if reason != self._error:
-                        log.error("the node cannot rejoin its cluster yet; retrying", reason=reason)
+                        bug = None if isinstance(error, PyswarmError | OSError) else error
+                        log.error("the node cannot rejoin its cluster yet; retrying", reason=reason, exc_info=bug)
                     self._error = reason
+                is_due = attempt >= _QUIET_ATTEMPTS and reason != reported
+                if is_due and await report_failed_start(self._state, self._unlock_key, reason):
+                    reported = reason
             await asyncio.sleep(_RESUME_RETRY)
 
     async def _resume(self) -> None:
@@ -138,6 +148,9 @@ class LocalNodeApi:
 
         Containers and published ports are not affected.
         """
+        await keep_running("the check of the node's address", self._follow_address)
+
+    async def _follow_address(self) -> None:
         seen: HostPort | None = None
         while True:
             await asyncio.sleep(_ADDRESS_SECONDS)
@@ -273,8 +286,8 @@ class LocalNodeApi:
                 await self._resume()
             except Locked as error:
                 raise InvalidArgument(f"swarm could not be unlocked: invalid key provided: {error.message}") from None
-            except (PyswarmError, OSError) as error:
-                self._error = str(error) or repr(error)
+            except Exception as error:
+                self._error = describe(error)
                 self._resuming = asyncio.create_task(self.resume())
                 raise
             log.info("this manager is unlocked")
@@ -347,7 +360,7 @@ class LocalNodeApi:
             await self._start(member, member.enter())
         except Exception as error:
             if was_running and self._member is None:
-                self._error = str(error) or repr(error)  # not empty, so `_check_in_no_cluster` refuses a join
+                self._error = describe(error)  # not empty, so `_check_in_no_cluster` refuses a join
                 self._resuming = asyncio.create_task(self.resume())
             if isinstance(error, OSError):
                 raise self._disk_failed(error) from error

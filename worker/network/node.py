@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Container, Iterable
 from contextlib import suppress
 
 from core.errors import PyswarmError
+from core.faults import describe
 from core.logs import logger
 from core.model import Names, NetworkAck, NetworkError, NetworkUpdate, Task
 from core.model.ingress import IngressNetwork
@@ -76,7 +77,7 @@ class NodeNetworks:
         self._on_ingress = on_ingress
         self._networks = load(database)
         kernel.restore(self._networks)
-        self.problems = kernel.problems(self._networks)
+        self.problems = self._find_problems()
         self._created: set[str] = set()
         """Ids of the networks that the engine has."""
         self._ready: set[str] = set()
@@ -145,12 +146,12 @@ class NodeNetworks:
             self._ack = await self._set_up(update.version)
             if not self._updated.is_set():
                 # Some problems concern the link to the other nodes. The first update shows which link this is.
-                self.problems = await asyncio.to_thread(self._kernel.problems, known)
+                self.problems = await asyncio.to_thread(self._find_problems)
                 self._updated.set()
             return self._ack
 
     async def attachments(self, task: Task) -> tuple[Attachment, ...]:
-        """Return how to connect the task's container. Raises TaskError if one of its networks cannot be set up."""
+        """Return how to connect the task's container. Raises the errors of `_are_ready`."""
         by_network: dict[str, list[str]] = {}
         for item in task.addresses:
             by_network.setdefault(item.network_id, []).append(item.address.partition("/")[0])
@@ -187,6 +188,13 @@ class NodeNetworks:
         """Remove all networks from this host. Call this when their containers have been removed."""
         await _remove(self._kernel, self._engine)
 
+    def _find_problems(self) -> tuple[str, ...]:
+        try:
+            return self._kernel.problems(self._networks)
+        except Exception:  # the networks can work without this advice
+            log.exception("cannot check the host's settings for networks")
+            return ()
+
     def _adapt_ports(self) -> bool:
         """Configure new links on the bridges. Return whether all links and IPv6 addresses of the networks exist."""
         try:
@@ -200,15 +208,19 @@ class NodeNetworks:
     def _are_ready(self, network_ids: Iterable[str]) -> bool:
         """Return whether all these networks are set up.
 
-        Raises TaskError if a network cannot be set up on this host. The ingress network is optional, because the relay
-        forwards published ports without it.
+        Raises TaskError if this host cannot have a network, and TemporaryError if a set-up has failed and is retried.
+        The host may refuse the ingress network, because the relay forwards published ports without it.
         """
         refused = self._refused.keys() & network_ids
         for network_id in refused:
             if not self._networks[network_id].settings.ingress:
                 reason = self._refused[network_id]
                 raise TaskError(f"this node cannot set up network {self._name(network_id)}: {reason}")
-        return self._ready.issuperset(set(network_ids) - refused)
+        missing = set(network_ids) - refused - self._ready
+        for error in self._ack.errors:
+            if error.network_id in missing:
+                raise TemporaryError(f"this node cannot set up {error.message}")
+        return not missing
 
     def _name(self, network_id: str) -> str:
         known = self._networks.get(network_id)
@@ -221,13 +233,27 @@ class NodeNetworks:
             self._created.clear()
             before = self._ack
             self._ack = await self._set_up(before.version)
-            self.problems = await asyncio.to_thread(self._kernel.problems, self._networks)
+            self.problems = await asyncio.to_thread(self._find_problems)
             self._host_features = await asyncio.to_thread(features)
         if self._ack != before:
             self._on_errors(self._ack.errors)
 
     async def _set_up(self, version: int) -> NetworkAck:
         """Make the host's state equal to `_networks`. Call this with `_changed` locked."""
+        try:
+            errors = await self._change_host()
+        except Exception as failure:
+            log.exception("cannot set up the networks; retrying")
+            errors, self._ready = dict.fromkeys(self._networks, describe(failure)), set()
+        self._changed.notify_all()
+        found = [NetworkError(key, f"network {self._name(key)}: {reason}") for key, reason in sorted(errors.items())]
+        for error in found:
+            if error not in self._ack.errors:
+                log.warning("cannot set up a network", reason=error.message)
+        return NetworkAck(version, tuple(found))
+
+    async def _change_host(self) -> dict[str, str]:
+        """Create and remove networks. The result maps network ids to errors."""
         if self._has_leftovers or self._created - self._networks.keys():
             # Remove old networks before new ones are created, because a new network can have the subnet of an old one.
             await self._remove_networks()
@@ -241,12 +267,7 @@ class NodeNetworks:
         errors |= await self._publish_names(present)
         errors |= await asyncio.to_thread(self._kernel.connect_names, present)
         errors |= await self._connect_published_ports()
-        self._changed.notify_all()
-        found = [NetworkError(key, f"network {self._name(key)}: {reason}") for key, reason in sorted(errors.items())]
-        for error in found:
-            if error not in self._ack.errors:
-                log.warning("cannot set up a network", reason=error.message)
-        return NetworkAck(version, tuple(found))
+        return errors
 
     async def _create_networks(self) -> dict[str, str]:
         """Create the engine's missing networks. The result maps network ids to errors."""

@@ -75,7 +75,7 @@ async def test_AGT_02_failed_task_has_the_error_in_its_status(script, state, err
     assert (status.container.exit_code if status.container else 0) == script.exit_code
 
 
-async def test_AGT_02_step_with_a_temporary_error_is_retried():
+async def test_AGT_02_step_with_a_temporary_error_is_retried_and_shows_the_error_once():
     executor = FakeExecutor()
     executor.set_down("the engine restarts")
     watched = Watched(make_task(), executor)
@@ -83,7 +83,8 @@ async def test_AGT_02_step_with_a_temporary_error_is_retried():
     begin = loop.time()
     loop.call_later(1.5, executor.set_down, "")
     await watched.until(S.RUNNING)
-    assert watched.states == [S.ACCEPTED, S.PREPARING, S.READY, S.STARTING, S.RUNNING]
+    assert watched.states == [S.ACCEPTED, S.PREPARING, S.PREPARING, S.READY, S.STARTING, S.RUNNING]
+    assert [status.err for status in watched.statuses] == ["", "", "the engine restarts", "", "", ""]
     assert loop.time() - begin == pytest.approx(2 * RETRY_DELAY, abs=0.5)
 
 

@@ -1,0 +1,76 @@
+"""Unexpected exceptions in the daemon's background work, as messages for the user."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+from random import Random
+
+from core.backoff import Backoff
+from core.errors import PyswarmError
+from core.logs import exception_listeners, logger
+from core.text import printable
+
+SHOWN_SECONDS = 300.0
+"""A fault is shown for this long after it last occurred."""
+_MOST_SHOWN = 5
+_MAX_TEXT = 200
+_LONGEST_PAUSE = 60.0
+_BACKGROUND = ("node", "worker", "ingress", "manager", "raft")
+"""The loggers of background work. The caller of a failed API request gets the error in the response."""
+_FAILED_TASK = "Task exception was never retrieved"
+
+log = logger("node")
+
+
+def describe(error: BaseException) -> str:
+    """Return the exception as one short line. `repr` is not used, because it can contain processed data."""
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    if isinstance(error, PyswarmError | OSError) and str(error):
+        return str(error)
+    return printable(f"internal error ({type(error).__name__}: {error}".removesuffix(": ")[:_MAX_TEXT]) + ")"
+
+
+async def keep_running(name: str, run: Callable[[], Awaitable[None]]) -> None:
+    """Call `run` until it returns. After an exception, log it and call `run` again, with backoff."""
+    backoff = Backoff(Random(), first=1.0, limit=_LONGEST_PAUSE)
+    while True:
+        try:
+            return await run()
+        except Exception:
+            log.exception(f"{name} failed; restarting it")
+        await asyncio.sleep(backoff.next())
+
+
+class Faults:
+    """Collects the exceptions that background work logs between `start` and `stop`."""
+
+    def __init__(self, now: Callable[[], float] = time.monotonic) -> None:
+        self._now = now
+        self._found: dict[str, tuple[str, float]] = {}
+        """For each log event: its message, and the time at which the message expires."""
+
+    def start(self) -> None:
+        exception_listeners.add(self.record)
+
+    def stop(self) -> None:
+        exception_listeners.discard(self.record)
+
+    @property
+    def messages(self) -> tuple[str, ...]:
+        found = sorted(self._found.copy().values())  # other threads log too
+        return tuple(message for message, end in found if end > self._now())[:_MOST_SHOWN]
+
+    def record(self, package: str, event: str, error: BaseException) -> None:
+        """Record a logged exception.
+
+        While an event repeats, its first message stays, because the node registers again after each change.
+        """
+        if event.startswith(_FAILED_TASK):
+            event = "a background task failed"
+        elif not package.startswith(_BACKGROUND):
+            return
+        message, end = self._found.get(event, ("", 0.0))
+        if end <= self._now():
+            message = f"{event}: {describe(error)[: _MAX_TEXT + 1]}; see the daemon's log"
+        self._found[event] = message, self._now() + SHOWN_SECONDS

@@ -4,3 +4,5 @@ MAX_DATA = {"secret": 500 << 10, "config": 1000 << 10}
 """The data of a secret or config must be smaller than this number of bytes."""
 MAX_FAILURES = 5
 """A node counts as faulty for a service after this number of recent failures of the service's tasks."""
+SITE_PREFIX = 16
+"""The prefix length of a site's or cloud network's IPv4 range. Larger routes are summaries that are mostly unused."""

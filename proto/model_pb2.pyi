@@ -1611,6 +1611,8 @@ class NodeDescription(_message.Message):
     HOST_SUBNETS_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     VOLUME_FEATURES_FIELD_NUMBER: _builtins.int
+    HOST_ROUTES_FIELD_NUMBER: _builtins.int
+    DAEMON_ERRORS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_version: _builtins.str
     engine_error: _builtins.str
@@ -1636,6 +1638,10 @@ class NodeDescription(_message.Message):
     def host_subnets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def volume_features(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def host_routes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def daemon_errors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -1655,10 +1661,12 @@ class NodeDescription(_message.Message):
         host_subnets: _abc.Iterable[_builtins.str] | None = ...,
         version: _builtins.str = ...,
         volume_features: _abc.Iterable[_builtins.str] | None = ...,
+        host_routes: _abc.Iterable[_builtins.str] | None = ...,
+        daemon_errors: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "data_path_addr", b"data_path_addr", "engine_error", b"engine_error", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "platform", b"platform", "plugins", b"plugins", "resources", b"resources", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "engine_error", b"engine_error", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "platform", b"platform", "plugins", b"plugins", "resources", b"resources", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

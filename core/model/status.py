@@ -46,6 +46,10 @@ class NodeDescription:
     """The node's version of pyswarm; empty before 0.3.0."""
     volume_features: tuple[str, ...] = ()
     """What the node can do with volumes (see `core.volumes.HOMES`)."""
+    host_routes: tuple[str, ...] = ()
+    """Other subnets to which the node's host has routes. The cluster's networks avoid them if they can."""
+    daemon_errors: tuple[str, ...] = ()
+    """Failures of the daemon's background work."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,6 @@
 """The allocator: assigns ports and addresses, and then moves tasks from NEW to PENDING."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from core.errors import FailedPrecondition
@@ -16,13 +16,16 @@ from core.model import (
     PortConfig,
     PublishMode,
     Service,
+    StoreObject,
     Task,
     TaskSpec,
     TaskState,
     TaskStatus,
 )
+from manager.allocator.hosts import conflicts
 from manager.allocator.networks import NetworkTable
 from manager.allocator.ports import PortTable
+from manager.ingress_network import successor_of
 from manager.orchestrator.ordered import waits_for_slot
 from manager.store import Event, EventKind, Transaction, View
 from manager.tasks import is_dead, is_wanted
@@ -66,6 +69,8 @@ class Allocator:
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
             self._observe(event)
+            if isinstance(event.object, Node) and _has_new_addresses(event.object, event.old):
+                self._replace_ingress(tx, event.object)
         begin, checks = tx.mark, 0
         while self._networks or self._services or self._tasks or self._containers or self._released:
             if tx.mark - begin >= MAX_WRITES or checks >= MAX_CHECKS:
@@ -172,7 +177,7 @@ class Allocator:
         network = tx.network(network_id)
         if network is None or network.subnets or network.removed:
             return
-        allocated = self._addresses.allocate_network(network, tx.cluster or Cluster(), _used_by_hosts(tx))
+        allocated = self._addresses.allocate_network(network, tx.cluster or Cluster(), tx.nodes())
         if allocated != network:
             tx.update(allocated)
         if not allocated.subnets:
@@ -182,6 +187,22 @@ class Allocator:
         if network.spec.ingress:
             self._ingress = network_id
             self._services.extend(service.id for service in tx.services() if _has_ingress_port(service.endpoint.ports))
+
+    def _replace_ingress(self, tx: Transaction, node: Node) -> None:
+        """Replace an unused ingress network whose automatic subnet has addresses that the node's host needs.
+
+        `init` creates this network before the other nodes are known. The new network has a new id, so that nodes of
+        all versions build it from scratch.
+        """
+        old = tx.network(self._ingress)
+        if old is None or old.removed or self._addresses.is_used(old.id) or not conflicts(old, node):
+            return
+        new = self._addresses.allocate_network(successor_of(old), tx.cluster or Cluster(), tx.nodes())
+        if new.subnets:
+            tx.delete(Network, old.id)
+            self._forget_network(old)
+            tx.create(new)
+            self._ingress = new.id
 
     def _use_released(self, tx: Transaction, network_id: str) -> None:
         """Delete the network if a user has removed it and nothing uses it.
@@ -314,6 +335,10 @@ class Allocator:
             tx.update(updated)
 
 
+def _has_new_addresses(node: Node, old: StoreObject | None) -> bool:
+    return not isinstance(old, Node) or (old.status.addr, old.description) != (node.status.addr, node.description)
+
+
 def _name_of(view: View, network_id: str) -> str:
     network = view.network(network_id)
     return f"network {network.spec.name if network is not None else network_id}"
@@ -329,14 +354,6 @@ def _has_ingress_port(ports: Iterable[PortConfig]) -> bool:
 
 def _is_referenced(view: View, network_id: str) -> bool:
     return any(network_id in _networks_of(service.spec.task) for service in view.services())
-
-
-def _used_by_hosts(view: View) -> Iterator[str]:
-    for node in view.nodes():
-        yield node.status.addr
-        if node.description is not None:
-            yield node.description.data_path_addr
-            yield from node.description.host_subnets
 
 
 def _describe_shortage(network: Network | None, network_id: str) -> str:

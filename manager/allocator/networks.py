@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from core.errors import FailedPrecondition
-from core.model import Cluster, Network, NetworkAddress
+from core.model import Cluster, Network, NetworkAddress, Node
 from manager.allocator.addresses import AddressPool
 from manager.allocator.subnets import SubnetTable
 
@@ -29,13 +29,13 @@ class NetworkTable:
         self._subnets.restore(network)
         self._add(network)
 
-    def allocate_network(self, network: Network, cluster: Cluster, used_by_hosts: Iterable[str]) -> Network:
+    def allocate_network(self, network: Network, cluster: Cluster, nodes: Iterable[Node]) -> Network:
         """Return the network with subnets and a VXLAN identifier.
 
         If a subnet is not available, the returned network has an `error` instead.
         """
         try:
-            subnets = self._subnets.allocate(network, cluster, used_by_hosts)
+            subnets = self._subnets.allocate(network, cluster, nodes)
         except FailedPrecondition as refusal:
             return replace(network, error=refusal.message)
         while self._next_vni in self._vnis:

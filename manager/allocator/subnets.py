@@ -2,7 +2,6 @@
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from hashlib import sha256
 from ipaddress import IPv4Network, IPv6Network, collapse_addresses, ip_network
@@ -10,7 +9,8 @@ from itertools import count
 from typing import NamedTuple
 
 from core.errors import FailedPrecondition
-from core.model import Cluster, Network, Subnet
+from core.model import Cluster, Network, Node, Subnet
+from manager.allocator.hosts import avoided_by
 
 DEFAULT_POOLS = ("10.0.0.0/8",)
 DEFAULT_SUBNET_SIZE = 24
@@ -52,11 +52,10 @@ class SubnetTable:
         for held in self._by_network.pop(network_id):
             del self._ranges[bisect_left(self._ranges, held)]
 
-    def allocate(self, network: Network, cluster: Cluster, used_by_hosts: Iterable[str]) -> tuple[Subnet, ...]:
+    def allocate(self, network: Network, cluster: Cluster, nodes: Iterable[Node]) -> tuple[Subnet, ...]:
         """Return the network's subnets, the IPv4 subnet first. Choose a free subnet where the spec has none.
 
-        `used_by_hosts` has the nodes' addresses and the subnets to which their hosts are connected. A chosen IPv4
-        subnet overlaps with none of `used_by_hosts`, so that containers can reach these addresses.
+        A chosen IPv4 subnet avoids the addresses that the hosts of `nodes` use (see `avoided_by`).
 
         Raises FailedPrecondition if a subnet is not available.
         """
@@ -64,7 +63,7 @@ class SubnetTable:
             if subnet.subnet:
                 self._check_free(ip_network(subnet.subnet))
         ipv4, ipv6 = _requested(network, 4), _requested(network, 6)
-        chosen = [_complete(ipv4, ipv4.subnet or self._pick(network, cluster, _in_order(used_by_hosts)))]
+        chosen = [_complete(ipv4, ipv4.subnet or self._pick(network, cluster, nodes))]
         if network.spec.ipv6:
             chosen.append(_complete(ipv6, ipv6.subnet or self._pick_ipv6(network.id)))
         self._hold(network, chosen)
@@ -78,25 +77,30 @@ class SubnetTable:
                 "choose another subnet, or remove that network"
             )
 
-    def _pick(self, network: Network, cluster: Cluster, avoided: Sequence[_Range]) -> str:
-        """Return the next free IPv4 subnet of the cluster's address pools."""
-        if network.spec.ingress and cluster.address_pools in ((), DEFAULT_POOLS):
+    def _pick(self, network: Network, cluster: Cluster, nodes: Iterable[Node]) -> str:
+        for avoided in avoided_by(nodes):
+            if found := self._next_free(network, cluster, [_range_of(item) for item in collapse_addresses(avoided)]):
+                return found
+        raise FailedPrecondition(
+            f"no free subnet is left in the cluster's address pools ({', '.join(_pools(cluster))}): networks and the "
+            "nodes' hosts use all subnets. Remove unused networks, or choose a subnet for the network with --subnet"
+        )
+
+    def _next_free(self, network: Network, cluster: Cluster, avoided: Sequence[_Range]) -> str:
+        """Return the next free IPv4 subnet of the cluster's address pools; empty if there is none."""
+        if network.spec.ingress and _pools(cluster) == DEFAULT_POOLS:
             for large in reversed([*IPv4Network(DEFAULT_POOLS[0]).subnets(new_prefix=INGRESS_SUBNET_SIZE)]):
                 found = self._find(large, INGRESS_SUBNET_SIZE, 0, avoided)
                 if found is not None:
                     return str(found)
-        pools = cluster.address_pools or DEFAULT_POOLS
         size = cluster.subnet_size or DEFAULT_SUBNET_SIZE
         for begin in (self._next, 0):
-            for pool in map(IPv4Network, pools):
+            for pool in map(IPv4Network, _pools(cluster)):
                 found = self._find(pool, max(size, pool.prefixlen), begin, avoided)
                 if found is not None:
                     self._next = int(found.broadcast_address) + 1
                     return str(found)
-        raise FailedPrecondition(
-            f"no free subnet is left in the cluster's address pools ({', '.join(pools)}): networks and the "
-            "nodes' hosts use all subnets. Remove unused networks, or choose a subnet for the network with --subnet"
-        )
+        return ""
 
     def _pick_ipv6(self, network_id: str) -> str:
         """Return a free unique-local /64, computed from the network's id, so that two clusters have different
@@ -130,6 +134,10 @@ class SubnetTable:
             insort(self._ranges, item)
 
 
+def _pools(cluster: Cluster) -> tuple[str, ...]:
+    return cluster.address_pools or DEFAULT_POOLS
+
+
 def _requested(network: Network, version: int) -> Subnet:
     """Return the spec's subnet for this IP version, or an empty Subnet, which stands for an automatic subnet."""
     return next((item for item in network.spec.subnets if (":" in item.subnet) == (version == 6)), Subnet())
@@ -148,12 +156,3 @@ def _overlapping(ranges: Sequence[_Range], wanted: _Range) -> _Range | None:
 
 def _range_of(subnet: IPv4Network | IPv6Network, owner: str = "") -> _Range:
     return _Range(int(subnet.network_address), int(subnet.broadcast_address), owner)
-
-
-def _in_order(texts: Iterable[str]) -> list[_Range]:
-    """Return these IPv4 addresses and subnets as disjoint ranges, in order. Skip all other texts."""
-    found = []
-    for text in texts:
-        with suppress(ValueError):
-            found.append(IPv4Network(text))
-    return [_range_of(subnet) for subnet in collapse_addresses(found)]

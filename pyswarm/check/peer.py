@@ -21,8 +21,8 @@ from pyswarm.check.findings import (
 )
 from pyswarm.node.addresses import HostPort, source_address
 from pyswarm.node.join import clock_difference
-from worker.network.kernel import link_with
 from worker.network.probe import small_mtu
+from worker.network.uplink import link_with
 
 _TCP_SECONDS = 3.0
 _DATAGRAMS = 3
@@ -42,7 +42,7 @@ async def peer_findings(peer: HostPort, vxlan: Port) -> AsyncIterator[Finding]:
     except socket.gaierror:
         raise InvalidArgument(f"cannot find the host {peer.host!r}: check its name, or give its address") from None
     address = str(found[0][4][0])
-    link = link_with(source_address(str(HostPort(address, peer.port))))
+    link = link_with(source_address(str(HostPort(address, peer.port))), address)
     for finding in judged("mtu", small_mtu(link), f"{link.mtu} on the link to {peer.host}", Status.WARNING):
         yield finding
     ports = (*manager_ports(peer.port), RELAY, vxlan)

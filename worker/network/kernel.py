@@ -5,8 +5,6 @@ import threading
 from collections.abc import Mapping
 from contextlib import suppress
 
-import psutil
-
 from core.conntrack import Connections
 from core.errors import FailedPrecondition, PyswarmError
 from core.filter_tables import FilterTables, OptionalTable
@@ -18,9 +16,11 @@ from worker.network.links import Links, adapt_ports
 from worker.network.plan import DEFAULT_LINK, EMPTY, NodeLink, plan, short
 from worker.network.probe import prepare, problems
 from worker.network.queries import QUERIES, queries
+from worker.network.routes import diverted
 from worker.network.rules import MARK, TABLE, backends, rules
 from worker.network.shortcuts import SHORTCUTS, shortcuts
 from worker.network.state import Networks
+from worker.network.uplink import link_with
 
 _OWNER = "\0pyswarm-networks"
 """Only one daemon in a network namespace can bind this abstract Unix socket."""
@@ -82,8 +82,8 @@ class Kernel:
         """Set up exactly `networks`. Their bridges must exist already. The result maps network ids to errors."""
         try:
             address = own_address(networks, self._node_id)
-            if self._own_links.get(address, DEFAULT_LINK) == DEFAULT_LINK:
-                self._own_links = {address: link_with(address)}
+            if not self._own_links.get(address, DEFAULT_LINK).address:
+                self._own_links = {address: own_link(networks, self._node_id)}
             failures = self._links.apply(plan(networks, self._node_id, self._own_links[address]))
             self._filter.apply([rules(networks, self._node_id)])
             self._limit_attempts()
@@ -157,7 +157,7 @@ class Kernel:
         self._backends = current
 
     def problems(self, networks: Networks) -> tuple[str, ...]:
-        return problems(own_link(networks, self._node_id), self._nftables)
+        return (*problems(own_link(networks, self._node_id), self._nftables), *diverted(networks))
 
     def has_addresses(self) -> bool:
         """Return whether the host still has all IPv6 addresses of the networks."""
@@ -222,12 +222,6 @@ def own_link(networks: Networks, node_id: str) -> NodeLink:
 
     Behind a NAT, no interface has the node's address. Then the kernel chooses the link's address.
     """
-    return link_with(own_address(networks, node_id))
-
-
-def link_with(address: str) -> NodeLink:
-    """Return the link of the interface that has `address`, or DEFAULT_LINK if none has it."""
-    for name, found in psutil.net_if_addrs().items():
-        if address in (item.address for item in found):
-            return NodeLink(address, psutil.net_if_stats()[name].mtu)
-    return DEFAULT_LINK
+    peers = (peer for network in networks.values() for peer in network.peers.values())
+    other = min((peer.node_addr for peer in peers if peer.node_id != node_id and peer.node_addr), default="")
+    return link_with(own_address(networks, node_id), other)

@@ -1,30 +1,57 @@
-"""The subnets to which this host is connected. The cluster's networks must not overlap with them."""
+"""The addresses that this host uses or routes to. The host cannot reach addresses inside its networks' subnets."""
 
 import re
-import sys
-from collections.abc import Iterator
+import socket
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
-from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_network
-from pathlib import Path
+from ipaddress import IPv4Network, ip_address, ip_network
+from itertools import islice
 
-from worker.network.plan import BRIDGE_PREFIX
+from core.limits import SITE_PREFIX
+from worker.network import netlink
+from worker.network.netlink import IPAddress, IPNetwork, Route
+from worker.network.plan import BRIDGE_PREFIX, DEFAULT_PORT
+from worker.network.resolvers import dns_servers
+from worker.network.state import Networks
 
-_ROUTES = Path("/proc/thread-self/net/route")
-_IPV6_ROUTES = Path("/proc/thread-self/net/ipv6_route")
-_RESOLV_CONF = Path("/etc/resolv.conf")
-_DNS_SERVER = re.compile(r"^nameserver\s+(\S+)", re.MULTILINE)
-_GATEWAY = 2
-"""The flag RTF_GATEWAY."""
 _ENGINE_BRIDGES = re.compile("docker0|docker_gwbridge|br-[0-9a-f]{12}")
+_ENGINE_POOLS = IPv4Network("172.16.0.0/12"), IPv4Network("192.168.0.0/16")
+_MOST_READ = 10_000
+"""The number of routes that are read. A router can have a million."""
+_MOST_REPORTED = 250
+"""The number of routes in the node's description, whose size is limited."""
+_IPV6_SITE_PREFIX = 48
 
 
 def host_subnets() -> tuple[str, ...]:
-    """Return the host's IPv4 subnets, except those of pyswarm's and Docker's bridges.
+    """Return the IPv4 subnets and addresses (as /32) that the host needs, except those of containers."""
+    return tuple(map(str, sorted(_outermost(_used(4, lambda name: _is_ours(name) or is_engine_bridge(name))))))
 
-    A DNS server can be outside these subnets, so each server is added as a /32 subnet.
+
+def host_routes() -> tuple[str, ...]:
+    """Return the other private IPv4 subnets to which the host has routes, in any routing table.
+
+    The engine's bridges in its default address pools are left out, because they come and go with users' containers.
     """
-    found = {subnet for subnet, interface in _connected() if not _ENGINE_BRIDGES.fullmatch(interface)}
-    return tuple(map(str, sorted(found.union(_dns_servers()))))
+    names = dict(socket.if_nameindex())
+    found = {
+        route.destination
+        for route in _routes(4, _numbers(_is_ours))
+        if isinstance(route.destination, IPv4Network) and route.destination.prefixlen > 1
+        if not route.destination.network_address.is_global
+        if not any(is_engine_bridge(names.get(number, "")) for number in route.interfaces)
+        or not any(route.destination.subnet_of(pool) for pool in _ENGINE_POOLS)
+    }
+    return tuple(map(str, sorted(summarized(found.difference(map(IPv4Network, host_subnets())), _MOST_REPORTED))))
+
+
+def summarized(routes: Collection[IPv4Network], most: int) -> Collection[IPv4Network]:
+    """Return at most `most` subnets that contain all `routes`. The smallest routes are widened first."""
+    length = 32
+    while len(routes) > most:
+        length -= 1
+        routes = {route.supernet(new_prefix=length) if route.prefixlen > length else route for route in routes}
+    return routes
 
 
 def is_engine_bridge(interface: str) -> bool:
@@ -32,40 +59,70 @@ def is_engine_bridge(interface: str) -> bool:
 
 
 def overlapping_subnet(subnet: str) -> str:
-    """Return the host's subnet that overlaps with `subnet`, if any."""
+    """Return a subnet or address (as /32 or /128) that the host needs and that overlaps with `subnet`, if any."""
     wanted = ip_network(subnet)
-    connected = _connected_ipv6() if wanted.version == 6 else (found for found, _ in _connected())
-    return next((str(found) for found in connected if found.overlaps(wanted)), "")
+    return str(min(filter(wanted.overlaps, _outermost(_used(wanted.version, _is_ours))), default=""))
 
 
-def _dns_servers() -> Iterator[IPv4Network]:
-    text = _RESOLV_CONF.read_text(errors="replace") if _RESOLV_CONF.exists() else ""
-    for address in _DNS_SERVER.findall(text):
-        with suppress(ValueError):  # it is an IPv6 address
-            yield IPv4Network(address)
+def diverted(networks: Networks) -> Iterator[str]:
+    """Yield a problem for each network whose packets a routing rule sends elsewhere, for example into a VPN."""
+    for network in networks.values():
+        for item in network.settings.subnets:
+            subnet, gateway = ip_network(item.subnet), ip_address(item.gateway)
+            is_set_up = _source_for(gateway) == gateway
+            source = _source_for(subnet[-2])
+            if is_set_up and (source is None or source not in subnet):
+                yield (
+                    f"network {network.settings.name}: a route of this host takes the packets for its subnet {subnet}, "
+                    f"so virtual IPs do not work (see `ip route get {subnet[-2]}`): run `ip -{subnet.version} rule add "
+                    f"to {subnet} lookup main priority 1`, or create the network with another --subnet"
+                )
 
 
-def _connected() -> Iterator[tuple[IPv4Network, str]]:
-    """Yield the IPv4 subnets that this host reaches without a gateway, each with its interface.
+def _used(version: int, is_ignored: Callable[[str], bool]) -> set[IPNetwork]:
+    """Return the subnets of the host's links, and the addresses of the host, its gateways and its DNS servers.
 
-    Subnets behind a gateway are often large. So the cluster's networks are allowed to overlap with them.
+    A route without a gateway counts as a link, unless it is larger than a site: VPNs have such routes for all of
+    10.0.0.0/8. `is_ignored` gets the names of interfaces.
     """
-    for line in _ROUTES.read_text().splitlines()[1:]:
-        interface, destination, _, flags, _, _, _, mask, *_ = line.split()
-        if int(flags, 16) & _GATEWAY or int(mask, 16) == 0 or interface == "*" or interface.startswith(BRIDGE_PREFIX):
-            continue
-        yield IPv4Network(f"{_address(destination)}/{_address(mask)}"), interface
+    ignored = _numbers(is_ignored)
+    found: set[IPNetwork] = {ip_network(server) for server in dns_servers()}
+    for address in netlink.addresses():
+        if address.interface not in ignored and not address.local.is_loopback:
+            found |= {address.subnet, ip_network(address.local)}
+    for route in _routes(version, ignored):
+        found.update(map(ip_network, route.gateways))
+        is_small = route.destination.prefixlen >= (SITE_PREFIX if version == 4 else _IPV6_SITE_PREFIX)
+        if is_small and route.is_main and route.interfaces and not route.gateways:
+            found.add(route.destination)
+    return {subnet for subnet in found if subnet.version == version}
 
 
-def _connected_ipv6() -> Iterator[IPv6Network]:
-    if not _IPV6_ROUTES.exists():
-        return
-    for line in _IPV6_ROUTES.read_text().splitlines():
-        destination, length, _, _, gateway, *_, interface = line.split()
-        if 0 < int(length, 16) < 128 and not int(gateway, 16) and not interface.startswith(BRIDGE_PREFIX):
-            yield IPv6Network((int(destination, 16), int(length, 16)))
+def _outermost(subnets: Collection[IPNetwork]) -> Iterator[IPNetwork]:
+    """Yield the subnets that are not inside another one. All must have the same IP version."""
+    last = None
+    for subnet in sorted(subnets, key=lambda item: (int(item.network_address), item.prefixlen)):
+        if last is None or not last.overlaps(subnet):
+            yield subnet
+            last = subnet
 
 
-def _address(text: str) -> IPv4Address:
-    """Parse an address from the kernel's files: a hexadecimal number in the byte order of this machine."""
-    return IPv4Address(int(text, 16).to_bytes(4, sys.byteorder))
+def _routes(version: int, ignored: set[int]) -> Iterable[Route]:
+    return (route for route in islice(netlink.routes(version), _MOST_READ) if ignored.isdisjoint(route.interfaces))
+
+
+def _numbers(is_wanted: Callable[[str], bool]) -> set[int]:
+    return {number for number, name in socket.if_nameindex() if is_wanted(name)}
+
+
+def _is_ours(interface: str) -> bool:
+    return interface.startswith(BRIDGE_PREFIX)
+
+
+def _source_for(address: IPAddress) -> IPAddress | None:
+    """Return the address from which the host reaches `address`; None if there is no route. No packet is sent."""
+    family = socket.AF_INET if address.version == 4 else socket.AF_INET6
+    with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+        probe.connect((str(address), DEFAULT_PORT))
+        return ip_address(probe.getsockname()[0])
+    return None

@@ -152,7 +152,7 @@ def test_automatic_subnet_overlaps_with_no_subnet_of_a_host():
     stage = Stage(Allocator())
     office, cloud = host("office", "10.0.1.0/24", "10.255.0.0/20"), host("cloud", "10.0.0.0/24", "10.0.0.128/25")
     put(stage, office, cloud, INGRESS, network("a"))
-    assert (subnets(stage, "a"), subnets(stage, "ingress")) == (["10.0.2.0/24"], ["10.254.0.0/16"])
+    assert (subnets(stage, "a"), subnets(stage, "ingress")) == (["10.1.0.0/24"], ["10.254.0.0/16"])
 
 
 def test_network_gets_a_subnet_when_a_host_no_longer_uses_it():
@@ -167,7 +167,7 @@ def test_automatic_subnet_contains_no_address_of_a_node():
     stage = Stage(Allocator())
     nodes = [Node(id=address, status=NodeStatus(addr=address)) for address in ("10.0.0.7", "10.0.1.9", "10.255.3.1")]
     put(stage, *nodes, INGRESS, network("a"))
-    assert (subnets(stage, "a"), subnets(stage, "ingress")) == (["10.0.2.0/24"], ["10.254.0.0/16"])
+    assert (subnets(stage, "a"), subnets(stage, "ingress")) == (["10.1.0.0/24"], ["10.254.0.0/16"])
 
 
 def test_gateway_and_reserved_addresses_in_ip_range_are_not_assigned():

@@ -1,0 +1,48 @@
+"""The IPv4 addresses that the nodes' hosts use or route to. The subnets of networks avoid them."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from ipaddress import IPv4Network
+
+from core.limits import SITE_PREFIX
+from core.model import Network, Node
+
+
+def conflicts(network: Network, node: Node) -> bool:
+    """Return whether the network has an automatic IPv4 subnet with addresses that the node's host needs."""
+    is_automatic = not any(item.subnet for item in network.spec.subnets)
+    return is_automatic and any(map(IPv4Network(network.subnets[0].subnet).overlaps, _needed_by([node])))
+
+
+def avoided_by(nodes: Iterable[Node]) -> Iterator[set[IPv4Network]]:
+    """Yield sets of subnets to avoid, each smaller than the one before. The last one has only the needed subnets.
+
+    The first set also has the hosts' routes, and the site around each needed subnet: a cloud network's other subnets
+    lie behind the default route, and later nodes are likely to be in them. The largest of these are given up first, so
+    a route for the whole address pool does not leave the cluster without subnets.
+    """
+    known = list(nodes)
+    needed = _needed_by(known)
+    routes = {route for node in known if node.description is not None for route in node.description.host_routes}
+    sites = {subnet.supernet(new_prefix=SITE_PREFIX) for subnet in needed if subnet.prefixlen > SITE_PREFIX}
+    optional = sites.union(_parsed(routes))
+    for length in sorted({subnet.prefixlen for subnet in optional}):
+        yield needed | {subnet for subnet in optional if subnet.prefixlen >= length}
+    yield needed
+
+
+def _needed_by(nodes: Iterable[Node]) -> set[IPv4Network]:
+    """Return the nodes' addresses and their hosts' subnets. No network may overlap with them."""
+    texts = set()
+    for node in nodes:
+        texts.add(node.status.addr)
+        if node.description is not None:
+            texts.update((node.description.data_path_addr, *node.description.host_subnets))
+    return set(_parsed(texts))
+
+
+def _parsed(texts: Iterable[str]) -> Iterator[IPv4Network]:
+    """Yield the IPv4 addresses and subnets. Skip all other texts."""
+    for text in texts:
+        with suppress(ValueError):
+            yield IPv4Network(text)

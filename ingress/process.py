@@ -1,4 +1,4 @@
-"""Starts and ends relay processes, which keep running when the daemon ends."""
+"""Starts and ends processes that keep running when the daemon ends, such as the relay."""
 
 import asyncio
 import os
@@ -29,31 +29,37 @@ async def spawn(
 
     The relay inherits the listening `sockets`, and closes those whose ports are no longer published.
     `timeout_factor` multiplies START_LIMIT.
-
-    The relay keeps running when the daemon ends. systemd would report the relay as a left-over process of the daemon's
-    unit, so the relay gets its own systemd scope.
     """
     files = [sock.fileno() for sock in sockets]
-    command = _command(control, settings, files)
-    limit = timeout_factor * START_LIMIT
-    if scope := _scope_command():
+    return await start("relay", _command(control, settings, files), files, READY, timeout_factor * START_LIMIT)
+
+
+async def start(name: str, command: list[str], files: Sequence[int], ready: str, limit: float) -> int:
+    """Start a process that inherits the open `files`, and return its ID. Raises Unavailable.
+
+    Within `limit` seconds, the process must print `ready` and close its output. `name` names it in messages.
+
+    The process keeps running when the daemon ends. systemd would report it as a left-over process of the daemon's
+    unit, so it gets its own systemd scope.
+    """
+    if scope := _scope_command(name):
         try:
-            return await _start([*scope, *command], files, limit)
+            return await _start(name, [*scope, *command], files, ready, limit)
         except Unavailable as error:
-            log.warning("cannot start the relay in its own systemd scope", reason=error.message)
-    return await _start(command, files, limit)
+            log.warning(f"cannot start the {name} in its own systemd scope", reason=error.message)
+    return await _start(name, command, files, ready, limit)
 
 
-def _scope_command() -> list[str]:
+def _scope_command(name: str) -> list[str]:
     """Return a command prefix that creates a systemd scope; empty if no scope can be created."""
     systemd_run = shutil.which("systemd-run")
     if systemd_run is None or os.geteuid() != 0 or not _SYSTEMD.is_dir():
         return []
-    return [systemd_run, "--scope", "--quiet", "--collect", "--description=pyswarm relay", "--"]
+    return [systemd_run, "--scope", "--quiet", "--collect", f"--description=pyswarm {name}", "--"]
 
 
-async def _start(command: list[str], files: Sequence[int], limit: float) -> int:
-    """Start a relay that inherits the open `files`. It must accept calls within `limit` seconds.
+async def _start(name: str, command: list[str], files: Sequence[int], ready: str, limit: float) -> int:
+    """Run `command` as `start` describes.
 
     posix_spawn is used for two reasons. A forked process could wait forever for one of gRPC's locks. A subprocess of
     asyncio would be killed when the daemon ends.
@@ -68,20 +74,20 @@ async def _start(command: list[str], files: Sequence[int], limit: float) -> int:
                 (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
                 (os.POSIX_SPAWN_DUP2, write_end, 1),
                 (os.POSIX_SPAWN_DUP2, write_end, 2),
-                # The relay inherits these files. The daemon's other child processes do not.
+                # The process inherits these files. The daemon's other child processes do not.
                 *((os.POSIX_SPAWN_DUP2, file, file) for file in files),
             ],
             setsid=True,
         )
     except OSError as error:
         os.close(read_end)
-        raise Unavailable(f"the relay cannot be started: {error}") from error
+        raise Unavailable(f"the {name} cannot be started: {error}") from error
     finally:
         os.close(write_end)
     output = await _read_all(read_end, limit)
-    if output != READY:
+    if output != ready:
         await end(pid, signal.SIGKILL, within=START_LIMIT)
-        raise Unavailable(f"the relay does not start: {output.strip() or 'it ended without a message'}")
+        raise Unavailable(f"the {name} does not start: {output.strip() or 'it ended without a message'}")
     return pid
 
 

@@ -1,5 +1,6 @@
 """Commands for the whole cluster, such as `init` and `join`. They also exist under `swarm`, as in Docker."""
 
+import shlex
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -184,6 +185,7 @@ def init(
     print_how_to_join(ctx.obj)
     if autolock:
         print_unlock_key(ctx.obj)
+    _print_docker_context(ctx.obj)
 
 
 @command("join", "Join a cluster as a worker or manager, depending on the token.")
@@ -226,6 +228,18 @@ def join(
         )
     role = "manager" if client.get("/info")["Swarm"]["ControlAvailable"] else "worker"
     click.echo(f"This node joined a swarm as a {role}.")
+    _print_docker_context(client)
+
+
+def _print_docker_context(client: Client) -> None:
+    """Print to standard error, because scripts parse the standard output of `init` and `join`."""
+    click.echo(
+        "\nThe `docker` command talks to the Docker Engine, which does not know this cluster: do not run `docker swarm "
+        "init`.\nTo make `docker` talk to pyswarm, run once:\n\n"
+        f"    docker context create pyswarm --docker {shlex.quote(f'host={client.host}')}\n"
+        "    docker context use pyswarm",
+        err=True,
+    )
 
 
 @contextmanager

@@ -12,7 +12,7 @@ from pyswarm.engineapi.engine import LocalEngine
 from pyswarm.engineapi.errors import ApiError, api_error
 from pyswarm.engineapi.ports import NodeApi
 from pyswarm.engineapi.request import ENGINE, JSON_CACHE, MAX_BODY, NODE
-from pyswarm.engineapi.routes import CONNECT, PASS_ON, add_routes
+from pyswarm.engineapi.routes import CONNECT, DISCOVERY_ROUTES, PASS_ON, add_routes, late
 from pyswarm.engineapi.versions import PYSWARM_VERSION, advertised, check
 from pyswarm.remote.commands import COMMANDS, Commands
 
@@ -28,13 +28,36 @@ log = logger("pyswarm.engineapi")
 
 def make_app(node: NodeApi) -> web.Application:
     """Return the application. Each path exists with and without an API version."""
-    app = web.Application(middlewares=[_show_errors, _check_version, _finish_changes], client_max_size=MAX_BODY)
-    app[NODE], app[ENGINE], app[JSON_CACHE] = node, LocalEngine(node.engine_url), JsonCache()
+    app = _without_routes(node)
     app[COMMANDS] = Commands()
-    app.on_response_prepare.append(_add_headers)
     for prefix in _PREFIXES:
         add_routes(app.router, prefix)
     return app
+
+
+def make_discovery_app(node: NodeApi) -> web.Application:
+    """Return the application of the discovery socket, which refuses all calls but DISCOVERY_ROUTES."""
+    app = _without_routes(node)
+    for prefix in _PREFIXES:
+        for method, path, name in DISCOVERY_ROUTES:
+            app.router.add_route(method, prefix + path, late(name))
+    app.router.add_route("*", "/{rest:.*}", _refuse)
+    return app
+
+
+def _without_routes(node: NodeApi) -> web.Application:
+    app = web.Application(middlewares=[_show_errors, _check_version, _finish_changes], client_max_size=MAX_BODY)
+    app[NODE], app[ENGINE], app[JSON_CACHE] = node, LocalEngine(node.engine_url), JsonCache()
+    app.on_response_prepare.append(_add_headers)
+    return app
+
+
+async def _refuse(request: web.Request) -> web.StreamResponse:
+    raise ApiError(
+        403,
+        f"pyswarm's discovery socket does not allow {request.method} {request.path}: it only lists and inspects "
+        "services, tasks, networks and nodes. For other calls, use pyswarm's main socket",
+    )
 
 
 async def _add_headers(request: web.Request, response: web.StreamResponse) -> None:

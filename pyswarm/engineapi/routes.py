@@ -27,6 +27,7 @@ NOUNS = (
 )
 """Calls whose paths begin with these words are for the Docker Engine."""
 VOLUME_ACTIONS = ("update", "adopt", "forget", "move", "cancel", "backup", "restore")
+_DISCOVERED = ("service", "task", "network", "node")
 
 
 def _object_routes(path: str, key: str) -> tuple[tuple[str, str, str], ...]:
@@ -110,10 +111,18 @@ ROUTES = (
     ("GET", "/containers/json", "engine.show_containers"),
     ("GET", "/containers/{id}/json", "engine.show_containers"),
 )
+DISCOVERY_ROUTES = (
+    ("HEAD", "/_ping", "system.ping"),
+    ("GET", "/_ping", "system.ping"),
+    ("GET", "/version", "system.version"),
+    *(("GET", f"/{noun}s", f"discovery.list_{noun}s") for noun in _DISCOVERED),
+    *(("GET", f"/{noun}s/{{ref}}", f"discovery.inspect_{noun}") for noun in _DISCOVERED),
+)
+"""All calls of the discovery socket."""
 
 
 def handler_modules() -> list[str]:
-    return sorted({_parts(name)[0] for _, _, name in ROUTES})
+    return sorted({_parts(name)[0] for _, _, name in (*ROUTES, *DISCOVERY_ROUTES)})
 
 
 def _parts(name: str) -> tuple[str, str]:

@@ -5,6 +5,7 @@ import os
 import shutil
 import socket
 import stat
+from contextlib import suppress
 from pathlib import Path
 
 from aiohttp import web
@@ -43,6 +44,7 @@ class Server:
     def __init__(self, app: web.Application, path: Path, group: str | None = None) -> None:
         self._path = path
         self._group = group
+        self._is_bound = False
         # Some requests are forwarded to the Docker Engine with their Content-Encoding header. So do not decompress the
         # bodies.
         self._runner = web.AppRunner(
@@ -59,12 +61,19 @@ class Server:
     async def start(self) -> None:
         """Start to serve. Raise FailedPrecondition if `path` is served by another daemon or is not a socket."""
         listener = _listen(self._path, self._group)
-        await self._runner.setup()
+        self._is_bound = True
+        await self.serve(listener)
+
+    async def serve(self, listener: socket.socket) -> None:
+        """Also serve the connections of `listener`. `stop` closes it, but keeps its file."""
+        if self._runner.server is None:
+            await self._runner.setup()
         await web.SockSite(self._runner, listener).start()
 
     async def stop(self) -> None:
         await self._runner.cleanup()
-        self._path.unlink(missing_ok=True)
+        if self._is_bound:  # otherwise, the file may belong to another daemon
+            self._path.unlink(missing_ok=True)
 
 
 def _listen(path: Path, group: str | None) -> socket.socket:
@@ -81,6 +90,9 @@ def _listen(path: Path, group: str | None) -> socket.socket:
 
 def _remove_stale_socket(path: Path) -> None:
     """Raise FailedPrecondition if `path` is in use or is not a socket."""
+    # After a reboot, the engine creates a folder here if it starts a container with `--volume PATH` before the daemon.
+    with suppress(OSError):
+        path.rmdir()
     try:
         mode = os.lstat(path).st_mode
     except FileNotFoundError:

@@ -26,3 +26,9 @@ class DaemonConfig:
     """Resources that tasks can reserve, in addition to those that the Docker Engine reports."""
     timeout_factor: int = 1
     """Multiplies the time-outs for other nodes and for the relay. Slow networks and hosts need a higher factor."""
+
+    @property
+    def discovery_socket(self) -> Path:
+        """The socket for read-only discovery. Two daemons whose sockets share a folder get different names."""
+        is_default = self.socket.name == Path(DEFAULT_SOCKET).name
+        return self.socket.with_name("discovery.sock" if is_default else f"{self.socket.name}.discovery")

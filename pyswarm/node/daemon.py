@@ -12,22 +12,29 @@ from core.errors import PyswarmError, Unavailable
 from core.event_loop import run_on_event_loop
 from core.interpreter import tune_interpreter
 from core.late_imports import import_late
-from pyswarm.engineapi.app import make_app
+from pyswarm.engineapi.app import make_app, make_discovery_app
+from pyswarm.engineapi.ports import NotManager, SwarmLocked
 from pyswarm.engineapi.routes import handler_modules
 from pyswarm.engineapi.server import Server
 from pyswarm.node.config import DaemonConfig
+from pyswarm.node.kept_sockets import KeptSockets
 from pyswarm.node.local import LocalNodeApi
 from pyswarm.node.metrics import MetricsServer
 from pyswarm.node.takeover import open_state
+from worker.executor.docker.sockets import Kind
 
 __all__ = ["DaemonConfig", "run"]
 
 _NICENESS = -10
 
+_RESUME_WAIT = 10.0
+"""The longest time in seconds for which the calls of tasks wait while the node's services start."""
+_RESUME_POLL = 0.05
 _LOAD_DELAY = 60.0
 """In seconds."""
 _LATE_MODULES = (
     "manager.manager",
+    "pyswarm.node.cluster_metrics",
     "pyswarm.node.founding",
     "pyswarm.node.recovery",
     "pyswarm.node.volume_metrics",
@@ -88,16 +95,21 @@ async def _serve(config: DaemonConfig) -> None:
     state = open_state(config.state_dir)
     node = LocalNodeApi(config, state)
     server = Server(make_app(node), config.socket)
+    discovery = Server(make_discovery_app(node), config.discovery_socket)
     metrics = MetricsServer(config.metrics_addr, node)
     stop_requested = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop_requested.set)
     try:
+        await state.sockets.adopt()
         await server.start()
+        await _start_discovery(discovery)
         await metrics.start()
         log.info("daemon started", state_dir=str(config.state_dir), socket=str(config.socket))
+        resuming = asyncio.create_task(node.resume())
         tasks = [
-            asyncio.create_task(node.resume()),
+            resuming,
+            asyncio.create_task(_serve_tasks(state.sockets, server, discovery, node, resuming)),
             asyncio.create_task(node.follow_address()),
             asyncio.create_task(load_remaining_modules(_LOAD_DELAY)),
         ]
@@ -108,6 +120,40 @@ async def _serve(config: DaemonConfig) -> None:
         await asyncio.gather(*tasks, return_exceptions=True)
     finally:
         await metrics.stop()
-        await server.stop()
+        await asyncio.gather(server.stop(), discovery.stop())
         await node.stop()
+        await state.sockets.close()
         state.close()
+
+
+async def _start_discovery(discovery: Server) -> None:
+    """Start the discovery socket. The node can run without it, for example if its longer path is too long."""
+    try:
+        await discovery.start()
+    except (PyswarmError, OSError) as error:
+        log.error("the discovery socket cannot be created", reason=str(error))
+
+
+async def _serve_tasks(
+    sockets: KeptSockets, server: Server, discovery: Server, node: LocalNodeApi, resuming: "asyncio.Task[None]"
+) -> None:
+    """Serve the sockets that tasks mount, until cancelled.
+
+    Begin when the node's services run. Otherwise, the calls that have waited during a restart would fail at its end.
+    """
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_RESUME_WAIT):
+            await asyncio.wait([resuming])
+            while _is_manager_starting(node):  # noqa: ASYNC110 - no event signals the start
+                await asyncio.sleep(_RESUME_POLL)
+    while True:
+        kind, listener = await sockets.listeners.get()
+        await (discovery if kind is Kind.DISCOVERY else server).serve(listener)
+
+
+def _is_manager_starting(node: LocalNodeApi) -> bool:
+    try:
+        node.control()
+    except Unavailable as error:
+        return not isinstance(error, NotManager | SwarmLocked)
+    return False

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine, Mapping
 from contextlib import suppress
+from pathlib import Path
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -41,6 +42,7 @@ from worker.database import SqliteDatabase
 from worker.dependencies import Dependencies
 from worker.executor.docker import DockerExecutor
 from worker.executor.docker.files import TaskFiles
+from worker.executor.docker.sockets import Kind, SocketMounts
 from worker.network.node import open_networks
 from worker.network.state import KnownNetwork, attached_to
 from worker.streams import Serve, StreamServer, connect_port
@@ -54,6 +56,12 @@ if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
 SESSION_WAIT = 5.0
 
 log = logger("node")
+
+
+def _host_sockets(config: DaemonConfig) -> dict[Kind, Path]:
+    scheme, _, place = config.engine.partition("://")
+    engine = {Kind.ENGINE: Path(place)} if scheme == "unix" else {}
+    return {**engine, Kind.API: config.socket.absolute(), Kind.DISCOVERY: config.discovery_socket.absolute()}
 
 
 class Member:
@@ -93,6 +101,7 @@ class Member:
             on_ingress=self._ports.use_network,
         )
         self.volumes = self._new_volumes()
+        self._sockets = SocketMounts(_host_sockets(config), state.sockets)
         self._executor = DockerExecutor(
             self.identity.cluster_id,
             self.identity.node_id,
@@ -101,6 +110,7 @@ class Member:
             generic_resources=config.generic_resources,
             networks=self._networks,
             gate=self.volumes.gate,
+            sockets=self._sockets,
         )
         engine = LocalEngine(config.engine)
         self.attachments = self._new_attachments(engine)
@@ -202,10 +212,10 @@ class Member:
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """Warnings for the user: an unfinished join, unserved published ports, and problems of the node's networks."""
+        """Warnings for the user: an unfinished join, unserved published ports, problems of networks and sockets."""
         arrival = (self._role.arrival,) if self._role.arrival else ()
         unserved = (error.message for error in self._ports.unserved)
-        return (*arrival, *unserved, *self._networks.problems, *self._networks.errors)
+        return (*arrival, *unserved, *self._networks.problems, *self._networks.errors, *self._sockets.warnings)
 
     @property
     def networks(self) -> tuple[KnownNetwork, ...]:

@@ -11,6 +11,7 @@ paused/          the ids of containers that are paused for a backup
 restic-cache/    restic's cache of backup repositories
 relay.sock       the control socket of the relay, which serves published ports
 bulk.sock        receives connections for bulk data from the relay
+sockets/         the sockets of pyswarm's APIs that tasks have mounted
 lock             locked by the daemon that uses the folder
 """
 
@@ -43,6 +44,7 @@ _OURS = (
     "execs",
     "paused",
     "restic-cache",
+    "sockets",
     LOCK,
 )
 FORMAT = 1
@@ -75,6 +77,8 @@ class StateDir:
     """
 
     def __init__(self, path: Path) -> None:
+        from pyswarm.node.kept_sockets import KeptSockets  # commands import this module, and must start quickly
+
         _check_no_foreign_files(path)
         make_private_folder(path)
         self.path = path
@@ -86,6 +90,7 @@ class StateDir:
         self.paused = path / "paused"
         self.restic_cache = path / "restic-cache"
         self.relay_socket = path / "relay.sock"
+        self.sockets = KeptSockets(path / "sockets")
         self._node = path / NODE_FILE
         self._interfaces = path / _INTERFACES_FILE
         self._lock = os.open(path / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)

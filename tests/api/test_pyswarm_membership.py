@@ -75,7 +75,8 @@ async def test_join_shows_the_transfer_of_the_clusters_state(pyswarm, node, monk
     monkeypatch.setattr(node, "join", join)
     joined = await pyswarm("join", "--token", TOKEN, "10.231.0.1:2377")
     # Ignore the warnings, which depend on the machine that runs the tests.
-    shown = [line for line in joined.stderr.splitlines() if not line.startswith("WARNING: ")]
+    progress = joined.stderr.partition("\nThe `docker` command")[0]
+    shown = [line for line in progress.splitlines() if not line.startswith("WARNING: ")]
     assert shown == ["joining the managers: received 1.0 MB of 3.0 MB of the cluster's state"]
     assert "another warning" not in joined.stderr
     assert joined.lines == ["This node joined a swarm as a worker."]

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Sequence
 
+from core import socket_mounts
 from core.errors import InvalidArgument
 from core.model import FailureAction, ServiceDependency, ServiceMode, ServiceSpec, UpdateConfig
 from manager.control.validation.checks import check_count, check_duration, check_size
@@ -49,6 +50,7 @@ def validate_service_spec(spec: ServiceSpec) -> None:
             )
     _validate_dependencies(spec.name, spec.depends_on)
     _validate_order(spec)
+    _validate_socket_label(spec)
     check_size(spec)
     validate_templates(spec)
 
@@ -85,6 +87,17 @@ def _validate_order(spec: ServiceSpec) -> None:
         raise InvalidArgument(f"invalid label {ORDERED}={value!r}: use true or false")
     if value.lower() == "true" and spec.mode is not ServiceMode.REPLICATED:
         raise InvalidArgument(f"global services and jobs cannot be ordered: remove the label {ORDERED}")
+
+
+def _validate_socket_label(spec: ServiceSpec) -> None:
+    label, values = socket_mounts.LABEL, (socket_mounts.CLUSTER, socket_mounts.ENGINE)
+    if label in spec.labels:
+        raise InvalidArgument(
+            f"{label} is a label of the containers, not of the service: set it with --container-label, or under "
+            "`labels` outside `deploy`"
+        )
+    if (value := spec.task.container.labels.get(label, socket_mounts.CLUSTER)) not in values:
+        raise InvalidArgument(f"invalid label {label}={value!r}: use {' or '.join(values)}")
 
 
 def _validate_update(name: str, config: UpdateConfig) -> None:

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 import click
 
+from core.socket_mounts import service_notes
 from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command
 from pyswarm.cli.output import print_text
@@ -38,8 +39,17 @@ def plan(ctx: click.Context, stack: str, files: tuple[str, ...], profiles: tuple
         print_text(line)
     # Scripts compare standard output with `No changes.`
     print_plan(client, with_placeholder_ids(wanted.services), err=not lines)
+    for service in wanted.services:
+        _print_socket_notes(service)
     if lines:
         ctx.exit(CHANGES)
+
+
+def _print_socket_notes(service: Json) -> None:
+    container = service["TaskTemplate"]["ContainerSpec"]
+    sources = [mount["Source"] for mount in container.get("Mounts") or () if mount["Type"] == "bind"]
+    for note in service_notes(service["Name"], container.get("Labels") or {}, sources):
+        print_text(note, err=True)
 
 
 def _new_objects(client: Client, wanted: Wanted, stack: str) -> Iterator[str]:

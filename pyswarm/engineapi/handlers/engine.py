@@ -20,6 +20,7 @@ from pyswarm.engineapi.engine import CREATES_CONTAINER
 from pyswarm.engineapi.hijack import hand_over, upgrade
 from pyswarm.engineapi.passing import pass_back, passed_headers
 from pyswarm.engineapi.request import ENGINE, NODE
+from pyswarm.engineapi.socket_warnings import warnings_for, with_warnings
 from pyswarm.engineapi.volume_removal import remove_volumes, removed_volume
 from pyswarm.remote.forwarding import CHANGED_BODY, forward, locate
 from pyswarm.remote.target import Remote
@@ -40,10 +41,7 @@ async def pass_on(request: web.Request) -> web.StreamResponse:
     if (volume := removed_volume(request.method, path)) is not None:
         return await remove_volumes(request, path, headers, volume)
     if CREATES_CONTAINER.match(path):
-        created = await create_container(request, path, headers)
-        if created is not None:
-            return created
-        return await _exchange(request, path, headers, await request.read())
+        return await _create(request, path, headers)
     if CHANGED_BODY in request:
         headers = [(name, value) for name, value in headers if name.lower() != "content-length"]
         return await _exchange(request, path, headers, request[CHANGED_BODY])
@@ -85,6 +83,18 @@ async def pass_on_read(request: web.Request, body: bytes) -> web.StreamResponse:
     return await _exchange(
         request, _BEFORE_PATH.sub("", request.raw_path, count=1), passed_headers(request.headers.items()), body
     )
+
+
+async def _create(request: web.Request, path: str, headers: list[tuple[str, str]]) -> web.StreamResponse:
+    body = await request.read()
+    warnings = warnings_for(body)
+    created = await create_container(request, path, headers)
+    if created is None:
+        if not warnings:
+            return await _exchange(request, path, headers, body)
+        async with request.app[ENGINE].ask("POST", path, request.match_info.get("version"), headers, body) as answer:
+            created = web.Response(status=answer.status, body=await answer.read(), content_type=answer.content_type)
+    return with_warnings(created, warnings)
 
 
 async def _exchange(

@@ -7,7 +7,8 @@ from aiohttp import web
 
 from core.errors import InvalidArgument
 from core.ids import is_id
-from core.model import Service, ServiceSpec
+from core.model import MountType, Service, ServiceSpec
+from core.socket_mounts import service_notes
 from manager.control import TaskCounts
 from manager.control.validation import validate_service_spec
 from manager.scheduler.unknown_keys import warnings_on
@@ -52,7 +53,9 @@ async def create(request: web.Request) -> web.Response:
     spec = with_credentials(read_service_spec(await read_body(request)), request)
     service = await ask(cluster.create_service(spec, new_request_id(), by=author(request)))
     log_change(request, service.spec.name, "create")
-    return answer({"ID": service.id, **omit_zero(Warnings=_warnings(request, spec))}, status=201)
+    return answer(
+        {"ID": service.id, **omit_zero(Warnings=[*_warnings(request, spec), *_socket_notes(spec)])}, status=201
+    )
 
 
 async def inspect(request: web.Request) -> web.Response:
@@ -84,7 +87,8 @@ async def update(request: web.Request) -> web.Response:
         spec = with_credentials(spec, request, current)
         await ask(cluster.update_service(current.id, wanted, spec, by=author(request)))
         log_change(request, current.spec.name, "update")
-        warnings = _warnings(request, spec)
+        known = _socket_notes(current.spec)
+        warnings = [*_warnings(request, spec), *(note for note in _socket_notes(spec) if note not in known)]
     return answer({"Warnings": warnings or None})
 
 
@@ -93,6 +97,12 @@ def _warnings(request: web.Request, spec: ServiceSpec) -> list[str]:
     view = request.app[NODE].view()
     of_volumes = problems.of_spec(view, spec) if view is not None else ()
     return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in of_volumes)]
+
+
+def _socket_notes(spec: ServiceSpec) -> list[str]:
+    container = spec.task.container
+    sources = [mount.source for mount in container.mounts if mount.type is MountType.BIND]
+    return service_notes(spec.name, container.labels, sources)
 
 
 async def remove(request: web.Request) -> web.Response:

@@ -8,6 +8,7 @@ from typing import Any
 
 from aiohttp import web
 
+from core import engine_swarm
 from core.errors import PyswarmError
 from core.late_imports import import_late
 from core.model import Node, Reachability, Role
@@ -53,7 +54,8 @@ async def info(request: web.Request) -> web.Response:
     node = request.app[NODE]
     engine = await node.engine_info() or _without_engine()
     swarm = await _show_local_swarm(node)
-    own = (f"WARNING: {warning}" for warning in node.status().warnings)
+    texts = (*node.status().warnings, engine_swarm.warning(engine, node.engine_url))
+    own = (f"WARNING: {text}" for text in texts if text)
     warnings = dict.fromkeys([*(engine.get("Warnings") or ()), *own, *swarm.get("Warnings", ())])
     return answer({**engine, "Swarm": swarm, "Warnings": list(warnings) or None})
 

@@ -44,10 +44,18 @@ async def test_socket_of_a_killed_daemon_is_replaced(path):
         assert await ping(session) == "OK"
 
 
+async def test_empty_folder_that_the_engine_has_created_for_a_mount_is_replaced(path):
+    path.mkdir(parents=True)
+    async with serve(FakeNode(), path) as session:
+        assert await ping(session) == "OK"
+
+
 async def test_second_daemon_is_refused_and_the_first_still_answers(path):
     async with serve(FakeNode(), path) as session:
+        second = Server(make_app(FakeNode()), path)
         with pytest.raises(FailedPrecondition, match="another daemon serves"):
-            await Server(make_app(FakeNode()), path).start()
+            await second.start()
+        await second.stop()
         assert await ping(session) == "OK"
 
 

@@ -12,6 +12,7 @@ from worker.executor.docker.describe import description
 from worker.executor.docker.engine import DEFAULT_URL, Engine
 from worker.executor.docker.files import TaskFiles
 from worker.executor.docker.images import Images
+from worker.executor.docker.sockets import SocketMounts
 from worker.network import Networks, NoNetworks
 from worker.volumes.engine import Gate, NoGate
 
@@ -37,6 +38,7 @@ class DockerExecutor:
         generic_resources: Sequence[GenericResource] = (),
         networks: Networks | None = None,
         gate: Gate | None = None,
+        sockets: SocketMounts | None = None,
     ) -> None:
         self._engine = Engine(url)
         self._generic_resources = generic_resources
@@ -51,6 +53,7 @@ class DockerExecutor:
             cluster_id=cluster_id,
             node_id=node_id,
             gate=gate or NoGate(),
+            sockets=sockets,
         )
 
     def resume(self, task_ids: Collection[str]) -> None:

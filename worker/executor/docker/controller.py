@@ -4,7 +4,7 @@ import asyncio
 import dataclasses
 from asyncio import FIRST_COMPLETED
 from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping
-from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, aclosing, nullcontext, suppress
 from typing import Any
 
 from core.logs import logger
@@ -23,6 +23,7 @@ from worker.executor.docker.engine import Engine, EngineError
 from worker.executor.docker.files import TaskFiles
 from worker.executor.docker.health import health_of_state, why_unhealthy
 from worker.executor.docker.images import Images, ignore_error
+from worker.executor.docker.sockets import SocketMounts, has_binds
 from worker.executor.docker.templates import Templates
 from worker.machine import Observed
 from worker.network import Attachment, Networks
@@ -53,6 +54,7 @@ class Shared:
     cluster_id: str
     node_id: str
     gate: Gate = dataclasses.field(default_factory=NoGate)
+    sockets: SocketMounts | None = None
 
 
 class DockerController:
@@ -95,7 +97,8 @@ class DockerController:
 
     async def wait(self) -> None:
         container = await self._running()
-        await asyncio.wait((container.unhealthy, container.ended), return_when=FIRST_COMPLETED)
+        with await self._sockets_checked(container):
+            await asyncio.wait((container.unhealthy, container.ended), return_when=FIRST_COMPLETED)
         await self._check(container)
 
     async def shutdown(self) -> None:
@@ -141,6 +144,14 @@ class DockerController:
         if container is None or not container.started:
             raise ContainerGone
         return container
+
+    async def _sockets_checked(self, container: Container) -> AbstractContextManager[None]:
+        """Return `SocketMounts.checked` for a running container."""
+        if self._shared.sockets is not None and has_binds(self._task) and not container.ended.done():
+            with suppress(EngineError):  # the container was removed
+                mounts = (await self._shared.engine.inspect(container.id))["Mounts"]
+                return self._shared.sockets.checked(self._task, [mount["Source"] for mount in mounts])
+        return nullcontext()
 
     async def _check(self, container: Container) -> None:
         """Raise an error if the started container was removed, has failed or is unhealthy."""
@@ -190,6 +201,8 @@ class DockerController:
         shared, engine = self._shared, self._shared.engine
         task = await self._templates.task()
         version = await engine.api_version()
+        if shared.sockets is not None:
+            task = await shared.sockets.replace(task)
         config = container_config(task, shared.cluster_id, shared.node_id, version, self._attachments)
         config["HostConfig"]["Mounts"] = [*config["HostConfig"].get("Mounts", ()), *shared.files.binds(task)]
         try:

@@ -7,9 +7,10 @@ of a deleted connection count as a new connection. All calls raise OSError if th
 import os
 import socket
 import struct
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from ipaddress import ip_address
+from typing import NamedTuple
 
 _NETFILTER = 12
 """The netlink protocol's number. Python's socket module does not have it."""
@@ -23,6 +24,10 @@ _ORIGINAL, _REPLY, _MARK, _ID, _ZONE, _MARK_MASK = 1, 2, 8, 12, 18, 21
 _ADDRESSES, _SENDERS = 1, (1, 3)
 """`_ADDRESSES` is the attribute that holds the addresses of one direction. `_SENDERS` are the attributes inside it that
 hold the sender's address (IPv4, IPv6)."""
+_RECEIVER = 2
+"""The attribute inside `_ADDRESSES` that holds the receiver's IPv4 address."""
+_TRANSPORT, _PROTOCOL, _PORTS = 2, 1, (2, 3)
+"""`_TRANSPORT` is the attribute that holds the protocol of one direction, and the sender's and the receiver's port."""
 _TYPE_MASK = 0x3FFF
 """The bits of an attribute's type. The others are flags."""
 _HEADER = struct.Struct("=IHHIIBBH")
@@ -33,6 +38,17 @@ _NETLINK_HEADER_SIZE = 16
 
 _Connection = Mapping[int, memoryview]
 """The attributes of a connection by type, each with its header."""
+
+
+class Flow(NamedTuple):
+    """A UDP connection over IPv4."""
+
+    source: str
+    source_port: int
+    destination: str
+    destination_port: int
+    responder: str
+    """The destination after the translation of addresses."""
 
 
 class Connections:
@@ -63,6 +79,12 @@ class Connections:
                 with self._opened() as netlink:
                     marked = _find(netlink, family, _with_mark(mark))
                     _delete_each(netlink, family, [item for item in marked if _sender(item[_REPLY]) in addresses])
+
+    def delete_flows(self, ports: Collection[int], is_selected: Callable[[Flow], bool]) -> None:
+        """Delete the selected UDP flows over IPv4 from or to one of these ports."""
+        with self._opened() as netlink:
+            flows = ((item, _flow(item, ports)) for item in _find(netlink, socket.AF_INET))
+            _delete_each(netlink, socket.AF_INET, [item for item, flow in flows if flow and is_selected(flow)])
 
     def close(self) -> None:
         if self._netlink is not None:
@@ -130,6 +152,21 @@ def _sender(direction: memoryview) -> bytes:
     """Return the sender's address in the packets of one direction."""
     addresses = _attributes(_value(_attributes(_value(direction))[_ADDRESSES]))
     return next(bytes(_value(addresses[kind])) for kind in _SENDERS if kind in addresses)
+
+
+def _flow(connection: _Connection, ports: Collection[int]) -> Flow | None:
+    """Return None unless the IPv4 connection is a UDP flow from or to one of the ports."""
+    original = _attributes(_value(connection[_ORIGINAL]))
+    transport = _attributes(_value(original[_TRANSPORT]))
+    if _value(transport[_PROTOCOL])[0] != socket.IPPROTO_UDP:
+        return None
+    source_port, destination_port = (int.from_bytes(_value(transport[kind])) for kind in _PORTS)
+    if source_port not in ports and destination_port not in ports:
+        return None
+    receiver = bytes(_value(_attributes(_value(original[_ADDRESSES]))[_RECEIVER]))
+    addresses = (_sender(connection[_ORIGINAL]), receiver, _sender(connection[_REPLY]))
+    source, destination, responder = map(socket.inet_ntoa, addresses)
+    return Flow(source, source_port, destination, destination_port, responder)
 
 
 def _with_mark(mark: int) -> bytes:

@@ -10,10 +10,12 @@ from core.conntrack import Connections
 from core.errors import PyswarmError
 from core.filter_tables import FilterTables, OptionalTable, remove_tables
 from core.logs import logger
-from core.model import IngressNetwork
+from core.model import Binding, IngressNetwork
 from core.nftables import Nftables
+from ingress.kernel.addresses import ipv4_addresses
+from ingress.kernel.flows import is_outdated
 from ingress.kernel.links import clean, prepare
-from ingress.kernel.rules import SHORTCUTS, TABLES, marks_of_task, shortcuts, tables
+from ingress.kernel.rules import SHORTCUTS, TABLES, Bridge, forwarded_udp_ports, marks_of_task, shortcuts, tables
 from ingress.plan import Targets
 
 CHECK_PERIOD = 60.0
@@ -42,6 +44,9 @@ class KernelPorts:
         """The addresses of the tasks that get new connections."""
         self._tasks: frozenset[str] = frozenset()
         """The addresses of the tasks in the ingress network."""
+        self._bridge = Bridge(0, ())
+        self._udp_ports: frozenset[Binding] = frozenset()
+        """The UDP ports whose flows follow the current rules."""
 
     async def apply(
         self, targets: Targets, network: IngressNetwork | None, starting: Collection[str] = frozenset()
@@ -69,7 +74,7 @@ class KernelPorts:
     def change(self, targets: Targets, network: IngressNetwork | None, starting: Collection[str] = frozenset()) -> None:
         """Do the same as `apply`, but synchronously. Raises PyswarmError or OSError if the kernel refuses."""
         if network is None:
-            self._prepared = None
+            self._prepared, self._udp_ports = None, frozenset()
             if self._tables is not None and self._shortcuts is not None:
                 self._shortcuts.remove()
                 self._tables.remove(TABLES)
@@ -86,11 +91,19 @@ class KernelPorts:
         links = (indexes, network.nodes.keys())
         if is_due or self._prepared != links:
             prepare(network, self._node_id)
-            self._prepared = links
-        self._tables.apply(tables(targets, network, indexes[0], self._node_id, starting, self._address))
+            self._prepared, self._bridge = links, Bridge(indexes[0], ipv4_addresses(network.bridge))
+        self._tables.apply(tables(targets, network, self._bridge, self._node_id, starting, self._address))
         bridges = {name: number for number, name in socket.if_nameindex() if name.startswith("psw")}
         self._shortcuts.apply(shortcuts(network, self._node_id, indexes[1], bridges))
         self._forget_removed(targets, frozenset(network.tasks.values()))
+        self._forget_outdated_flows(forwarded_udp_ports(targets))
+
+    def _forget_outdated_flows(self, ports: frozenset[Binding]) -> None:
+        """Delete the UDP flows that began before their port was added to the rules or removed from them."""
+        if numbers := {port.port for port in ports ^ self._udp_ports}:
+            concerned, own = [port for port in ports if port.port in numbers], frozenset(ipv4_addresses())
+            self._connections.delete_flows(numbers, lambda flow: is_outdated(flow, concerned, own, self._tasks))
+        self._udp_ports = ports
 
     def _forget_removed(self, targets: Targets, tasks: frozenset[str]) -> None:
         """Delete the connections that must not continue.

@@ -8,9 +8,10 @@ node, the kernel would send the answers directly to the client, not through the 
 """
 
 import sys
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import lru_cache
 from ipaddress import IPv4Address, ip_address
+from typing import Literal, NamedTuple
 
 from core.filter_tables import Table
 from core.host_addresses import ANY_IPV4, ANY_IPV6, is_loopback, is_wildcard
@@ -41,10 +42,19 @@ _HOOKS = {
     "returning": "type filter hook prerouting priority -150;",
     "leaving": "type nat hook postrouting priority 80;",
     "refusing": "type filter hook prerouting priority -290;",
+    "departing": "type filter hook output priority -10;",
     "arriving": "type filter hook input priority -10;",
 }
 _BRIDGE_SETS = {"node_addresses": "map { type mark : ether_addr; }"}
-_BRIDGE_HOOKS = {"sending": "type filter hook output priority 0;"}
+_BRIDGE_HOOKS = {
+    "sending": "type filter hook output priority 0;",
+    "receiving": "type filter hook prerouting priority -300;",
+}
+
+_MASQUERADED = "169.254.77.2"
+"""The source of a masqueraded client's datagrams between the nodes. The host's masquerading, for example of the Docker
+Engine's containers, gives them the address of the network's bridge. Every node has this address, so the task's node
+would keep the answers."""
 
 _CONTAINERS = 'iifname "psw*"'
 _WILDCARDS = {"": "", ANY_IPV4: "meta nfproto ipv4 ", ANY_IPV6: "meta nfproto ipv6 "}
@@ -52,28 +62,37 @@ _ANSWERED = 0x80000000
 """The bit of a TCP or SCTP connection's mark that changes with the task's first answer."""
 
 
+class Bridge(NamedTuple):
+    """The bridge of the ingress network."""
+
+    number: int
+    addresses: Sequence[str]
+
+
 def tables(
-    targets: Targets, network: IngressNetwork, bridge: int, node_id: str, starting: Collection[str], address: str
+    targets: Targets, network: IngressNetwork, bridge: Bridge, node_id: str, starting: Collection[str], address: str
 ) -> tuple[Table, Table]:
     """Return the tables that forward connections to `targets`.
 
-    `bridge` is the interface number of the network's bridge. `starting` contains the addresses of new tasks, which may
-    still refuse connections. `address` limits the ports without a host address to one address of this node.
+    `starting` contains the addresses of new tasks, which may still refuse connections. `address` limits the ports
+    without a host address to one address of this node.
     """
     macs = [node_mac_address(node) for node in network.nodes if node != node_id]
     marks = {mac: _mark_of_node(mac) for mac in macs}
     answers = _marks_of_answers(network, node_id)
-    served = {port: tasks for port, tasks in targets.items() if tasks and is_forwarded(port)}
+    served = {port: tasks for port, tasks in targets.items() if tasks and _is_forwarded(port)}
     clients = [item for item in network.nodes.values() if isinstance(ip_address(item), IPv4Address)]
     # Only UDP ports, because the relay refuses connections to TCP ports without tasks.
     refused = [port for port, tasks in targets.items() if port.protocol is Protocol.UDP and not tasks]
+    datagrams = forwarded_udp_ports(targets)
+    replacing, restoring = _for_masqueraded_clients(network.device, bridge.addresses if datagrams else ())
     filtering = Table(
         name=TABLES[0],
         sets=_SETS,
         hooks=_HOOKS,
         chains={
-            **_fixed_chains(network.bridge, bridge, address),
-            **dict(_temporary_chains(refused, starting)),
+            **_fixed_chains(network.bridge, bridge.number, address),
+            **dict(_temporary_chains(refused, datagrams, starting)),
             **{_chain(port): _forward_to(port.protocol, tasks) for port, tasks in served.items()},
         },
         elements={
@@ -91,20 +110,41 @@ def tables(
         sets=_BRIDGE_SETS,
         hooks=_BRIDGE_HOOKS,
         chains={
+            **({"receiving": restoring} if restoring else {}),
             "sending": (
+                *replacing,
                 "meta mark 0 accept",
                 f'oifname "{network.device}" ether daddr set meta mark map @node_addresses meta mark set 0 accept',
                 # Drop answers to an unknown entry node. Otherwise, another node would get them, and the client
                 # would reset the connection.
                 f'oifname "{network.device}" meta mark & {ANSWERS_MASK:#x} == {ANSWERS:#x} drop',
-            )
+            ),
         },
         elements={"node_addresses": {mark: mac for mac, mark in answers.items()}},
     )
     return filtering, bridging
 
 
-def is_forwarded(port: Binding) -> bool:
+def forwarded_udp_ports(targets: Targets) -> frozenset[Binding]:
+    return frozenset(
+        port for port, tasks in targets.items() if tasks and port.protocol is Protocol.UDP and _is_forwarded(port)
+    )
+
+
+def _for_masqueraded_clients(device: str, addresses: Sequence[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the rules that replace the bridge's address with _MASQUERADED, and the rules that restore it.
+
+    TCP needs no such rules, because its answers take the shortcuts, which skip the host's routing.
+    """
+    if not addresses:
+        return (), ()
+    return (
+        (f'ip saddr {addresses[0]} ip protocol udp oifname "{device}" ip saddr set {_MASQUERADED}',),
+        (f'ip daddr {_MASQUERADED} iifname "{device}" ip daddr set {addresses[0]}',),
+    )
+
+
+def _is_forwarded(port: Binding) -> bool:
     """Return whether the kernel forwards connections to the port's host address. It forwards only IPv4.
 
     A rule for a loopback address would open the port to other hosts: the kernel drops their packets to such an
@@ -179,21 +219,28 @@ def _verdict(port: Binding) -> tuple[str, str]:
     return key if is_wildcard(port.host_ip) else f"{port.host_ip} . {key}", f"goto {_chain(port)}"
 
 
-def _udp_matches(ports: Collection[Binding]) -> Iterator[str]:
-    """Yield one condition for each host address. Together, they match the datagrams to the ports."""
+def _udp_matches(ports: Collection[Binding], side: Literal["s", "d"]) -> Iterator[str]:
+    """Yield conditions for the datagrams with the ports as source or as destination, one for each host address."""
     numbers: dict[str, list[str]] = {}
     for port in sorted(ports):
         numbers.setdefault(port.host_ip, []).append(str(port.port))
     for address, found in numbers.items():
         version = "ip6" if ":" in address else "ip"
-        where = _WILDCARDS.get(address, f"{version} daddr {address} ")
-        yield f"{where}udp dport {{ {', '.join(found)} }}"
+        where = _WILDCARDS.get(address, f"{version} {side}addr {address} ")
+        yield f"{where}udp {side}port {{ {', '.join(found)} }}"
 
 
-def _temporary_chains(refused: Collection[Binding], starting: Collection[str]) -> Iterator[tuple[str, tuple[str, ...]]]:
+def _temporary_chains(
+    refused: Collection[Binding], datagrams: Collection[Binding], starting: Collection[str]
+) -> Iterator[tuple[str, tuple[str, ...]]]:
     """Yield the chains that exist only while they have an effect, because every packet passes them."""
     if refused:
-        yield "arriving", tuple(f"ct state new {match} reject" for match in _udp_matches(refused))
+        yield "arriving", tuple(f"ct state new {match} reject" for match in _udp_matches(refused, "d"))
+    if datagrams:
+        # When the kernel takes over a UDP flow from the relay, a late answer of the relay would create the flow again,
+        # in the opposite direction and without the translation.
+        outside = 'ct state new ip daddr != @nodes oifname != "lo" oifname != "psw*"'
+        yield "departing", tuple(f"{match} {outside} drop" for match in _udp_matches(datagrams, "s"))
     if starting:
         # Drop refusals from new tasks, so that the client's kernel tries again.
         refusal = "tcp flags & (rst | ack) == rst | ack tcp sequence 0 ip saddr @starting"

@@ -3,7 +3,7 @@
 import socket
 import threading
 from collections.abc import Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 
 import pytest
@@ -43,7 +43,7 @@ class Mesh:
     """HOSTS with the ingress network, three tasks on the first two hosts, and a client outside the network."""
 
     def __init__(self, stack: ExitStack) -> None:
-        made = Hosts(stack)
+        made = self.made = Hosts(stack)
         self.hosts = {number: made.host(number) for number in HOSTS}
         self.client = made.host(9)
         self.addresses = {task: f"10.255.0.{number}" for number, task in enumerate(TASKS, 10)}
@@ -82,6 +82,10 @@ class Mesh:
         wanted = targets(IngressState(1, ports), self.network, dict.fromkeys(tasks, 60.0))
         for number, host in self.hosts.items():
             host.call(self.ports[number].change, wanted, self.network)
+
+    def unpublish(self) -> None:
+        for number, host in self.hosts.items():
+            host.call(self.ports[number].change, {}, self.network)
 
     def ask(self, number: int) -> str:
         return self.client.call(ask, f"192.168.55.{number}", PORT)
@@ -156,6 +160,59 @@ def test_udp_client_of_a_removed_task_gets_another_task(mesh: Mesh) -> None:
         mesh.publish()
         with pytest.raises(ConnectionRefusedError):
             ask_again(client)
+
+
+def test_udp_client_that_began_before_the_port_was_published_is_forwarded(mesh: Mesh) -> None:
+    """A socket in place of the relay gets the first datagram, and answers it after the kernel has taken over."""
+    mesh.unpublish()
+    with closing(mesh.hosts[3].call(udp_server, PORT)) as relay, closing(mesh.udp_client(3)) as client:
+        client.send(b"early")
+        _, sender = relay.recvfrom(100)
+        mesh.publish("a")
+        with suppress(PermissionError):  # the kernel drops the answer
+            relay.sendto(b"from the relay", sender)
+        assert ask_again(client) == f"a {CLIENT}"
+
+
+def test_udp_client_loses_the_port_when_it_moves_to_another_host_address(mesh: Mesh) -> None:
+    mesh.publish("a")
+    with closing(mesh.udp_client(3)) as excluded, closing(mesh.udp_client(4)) as included:
+        assert ask_again(excluded) == ask_again(included) == f"a {CLIENT}"
+        mesh.publish("a", host_ip="192.168.55.4")
+        assert ask_again(included) == f"a {CLIENT}"
+        with pytest.raises(ConnectionRefusedError):
+            ask_again(excluded)
+
+
+def test_new_udp_port_keeps_the_flows_to_this_port_of_other_hosts(mesh: Mesh) -> None:
+    mesh.unpublish()
+    with closing(mesh.client.call(udp_server, PORT)), mesh.hosts[3].call(udp_client, CLIENT, PORT) as client:
+        client.send(b"question")
+        mesh.publish("a")
+        assert f"dst={CLIENT} sport={client.getsockname()[1]}" in mesh.hosts[3].call(run, "conntrack", "-L")
+
+
+@pytest.mark.parametrize("entry", [1, 3], ids=["task on this node", "task on another node"])
+def test_client_that_the_host_masquerades_gets_answers(mesh: Mesh, entry: int) -> None:
+    """The client is a container on the engine's default bridge. The clients of a VPN are masqueraded too."""
+    host, node = mesh.hosts[entry], f"192.168.55.{entry}"
+    host.ip("link add docker0 up type bridge")
+    host.ip("address add 172.17.0.1/16 dev docker0")
+    container = mesh.made.container(host, "docker0", f"172.17.{entry}.2", "02:42:ac:11:00:02", "172.17.0.1")
+    rule = "POSTROUTING -s 172.17.0.0/16 ! -o docker0 -j MASQUERADE"
+    host.call(run, "iptables", "-t", "nat", "-A", *rule.split())
+    mesh.publish("a")
+    assert container.call(ask, node, PORT).startswith("a ")
+    with closing(container.call(udp_client, node, PORT)) as client:
+        assert ask_again(client).startswith("a ")
+    for number, each in mesh.hosts.items():
+        wanted = {Binding(Protocol.UDP, PORT): ((mesh.addresses["a"], 81),)}
+        each.call(mesh.ports[number].change, wanted, mesh.network)
+    with mesh.containers["a"].call(udp_server, 81) as server, container.call(udp_client, node, PORT) as client:
+        server.settimeout(10)
+        client.send(b"large" * 1000)
+        server.sendto(*server.recvfrom(10_000))
+        assert client.recv(10_000) == b"large" * 1000
 
 
 def test_no_connection_fails_while_tasks_are_replaced(mesh: Mesh) -> None:

@@ -637,6 +637,9 @@ class LogsRequest(_message.Message):
     SERVICE_REFS_FIELD_NUMBER: _builtins.int
     TASK_REFS_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
+    ACCEPTS_BATCHES_FIELD_NUMBER: _builtins.int
+    accepts_batches: _builtins.bool
+    """whether the caller reads LogLine.following"""
     @_builtins.property
     def service_refs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -649,10 +652,11 @@ class LogsRequest(_message.Message):
         service_refs: _abc.Iterable[_builtins.str] | None = ...,
         task_refs: _abc.Iterable[_builtins.str] | None = ...,
         options: _dispatcher_pb2.LogOptions | None = ...,
+        accepts_batches: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["options", b"options", "service_refs", b"service_refs", "task_refs", b"task_refs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_batches", b"accepts_batches", "options", b"options", "service_refs", b"service_refs", "task_refs", b"task_refs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

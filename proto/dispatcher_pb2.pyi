@@ -596,6 +596,7 @@ class LogLine(_message.Message):
     STDERR_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
+    FOLLOWING_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     node_id: _builtins.str
     task_id: _builtins.str
@@ -604,6 +605,10 @@ class LogLine(_message.Message):
     data: _builtins.bytes
     details: _builtins.str
     """key=value,key=value: the log driver's additions"""
+    @_builtins.property
+    def following(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogLine]:
+        """only between managers: the other lines of a batch"""
+
     def __init__(
         self,
         *,
@@ -614,10 +619,11 @@ class LogLine(_message.Message):
         stderr: _builtins.bool = ...,
         data: _builtins.bytes = ...,
         details: _builtins.str = ...,
+        following: _abc.Iterable[Global___LogLine] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "details", b"details", "node_id", b"node_id", "service_id", b"service_id", "stderr", b"stderr", "task_id", b"task_id", "timestamp", b"timestamp"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "details", b"details", "following", b"following", "node_id", b"node_id", "service_id", b"service_id", "stderr", b"stderr", "task_id", b"task_id", "timestamp", b"timestamp"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

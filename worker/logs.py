@@ -8,15 +8,13 @@ import grpc
 
 from core.logs import logger
 from core.model import LogLine, LogOptions
+from core.model.logs import in_batches
 from proto import dispatcher_pb2 as pb
 from worker.executor import Controller, TaskError, TemporaryError
 from worker.link import Dispatcher
 
-BATCH_LINES = 500
-BATCH_SIZE = 1 << 20
-"""A batch that has reached this size in bytes gets no more lines. Each batch is sent as one message."""
-QUEUE_LINES = 2 * BATCH_LINES
-"""The maximum number of lines of a subscription that wait to be sent."""
+QUEUE_MESSAGES = 2
+"""The maximum number of messages of a subscription that wait to be sent."""
 
 log = logger("worker.logs")
 
@@ -64,8 +62,8 @@ class _Subscription:
         self._subscription_id = subscription_id
         self._options = options
         self._find = find
-        self._queue: asyncio.Queue[LogLine | str | None] = asyncio.Queue(QUEUE_LINES)
-        """Contains log lines, error messages, and one None for each task whose log has ended."""
+        self._queue: asyncio.Queue[pb.PublishLogsRequest | None] = asyncio.Queue(QUEUE_MESSAGES)
+        """Contains messages with lines or errors, and one None for each task whose log has ended."""
         self._readers: dict[str, asyncio.Task[None]] = {}
         self._open_readers = 0
         self._over = False
@@ -99,49 +97,34 @@ class _Subscription:
             controller = await self._find(task_id)
             if controller is None:
                 raise TaskError("the task is no longer on this node")
-            async with aclosing(controller.logs(self._options)) as lines:
-                async for line in lines:
-                    await self._queue.put(line)
+            async with aclosing(controller.logs(self._options)) as batches:
+                async for lines in batches:
+                    for batch in in_batches(lines):
+                        await self._queue.put(self._request(batch))
         except (TaskError, TemporaryError) as error:
-            await self._queue.put(f"the log of task {task_id} cannot be read: {error}")
+            await self._queue.put(self._request(error=f"the log of task {task_id} cannot be read: {error}"))
         except Exception as error:
             log.exception("unexpected failure", task=task_id)
-            await self._queue.put(f"the log of task {task_id} cannot be read: internal error: {error!r}")
+            reason = f"the log of task {task_id} cannot be read: internal error: {error!r}"
+            await self._queue.put(self._request(error=reason))
         await self._queue.put(None)
 
     async def _requests(self) -> AsyncIterator[pb.PublishLogsRequest]:
-        """Yield the queued lines in batches, until all logs have ended or, with `follow`, until the call ends."""
+        """Yield the queued messages, until all logs have ended or, with `follow`, until the call ends."""
         while not self._over and (self._open_readers or self._options.follow):
-            items = [await self._queue.get()]
-            size = _size(items[0])
-            while len(items) < BATCH_LINES and size < BATCH_SIZE and not self._queue.empty():
-                items.append(self._queue.get_nowait())
-                size += _size(items[-1])
-            self._open_readers -= items.count(None)
-            lines = [_encode(item) for item in items if isinstance(item, LogLine)]
-            errors = [item for item in items if isinstance(item, str)]
-            if lines or errors:
-                yield self._request(lines=lines, error="; ".join(errors))
+            if (request := await self._queue.get()) is None:
+                self._open_readers -= 1
+            else:
+                yield request
         if not self._over:
             yield self._request(done=True)
 
-    def _request(self, lines: Iterable[pb.LogLine] = (), error: str = "", done: bool = False) -> pb.PublishLogsRequest:
-        return pb.PublishLogsRequest(
-            session_id=self._session_id, subscription_id=self._subscription_id, lines=lines, error=error, done=done
+    def _request(self, lines: Iterable[LogLine] = (), error: str = "", done: bool = False) -> pb.PublishLogsRequest:
+        """Return a message. Its lines have no service and node, because the leader takes these from its store."""
+        request = pb.PublishLogsRequest(
+            session_id=self._session_id, subscription_id=self._subscription_id, error=error, done=done
         )
-
-
-def _size(item: LogLine | str | None) -> int:
-    return len(item.data) + len(item.details) if isinstance(item, LogLine) else 0
-
-
-def _encode(line: LogLine) -> pb.LogLine:
-    return pb.LogLine(
-        service_id=line.service_id,
-        node_id=line.node_id,
-        task_id=line.task_id,
-        timestamp=line.timestamp,
-        stderr=line.stderr,
-        data=line.data,
-        details=line.details,
-    )
+        add = request.lines.add
+        for _, _, task_id, timestamp, stderr, data, details in lines:
+            add(task_id=task_id, timestamp=timestamp, stderr=stderr, data=data, details=details)
+        return request

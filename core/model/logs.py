@@ -1,6 +1,14 @@
 """Lines of container logs, and the options of a request for these lines."""
 
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
 from core.records import dataclass
+
+BATCH_SIZE = 1 << 20
+"""A batch that has reached this size in bytes gets no more lines."""
+_LINE_OVERHEAD = 256
+"""The bytes that each line adds to a batch besides its text, for its ids and its time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,8 +24,9 @@ class LogOptions:
     """Whether to include the labels and environment variables that the log driver adds."""
 
 
-@dataclass(frozen=True, slots=True)
-class LogLine:
+class LogLine(NamedTuple):
+    """A tuple, because a log can have millions of lines, and a frozen dataclass takes four times as long to create."""
+
     service_id: str = ""
     node_id: str = ""
     task_id: str = ""
@@ -27,3 +36,15 @@ class LogLine:
     """The line with its line end."""
     details: str = ""
     """The log driver's additions as `key=value,key=value`; empty unless `LogOptions.details` is set."""
+
+
+def in_batches(lines: Sequence[LogLine]) -> Iterator[Sequence[LogLine]]:
+    """Split `lines` into batches that each fit into one message between nodes. No batch is empty."""
+    start = size = 0
+    for end, line in enumerate(lines, 1):
+        size += len(line.data) + len(line.details) + _LINE_OVERHEAD
+        if size >= BATCH_SIZE:
+            yield lines[start:end]
+            start, size = end, 0
+    if size:
+        yield lines[start:]

@@ -187,8 +187,8 @@ class LeaderApi(Protocol):
 
     def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogLine, None]:
-        """Yield the log lines of services and tasks."""
+    ) -> AsyncGenerator[Sequence[LogLine], None]:
+        """Yield the log lines of services and tasks, in batches."""
         ...
 
 

@@ -64,7 +64,7 @@ _SERVICES_PER_STEP = 100
 _TESTS_PER_STEP = 5_000
 
 S = TypeVar("S")
-Logs = Callable[[Sequence[str], Sequence[str], LogOptions], AsyncGenerator[LogLine, None]]
+Logs = Callable[[Sequence[str], Sequence[str], LogOptions], AsyncGenerator[Sequence[LogLine], None]]
 """Yields log lines for (service ids, task ids, options)."""
 Invite = Callable[[str, streams_pb2.StreamInvitation], None]
 """Sends an invitation to a node. The first argument is the node's id. Raises the errors of
@@ -279,13 +279,13 @@ class Control:
 
     async def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogLine, None]:
+    ) -> AsyncGenerator[Sequence[LogLine], None]:
         await self._read_barrier()
         service_ids = [find_service(self._store, ref).id for ref in service_refs]
         task_ids = [lookup(self._store, Task, ref).id for ref in task_refs]
-        async with aclosing(self._logs(service_ids, task_ids, options)) as lines:
-            async for line in lines:
-                yield line
+        async with aclosing(self._logs(service_ids, task_ids, options)) as batches:
+            async for batch in batches:
+                yield batch
 
     async def _explain(self, explain: Callable[[Scratch], Explanation]) -> Explanation:
         """Return the result of `explain` for a copy of the store. `explain` runs in a thread, because it may take

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Sequence
 from contextlib import aclosing, contextmanager
+from operator import attrgetter
 from types import SimpleNamespace
 from typing import Any
 
@@ -64,17 +65,19 @@ class RemoteControl(LeaderCalls):
 
     async def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogLine, None]:
-        request = pb.LogsRequest(service_refs=service_refs, task_refs=task_refs, options=encode(options))
-        lines = self._stub.Logs(request)
+    ) -> AsyncGenerator[Sequence[LogLine], None]:
+        request = pb.LogsRequest(
+            service_refs=service_refs, task_refs=task_refs, options=encode(options), accepts_batches=True
+        )
+        messages = self._stub.Logs(request)
         try:
             with _detect_closed_channel():
-                async for line in lines:
-                    yield decode(LogLine, line)
+                async for message in messages:
+                    yield _decode_lines(message)
         except (grpc.aio.AioRpcError, _ChannelClosed) as failure:
             raise self._error(failure) from None
         finally:
-            lines.cancel()
+            messages.cancel()
 
     def _error(self, failure: "grpc.aio.AioRpcError | _ChannelClosed", advice: str = _TRY_AGAIN) -> PyswarmError:
         """Return the leader's error, or the reason why there is no answer. `advice` is added if the connection was
@@ -121,12 +124,26 @@ def add_control_to_server(control: LeaderApi, server: grpc.aio.Server) -> None:
 
     async def logs(request: pb.LogsRequest, context: Context) -> AsyncGenerator[dispatcher_pb2.LogLine, None]:
         options = decode(LogOptions, request.options)
-        async with aclosing(control.logs(request.service_refs, request.task_refs, options)) as lines:
-            async for line in lines:
-                yield encode(line)
+        async with aclosing(control.logs(request.service_refs, request.task_refs, options)) as batches:
+            async for batch in batches:
+                for lines in [batch] if request.accepts_batches else ([line] for line in batch):
+                    yield _encode_lines(lines)
 
     handlers: Any = SimpleNamespace(**{call.rpc: _handler(control, call.rpc) for call in LEADER_CALLS}, Logs=logs)
     add_ControlServicer_to_server(handlers, server)
+
+
+def _encode_lines(lines: Sequence[LogLine]) -> dispatcher_pb2.LogLine:
+    """Return the message of the first line, which carries the other lines."""
+    message = dispatcher_pb2.LogLine(**lines[0]._asdict())
+    add = message.following.add
+    for service, node, task, time, stderr, data, details in lines[1:]:
+        add(service_id=service, node_id=node, task_id=task, timestamp=time, stderr=stderr, data=data, details=details)
+    return message
+
+
+def _decode_lines(message: dispatcher_pb2.LogLine) -> list[LogLine]:
+    return list(map(LogLine._make, map(attrgetter(*LogLine._fields), (message, *message.following))))
 
 
 def _handler(control: LeaderApi, rpc: str) -> Callable[[Message, Context], Coroutine[Any, Any, Message]]:

@@ -96,16 +96,16 @@ class RoutedControl(AllCalls):
 
     async def logs(
         self, service_refs: Sequence[str], task_refs: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogLine, None]:
+    ) -> AsyncGenerator[Sequence[LogLine], None]:
         """A broken stream is not retried, because lines would be repeated."""
 
         async def find_leader() -> LeaderApi:
             return self._leader()
 
         leader = await self._retry(find_leader, Retry.READ)
-        async with aclosing(leader.logs(service_refs, task_refs, options)) as lines:
-            async for line in lines:
-                yield line
+        async with aclosing(leader.logs(service_refs, task_refs, options)) as batches:
+            async for batch in batches:
+                yield batch
 
     async def _retry(self, attempt: Callable[[], Awaitable[T]], retry: Retry) -> T:
         """Repeat `attempt` after the errors in `retry`, until no time is left."""

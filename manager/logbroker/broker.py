@@ -45,8 +45,8 @@ class LogBroker:
 
     async def logs(
         self, service_ids: Sequence[str], task_ids: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogLine, None]:
-        """Yield the lines of these tasks and of all tasks of these services.
+    ) -> AsyncGenerator[Sequence[LogLine], None]:
+        """Yield the lines of these tasks and of all tasks of these services, in batches.
 
         Lines of different tasks are sorted by time, unless they arrive too late (see manager.logbroker.order). Warnings
         about missing lines come at the end, on standard error.
@@ -63,8 +63,8 @@ class LogBroker:
         self._subscriptions[subscription.id] = subscription
         try:
             subscription.start()
-            async for line in subscription.lines():
-                yield line
+            async for batch in subscription.lines():
+                yield batch
         finally:
             del self._subscriptions[subscription.id]
             subscription.close()

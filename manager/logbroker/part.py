@@ -53,10 +53,11 @@ class NodePart:
         them."""
         lines = []
         for line in request.lines:
-            service_id = self._services.get(line.task_id)
-            if service_id is None or line.timestamp <= self._newest_before.get(line.task_id, -1):
+            task_id, timestamp = line.task_id, line.timestamp
+            service_id = self._services.get(task_id)
+            if service_id is None or timestamp <= self._newest_before.get(task_id, -1):
                 continue
-            self._newest[line.task_id] = max(line.timestamp, self._newest.get(line.task_id, 0))
-            ids = (service_id, self.node_id, line.task_id)
-            lines.append(LogLine(*ids, line.timestamp, line.stderr, line.data, line.details))
+            if timestamp >= self._newest.get(task_id, 0):
+                self._newest[task_id] = timestamp
+            lines.append(LogLine(service_id, self.node_id, task_id, timestamp, line.stderr, line.data, line.details))
         return lines

@@ -7,6 +7,7 @@ from typing import Protocol
 from core.clock import Clock
 from core.errors import InvalidArgument, PyswarmError
 from core.model import LogLine, LogOptions, Task, TaskState
+from core.model.logs import in_batches
 from core.records import dataclass
 from manager.logbroker.order import WINDOW, TimeOrder
 from manager.logbroker.part import NodePart
@@ -116,13 +117,13 @@ class Subscription:
         self._request([item for item in changed if isinstance(item, Task) and self._is_requested(item)])
         self._buffer.changed.set()
 
-    async def lines(self) -> AsyncGenerator[LogLine, None]:
-        """Yield the lines, then the warnings. Raises the error that was passed to `fail`."""
+    async def lines(self) -> AsyncGenerator[Sequence[LogLine], None]:
+        """Yield the lines in batches, then the warnings. Raises the error that was passed to `fail`."""
         while True:
             self._buffer.changed.clear()
             self._order.add(self._buffer.take(), self._now())
-            for line in self._order.take(self._now(), self._active_tasks()):
-                yield line
+            for batch in in_batches(self._order.take(self._now(), self._active_tasks())):
+                yield batch
             if self._error is not None:
                 raise self._error
             if self._buffer.changed.is_set():
@@ -130,8 +131,8 @@ class Subscription:
             if self._is_complete():
                 break
             await self._wait()
-        for line in (*self._order.rest(), *self._warnings):
-            yield line
+        for batch in in_batches([*self._order.rest(), *self._warnings]):
+            yield batch
 
     async def receive(
         self, node_id: str, first: pb.PublishLogsRequest, rest: AsyncIterator[pb.PublishLogsRequest]

@@ -234,7 +234,7 @@ async def test_interrupted_log_ends_with_the_error(docker, cluster):
     (task,) = cluster.tasks.values()
 
     async def broken(service_ids, task_ids, options):
-        yield LogLine(task.service_id, task.node_id, task.id, START, False, b"hello\n")
+        yield [LogLine(task.service_id, task.node_id, task.id, START, False, b"hello\n")]
         raise Unavailable("the node went away")
 
     cluster.logs = broken

@@ -46,7 +46,7 @@ async def test_interrupted_log_ends_with_the_error(session, manager):
     task = next(iter(manager.cluster.tasks.values()))
 
     async def broken(services, tasks, options):
-        yield LogLine(task.service_id, task.node_id, task.id, 0, False, b"hello\n")
+        yield [LogLine(task.service_id, task.node_id, task.id, 0, False, b"hello\n")]
         raise errors.Unavailable("node vm2 does not answer")
 
     manager.cluster.logs = broken
@@ -62,7 +62,7 @@ async def test_silent_log_ends_when_the_client_disconnects(session, manager):
         try:
             begun.set()
             await asyncio.Event().wait()
-            yield LogLine()
+            yield [LogLine()]
         finally:
             ended.set()
 
@@ -81,7 +81,7 @@ async def test_endless_log_ends_when_the_client_disconnects(session, manager, mo
     async def endless():
         try:
             while True:
-                yield LogLine("service", "node", "task", 0, False, b"x" * 60_000)
+                yield [LogLine("service", "node", "task", 0, False, b"x" * 60_000)]
         finally:
             ended.set()
 
@@ -98,7 +98,7 @@ async def test_endless_log_ends_when_the_client_disconnects(session, manager, mo
 async def test_followed_logs_end_when_the_daemon_stops(manager, tmp_path):
     async def silent(services, tasks, options):
         await asyncio.Event().wait()
-        yield LogLine()
+        yield [LogLine()]
 
     manager.cluster.logs = silent
     path = tmp_path / "second.sock"

@@ -125,7 +125,7 @@ async def test_interrupt_ends_a_followed_log(pyswarm, cluster):
     (task,) = cluster.tasks.values()
 
     async def follow(service_ids, task_ids, options):
-        yield LogLine(task.service_id, task.node_id, task.id, START, False, b"hello\n")
+        yield [LogLine(task.service_id, task.node_id, task.id, START, False, b"hello\n")]
         await asyncio.Event().wait()
 
     cluster.logs = follow
@@ -141,7 +141,7 @@ async def test_log_that_fails_midway_is_an_error(pyswarm, cluster):
     (task,) = cluster.tasks.values()
 
     async def fail(service_ids, task_ids, options):
-        yield LogLine(task.service_id, task.node_id, task.id, START, False, b"hello\n")
+        yield [LogLine(task.service_id, task.node_id, task.id, START, False, b"hello\n")]
         raise Unavailable("the node went away")
 
     cluster.logs = fail

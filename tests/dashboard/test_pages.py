@@ -194,9 +194,9 @@ async def test_log_follows_and_filters_the_lines_of_all_nodes(
     cluster, lines = dashboard.cluster, asyncio.Queue[LogLine | None]()
     tasks = tasks_of_web(dashboard, 2, 3)
 
-    async def logs(*asked: object) -> AsyncIterator[LogLine]:
+    async def logs(*asked: object) -> AsyncIterator[list[LogLine]]:
         while line := await lines.get():
-            yield line
+            yield [line]
         raise Unavailable("this manager is not the leader; try again")
 
     def say(task: Task, text: str) -> None:

@@ -79,7 +79,7 @@ async def test_container_has_the_requested_terminal(engine, node):
     assert await output_of(node, task) == ["a terminal", "two"]
     config = inspect(engine, task)["Config"]
     assert (config["Tty"], config["OpenStdin"]) == (True, True)
-    lines = [line async for line in node.worker.tasks[task.id].controller.logs(LogOptions())]
+    lines = [line async for batch in node.worker.tasks[task.id].controller.logs(LogOptions()) for line in batch]
     assert all(line.timestamp > 0 and not line.stderr for line in lines)
 
 

@@ -141,7 +141,7 @@ async def test_task_is_stopped_with_its_signal_and_grace_period(node):
     task = make_task("sh", "-c", script, stop_signal="SIGUSR1", stop_grace_period=60 * SECOND)
     await node.run(task)
     lines = node.worker.tasks[task.id].controller.logs(LogOptions(follow=True))
-    assert (await anext(lines)).data == b"up\n"
+    assert [line.data for line in await anext(lines)] == [b"up\n"]
     node.want(task, TaskState.SHUTDOWN)
     status = await node.until(task, TaskState.SHUTDOWN)
     assert (status.state, status.container.exit_code) == (TaskState.SHUTDOWN, 0)
@@ -156,7 +156,7 @@ async def test_log_options_select_lines(node):
     assert await node.log(task, stdout=False) == [b"err\n"]
     assert await node.log(task, tail=2) == [b"out 3\n", b"err\n"]
     controller = node.worker.tasks[task.id].controller
-    lines = [line async for line in controller.logs(LogOptions())]
+    lines = [line async for batch in controller.logs(LogOptions()) for line in batch]
     assert [line.stderr for line in lines] == [False, False, False, True]
     assert [line.timestamp for line in lines] == sorted(line.timestamp for line in lines)
     assert await node.log(task, since=lines[-1].timestamp) == [b"err\n"]
@@ -169,9 +169,9 @@ async def test_log_lines_include_the_details_of_the_log_driver_on_request(node):
     await node.run(task)
     await node.until(task, TaskState.COMPLETE)
     controller = node.worker.tasks[task.id].controller
-    (line,) = [line async for line in controller.logs(LogOptions(details=True))]
+    (line,) = [line async for batch in controller.logs(LogOptions(details=True)) for line in batch]
     assert (line.details, line.data) == ("STAGE=one+two,tier=front", b"hello\n")
-    (plain,) = [line async for line in controller.logs(LogOptions())]
+    (plain,) = [line async for batch in controller.logs(LogOptions()) for line in batch]
     assert (plain.details, plain.data) == ("", b"hello\n")
 
 

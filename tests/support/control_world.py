@@ -109,10 +109,10 @@ class ControlWorld:
 
     async def _logs(
         self, services: Sequence[str], tasks: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogLine, None]:
+    ) -> AsyncGenerator[list[LogLine], None]:
         self.log_calls.append((services, tasks, options))
-        for line in self.lines:
-            yield line
+        if self.lines:
+            yield self.lines
 
 
 def make_spec(name: str = "web", *, ports: Sequence[PortConfig] = (), **fields: object) -> ServiceSpec:

@@ -83,7 +83,11 @@ class Node:
         self.worker.update([dataclasses.replace(task, desired_state=desired)], [])
 
     async def log(self, task: Task, **options) -> list[bytes]:
-        return [line.data async for line in self.worker.tasks[task.id].controller.logs(LogOptions(**options))]
+        return [
+            line.data
+            async for batch in self.worker.tasks[task.id].controller.logs(LogOptions(**options))
+            for line in batch
+        ]
 
 
 @asynccontextmanager

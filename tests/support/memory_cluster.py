@@ -147,11 +147,11 @@ class MemoryCluster:
 
     async def logs(
         self, service_ids: Sequence[str], task_ids: Sequence[str], options: LogOptions
-    ) -> AsyncGenerator[LogLine, None]:
+    ) -> AsyncGenerator[list[LogLine], None]:
         self.log_options = options
         for line in self.lines:
             if line.service_id in service_ids or line.task_id in task_ids:
-                yield line
+                yield [line]
 
     async def _answer(self) -> None:
         self.read_barriers += 1

@@ -5,7 +5,7 @@ repeated. A repeated call does nothing if the task is already prepared, started 
 TemporaryError (retry the call) or TaskError (the task has failed).
 """
 
-from collections.abc import AsyncGenerator, Callable, Collection
+from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from typing import Protocol
 
 from core.model import LogLine, LogOptions, NodeDescription, Task
@@ -68,8 +68,8 @@ class Controller(Protocol):
         """Remove the container if it exists, even if it is running."""
         ...
 
-    def logs(self, options: LogOptions) -> AsyncGenerator[LogLine, None]:
-        """Yield the container's output. With `options.follow`, wait for the container to start first."""
+    def logs(self, options: LogOptions) -> AsyncGenerator[Sequence[LogLine], None]:
+        """Yield the container's output in batches. With `options.follow`, wait for the container to start first."""
         ...
 
 

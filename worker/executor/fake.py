@@ -5,7 +5,7 @@ the agent stops.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Collection
+from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 
 from core.model import ContainerStatus, LogLine, LogOptions, NodeDescription, Platform, Resources, Task
@@ -171,14 +171,13 @@ class FakeController:
         if container is not None:
             _end(container.ended, 137)
 
-    async def logs(self, options: LogOptions) -> AsyncGenerator[LogLine, None]:
+    async def logs(self, options: LogOptions) -> AsyncGenerator[Sequence[LogLine], None]:
         container = self._executor.containers.get(self._task_id)
         if container is None:
             return
         lines = [line for line in container.lines if (options.stderr if line.stderr else options.stdout)]
-        for line in lines[max(0, len(lines) - options.tail) if options.tail >= 0 else 0 :]:
-            if line.timestamp >= options.since:
-                yield line
+        lines = lines[max(0, len(lines) - options.tail) if options.tail >= 0 else 0 :]
+        yield [line for line in lines if line.timestamp >= options.since]
         if options.follow:
             await asyncio.shield(container.ended)
 

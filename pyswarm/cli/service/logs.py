@@ -1,10 +1,13 @@
 """`service logs`: prints the API's log stream with a prefix for each task."""
 
+import struct
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from itertools import groupby
+from operator import itemgetter
+from typing import Any, NamedTuple, TypeVar
 
 import click
 
@@ -22,7 +25,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 STDOUT, STDERR, SYSTEM = 1, 2, 3
 """Stream numbers. `SYSTEM` is an error that ends the log."""
 
-_HEADER = 8
+_HEADER = struct.Struct(">BxxxL")
 _PREFIX = "com.docker.swarm."
 
 
@@ -91,11 +94,11 @@ def print_logs(
         if not is_framed:
             _write(chunk, is_stderr=False)
             continue
-        for stream, data in frames.feed(chunk):
+        for stream, found in groupby(frames.feed(chunk), itemgetter(0)):
+            lines = [data for _, data in found]
             if stream == SYSTEM:
-                raise click.ClickException(data.decode(errors="replace").strip())
-            line = data if given["raw"] else prefix.add_to(split(data, given["timestamps"]))
-            _write(line, stream == STDERR)
+                raise click.ClickException(lines[0].decode(errors="replace").strip())
+            _write(b"".join(lines if given["raw"] else map(prefix.add_to, lines)), stream == STDERR)
 
 
 def last_lines(client: Client, task: Json, number: int) -> Iterator[str]:
@@ -142,9 +145,9 @@ def _has_tty(task_spec: Json) -> bool:
     return bool(task_spec["ContainerSpec"].get("TTY"))
 
 
-def _write(line: bytes, is_stderr: bool) -> None:
+def _write(data: bytes, is_stderr: bool) -> None:
     stream = sys.stderr if is_stderr else sys.stdout
-    stream.buffer.write(line)
+    stream.buffer.write(data)
     stream.buffer.flush()
 
 
@@ -155,21 +158,22 @@ class Frames:
     """
 
     def __init__(self) -> None:
-        self._buffer = bytearray()
+        self._buffer = b""
 
-    def feed(self, chunk: bytes) -> Iterator[tuple[int, bytes]]:
-        """Add `chunk` to the buffer, and yield (stream, data) for each complete frame."""
-        self._buffer += chunk
-        while len(self._buffer) >= _HEADER:
-            end = _HEADER + int.from_bytes(self._buffer[4:_HEADER], "big")
-            if len(self._buffer) < end:
-                return
-            yield self._buffer[0], bytes(self._buffer[_HEADER:end])
-            del self._buffer[:end]
+    def feed(self, chunk: bytes) -> list[tuple[int, bytes]]:
+        """Add `chunk` to the buffer, and return (stream, data) for each complete frame."""
+        data, position, frames = self._buffer + chunk, 0, []
+        while (start := position + _HEADER.size) <= len(data):
+            stream, length = _HEADER.unpack_from(data, position)
+            if start + length > len(data):
+                break
+            position = start + length
+            frames.append((stream, data[start:position]))
+        self._buffer = data[position:]
+        return frames
 
 
-@dataclass(frozen=True)
-class LogLine:
+class LogLine(NamedTuple):
     timestamp: str
     details: str
     text: bytes
@@ -210,16 +214,18 @@ class _Prefix:
         self._names = Names(client, not given["no_resolve"])
         self._width = width
         self._given = given
-        self._prefixes: dict[str, str] = {}
+        self._prefixes: dict[str, bytes] = {}
+        """The prefix for the details of a line. All lines of a task have the same details."""
 
-    def add_to(self, line: LogLine) -> bytes:
-        """Return the text of `line` with its prefix."""
-        details = Details.of(line.details)
-        if details.task_id not in self._prefixes:
-            self._prefixes[details.task_id] = self._format(details)
-        stamp = f"{line.timestamp} " if line.timestamp else ""
-        extra = f"{details.rest} " if self._given["details"] else ""
-        return printable(f"{stamp}{self._prefixes[details.task_id]}    | {extra}").encode() + line.text
+    def add_to(self, data: bytes) -> bytes:
+        """Return the text of a line from the API with its prefix."""
+        stamp, details, text = split(data, self._given["timestamps"])
+        if details not in self._prefixes:
+            parsed = Details.of(details)
+            extra = f"{parsed.rest} " if self._given["details"] else ""
+            self._prefixes[details] = printable(f"{self._format(parsed)}    | {extra}").encode()
+        line = self._prefixes[details] + text
+        return f"{printable(stamp)} ".encode() + line if stamp else line
 
     def _format(self, details: Details) -> str:
         slot = self._slot(details.task_id)

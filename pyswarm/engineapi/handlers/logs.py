@@ -1,6 +1,6 @@
 """Logs of services and tasks."""
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 
 from aiohttp import web
@@ -10,7 +10,7 @@ from core.logs import logger
 from core.model import LogLine, LogOptions, Task
 from pyswarm.engineapi.errors import ask
 from pyswarm.engineapi.request import control, filters, flag, moment
-from pyswarm.engineapi.wire.log_frames import Stream, error_text, framed, log_text, unframed
+from pyswarm.engineapi.wire.log_frames import Stream, error_text, framed, log_data, unframed
 
 log = logger("pyswarm.engineapi")
 
@@ -44,7 +44,7 @@ async def task_logs(request: web.Request) -> web.StreamResponse:
 
 
 async def _stream(
-    request: web.Request, lines: AsyncGenerator[LogLine, None], is_raw: bool = False
+    request: web.Request, batches: AsyncGenerator[Sequence[LogLine], None], is_raw: bool = False
 ) -> web.StreamResponse:
     """Send the lines, each with a frame. `is_raw` omits the frames, as Docker does for containers with a terminal.
 
@@ -56,10 +56,9 @@ async def _stream(
     await response.prepare(request)
     try:
         try:
-            async with aclosing(lines):
-                async for line in lines:
-                    stream = Stream.STDERR if line.stderr else Stream.STDOUT
-                    await response.write(pack(stream, log_text(line, timestamps=timestamps, details=details)))
+            async with aclosing(batches):
+                async for lines in batches:
+                    await response.write(log_data(lines, pack, timestamps=timestamps, details=details))
         except PyswarmError as error:
             await response.write(pack(Stream.SYSTEM, error_text(error.message)))
         await response.write_eof()

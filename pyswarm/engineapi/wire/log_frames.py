@@ -1,7 +1,9 @@
 """Docker's format of log streams. A frame has a stream number, three zero bytes, the length, and one line."""
 
 import struct
+from collections.abc import Callable, Iterable
 from enum import IntEnum
+from functools import lru_cache
 
 from core.model import LogLine
 from pyswarm.engineapi.wire.json_types import show_log_time
@@ -16,16 +18,26 @@ class Stream(IntEnum):
     """Reports an error of the daemon. The client then exits with an error."""
 
 
-def log_text(line: LogLine, *, timestamps: bool, details: bool) -> bytes:
-    """Return the line, preceded by its time and details if requested."""
-    prefix = ""
-    if timestamps:
-        prefix += f"{show_log_time(line.timestamp)} "
-    if details:
-        ids = {"node": line.node_id, "service": line.service_id, "task": line.task_id}
-        pairs = [f"com.docker.swarm.{noun}.id={item_id}" for noun, item_id in ids.items()]
-        prefix += ",".join(sorted([*pairs, *filter(None, line.details.split(","))])) + " "
-    return prefix.encode() + line.data
+def log_data(
+    lines: Iterable[LogLine], pack: Callable[[Stream, bytes], bytes], *, timestamps: bool, details: bool
+) -> bytes:
+    """Return the lines, each preceded by its time and details if requested. `pack` is `framed` or `unframed`."""
+    streams = (Stream.STDOUT, Stream.STDERR)
+    packed = []
+    for service_id, node_id, task_id, timestamp, stderr, text, additions in lines:
+        if details:
+            text = _details(node_id, service_id, task_id, additions) + text
+        if timestamps:
+            text = f"{show_log_time(timestamp)} ".encode() + text
+        packed.append(pack(streams[stderr], text))
+    return b"".join(packed)
+
+
+@lru_cache(maxsize=1024)
+def _details(node_id: str, service_id: str, task_id: str, additions: str) -> bytes:
+    ids = {"node": node_id, "service": service_id, "task": task_id}
+    pairs = [f"com.docker.swarm.{noun}.id={item_id}" for noun, item_id in ids.items()]
+    return f"{','.join(sorted([*pairs, *filter(None, additions.split(','))]))} ".encode()
 
 
 def error_text(message: str) -> bytes:

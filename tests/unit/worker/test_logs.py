@@ -6,10 +6,10 @@ Ids in test names refer to docs/swarm-behaviour.md.
 import asyncio
 
 from core.model import LogLine
+from core.model.logs import BATCH_SIZE
 from proto import dispatcher_pb2 as pb
 from tests.support.tasks import make_task
 from worker.executor import TaskError
-from worker.logs import BATCH_SIZE
 
 ALL = pb.LogOptions(stdout=True, stderr=True, tail=-1)
 
@@ -40,10 +40,10 @@ def lines(manager):
 async def test_LOG_01_stream_ends_after_the_last_line(cluster, executor, start_agent):
     manager, _ = await subscribe(cluster, start_agent, executor, "a", "b")
     assert sorted(lines(manager)) == [("a", 1), ("a", 2), ("a", 3), ("b", 4)]
-    assert [request.done for request in manager.published] == [False, True]
+    assert [request.done for request in manager.published] == [False, False, True]
     assert {(request.session_id, request.subscription_id) for request in manager.published} == {("session", "sub")}
     sent = manager.published[0].lines[1]
-    assert (sent.service_id, sent.node_id, sent.stderr, sent.data) == ("service-1", "node-1", True, b"line 2\n")
+    assert (sent.task_id, sent.stderr, sent.data) == ("a", True, b"line 2\n")
 
 
 async def test_LOG_01_stream_without_tasks_ends_at_once(cluster, executor, start_agent):

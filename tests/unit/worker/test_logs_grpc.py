@@ -13,7 +13,7 @@ from core.model import LogLine, LogOptions
 from core.rpc import abort
 from proto import dispatcher_pb2 as pb
 from proto.dispatcher_pb2_grpc import DispatcherServicer, DispatcherStub, add_DispatcherServicer_to_server
-from worker.logs import QUEUE_LINES, LogPublisher
+from worker.logs import LogPublisher
 
 LOOP = asyncio.SelectorEventLoop
 """conftest.py runs these tests on this event loop instead of the one with simulated time, which gRPC cannot use."""
@@ -41,10 +41,10 @@ class Task:
         self._lines = lines
         self.closed = asyncio.Event()
 
-    async def logs(self, options: LogOptions) -> AsyncGenerator[LogLine, None]:
+    async def logs(self, options: LogOptions) -> AsyncGenerator[list[LogLine], None]:
         try:
             for number in range(self._lines):
-                yield LogLine("service", "node", "a", number, False, b"x" * 10_000)
+                yield [LogLine("service", "node", "a", number, False, b"x" * 10_000)]
             await asyncio.Event().wait()
         finally:
             await asyncio.sleep(0)
@@ -75,7 +75,7 @@ async def stub(reader: Reader) -> AsyncIterator[Any]:
     await server.stop(None)
 
 
-@pytest.mark.parametrize("lines", [1, 5 * QUEUE_LINES], ids=["a quiet task", "a task that writes much"])
+@pytest.mark.parametrize("lines", [1, 5000], ids=["a quiet task", "a task that writes much"])
 @pytest.mark.parametrize("way", ["by an error", "by a message", "with the session"])
 async def test_followed_log_is_closed_when_its_reader_stops(
     stub: Any, reader: Reader, errors: list[str], way: str, lines: int

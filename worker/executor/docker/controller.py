@@ -3,7 +3,7 @@
 import asyncio
 import dataclasses
 from asyncio import FIRST_COMPLETED
-from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping
+from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, aclosing, nullcontext, suppress
 from typing import Any
 
@@ -120,7 +120,7 @@ class DockerController:
             await self._remove(container)
         await self._shared.files.remove(self._task.id)
 
-    async def logs(self, options: LogOptions) -> AsyncGenerator[LogLine, None]:
+    async def logs(self, options: LogOptions) -> AsyncGenerator[Sequence[LogLine], None]:
         container = await self._find()
         if options.follow and not (container is not None and container.started):
             await self._started.wait()
@@ -132,9 +132,9 @@ class DockerController:
             self._shared.engine.logs(container.id, logs.parameters(options)) as chunks,
             aclosing(logs.entries(chunks, has_terminal=has_terminal, details=options.details)) as entries,
         ):
-            async for entry in entries:
-                ids = (self._task.service_id, self._shared.node_id, self._task.id)
-                yield LogLine(*ids, entry.timestamp, entry.stderr, entry.text, entry.details)
+            ids = (self._task.service_id, self._shared.node_id, self._task.id)
+            async for batch in entries:
+                yield [LogLine._make(ids + entry) for entry in batch]
 
     def _files(self) -> AbstractAsyncContextManager[None]:
         return self._shared.files.provided(self._task, self._templates.payload, self._shared.engine.container_root)

@@ -5,36 +5,38 @@ KiB into several messages. Only the last of these messages ends with a newline. 
 """
 
 import re
+import struct
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
-from dataclasses import replace
 from datetime import datetime
-from typing import Any
+from functools import lru_cache
+from typing import Any, NamedTuple
 
 from core.clock import SECOND
 from core.model import LogOptions
-from core.records import dataclass
 from worker.executor import TaskError
 
 LONGEST = 64 << 10
 """The limit for a line in bytes. Longer lines are yielded in pieces, because their newline may never come."""
 PART = 16 << 10
 """The length in bytes after which the engine splits a line."""
-_FRAME_HEADER = 8
+_FRAME_HEADER = struct.Struct(">BxxxL")
 _STDERR, _SYSTEM = 2, 3
 """The engine's numbers for streams. The stream `_SYSTEM` contains the engine's own errors, without a time."""
-_TIME = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d) ")
+_TIME = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9})\d*)?(Z|[+-]\d\d:\d\d) ()")
+"""Matches a time in RFC 3339. The groups are the whole seconds, the decimals, the offset, and empty details."""
 _LONGEST_TIME = 48
-_TIME_AND_DETAILS = re.compile(_TIME.pattern + rb"([^ ]*) ")
+_TIME_AND_DETAILS = re.compile(_TIME.pattern.removesuffix(b"()") + rb"([^ ]*) ")
 
 
-@dataclass(frozen=True, slots=True)
-class Entry:
+class Entry(NamedTuple):
+    """The fields of a LogLine after its ids."""
+
     timestamp: int
     """Nanoseconds since the epoch."""
     stderr: bool
-    details: str
-    """The log driver's details; empty if not requested."""
     text: bytes
+    details: str = ""
+    """The log driver's details; empty if not requested."""
 
 
 def parameters(options: LogOptions) -> dict[str, Any]:
@@ -50,22 +52,34 @@ def parameters(options: LogOptions) -> dict[str, Any]:
     }
 
 
-async def entries(chunks: AsyncIterator[bytes], *, has_terminal: bool, details: bool) -> AsyncGenerator[Entry, None]:
-    """Yield every line of a log. Lines longer than `LONGEST` are yielded in pieces, each with the line's time.
+async def entries(
+    chunks: AsyncIterator[bytes], *, has_terminal: bool, details: bool
+) -> AsyncGenerator[list[Entry], None]:
+    """Yield the lines that each chunk of a log completes. Lines longer than `LONGEST` are yielded in pieces, each with
+    the line's time.
 
     Raises TaskError with the engine's message if the engine cannot read the log.
     """
     messages = _Terminal(details) if has_terminal else _Frames(details)
-    lines: dict[bool, tuple[Entry, bytearray]] = {}
+    begun: dict[bool, Entry] = {}
+    """The incomplete line of each stream."""
     async for chunk in chunks:
-        for message in messages.feed(chunk):
-            first, text = lines.setdefault(message.stderr, (message, bytearray()))
-            text += message.text
-            if text.endswith(b"\n") or len(text) >= LONGEST:
-                yield replace(first, text=bytes(text))
-                del lines[message.stderr]
-    for first, text in lines.values():
-        yield replace(first, text=bytes(text + messages.rest()))
+        lines = []
+        try:
+            for message in messages.feed(chunk):
+                first = begun.pop(message.stderr, None)
+                line = first._replace(text=first.text + message.text) if first else message
+                if line.text.endswith(b"\n") or len(line.text) >= LONGEST:
+                    lines.append(line)
+                else:
+                    begun[line.stderr] = line
+        except TaskError:
+            yield lines
+            raise
+        if lines:
+            yield lines
+    if begun:
+        yield [line._replace(text=line.text + messages.rest()) for line in begun.values()]
 
 
 class _Frames:
@@ -76,20 +90,20 @@ class _Frames:
 
     def __init__(self, details: bool) -> None:
         self._heading = _TIME_AND_DETAILS if details else _TIME
-        self._buffer = bytearray()
+        self._buffer = b""
 
     def feed(self, chunk: bytes) -> Iterator[Entry]:
-        self._buffer += chunk
-        while len(self._buffer) >= _FRAME_HEADER:
-            end = _FRAME_HEADER + int.from_bytes(self._buffer[4:_FRAME_HEADER], "big")
-            if end > len(self._buffer):
-                return
-            stream, message = self._buffer[0], bytes(self._buffer[_FRAME_HEADER:end])
-            del self._buffer[:end]
-            heading = None if stream == _SYSTEM else self._heading.match(message)
+        data, position = self._buffer + chunk, 0
+        while (start := position + _FRAME_HEADER.size) <= len(data):
+            stream, length = _FRAME_HEADER.unpack_from(data, position)
+            if start + length > len(data):
+                break
+            position = start + length
+            heading = None if stream == _SYSTEM else self._heading.match(data, start, position)
             if heading is None:
-                raise _engine_error(message)
-            yield _entry(heading, stream == _STDERR, message[heading.end() :])
+                raise _engine_error(data[start:position])
+            yield _entry(heading, stream == _STDERR, data[heading.end() : position])
+        self._buffer = data[position:]
 
     def rest(self) -> bytes:
         """Return nothing, because an incomplete frame cannot be parsed."""
@@ -114,7 +128,7 @@ class _Terminal:
             end = self._buffer.find(b"\n", 0, self._missing) + 1
             text = bytes(self._buffer[: end or self._missing])
             del self._buffer[: len(text)]
-            yield replace(self._line, text=text)
+            yield self._line._replace(text=text)
             self._missing = 0 if end else self._missing - len(text)
             if end:
                 self._line = None
@@ -145,10 +159,14 @@ class _Terminal:
 
 
 def _entry(heading: re.Match[bytes], stderr: bool, text: bytes) -> Entry:
-    """Return a message. The time in `heading` is in RFC 3339, with any offset and any number of decimals."""
-    whole, fraction, offset, *details = (part.decode(errors="replace") for part in heading.groups(b""))
-    seconds = int(datetime.fromisoformat(whole + offset.replace("Z", "+00:00")).timestamp())
-    return Entry(seconds * SECOND + int(fraction[:9].ljust(9, "0")), stderr, "".join(details), text)
+    whole, decimals, offset, details = heading.groups(b"")
+    timestamp = _nanoseconds(whole + offset) + int(decimals.ljust(9, b"0"))
+    return Entry(timestamp, stderr, text, details.decode(errors="replace"))
+
+
+@lru_cache(maxsize=256)
+def _nanoseconds(time: bytes) -> int:
+    return int(datetime.fromisoformat(time.decode()).timestamp()) * SECOND
 
 
 def _engine_error(message: bytes) -> TaskError:

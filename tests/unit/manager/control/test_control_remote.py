@@ -28,6 +28,8 @@ from core.model import (
 )
 from manager.control import TaskCounts
 from manager.control.api import Rotations
+from proto.control_pb2 import LogsRequest
+from proto.control_pb2_grpc import ControlStub
 from raft import Leadership
 from tests.support.control_world import ControlWorld, make_spec
 from tests.support.routed_cluster import Cluster
@@ -135,11 +137,20 @@ async def test_logs_are_streamed_from_the_leader(cluster: Cluster, world: Contro
     service = await cluster.control.create_service(make_spec(), b"1")
     world.lines = [LogLine(service.id, "n", "t", 7, True, b"oops\n"), LogLine(data=b"\xff\x00")]
     options = LogOptions(stderr=False, follow=True, since=5, tail=-1)
-    assert [line async for line in cluster.control.logs(["web"], [], options)] == world.lines
+    assert [line async for batch in cluster.control.logs(["web"], [], options) for line in batch] == world.lines
     assert world.log_calls == [([service.id], [], options)]
     with pytest.raises(NotFound, match="task gone not found"):
         async for _ in cluster.control.logs([], ["gone"], options):
             pass
+
+
+async def test_log_lines_are_sent_in_batches_but_singly_to_an_older_manager(cluster: Cluster, world: ControlWorld):
+    await cluster.control.create_service(make_spec(), b"1")
+    world.lines = [LogLine("s", "n", "t", number, number == 2, b"%d\n" % number, "a=b") for number in range(3)]
+    assert [batch async for batch in cluster.control.logs(["web"], [], LogOptions())] == [world.lines]
+    async with cluster.credentials.channel(cluster.leaders[0].addr, server=cluster.leaders[0].id) as channel:
+        messages = [message async for message in ControlStub(channel).Logs(LogsRequest(service_refs=["web"]))]
+    assert [(message.data, len(message.following)) for message in messages] == [(b"0\n", 0), (b"1\n", 0), (b"2\n", 0)]
 
 
 async def test_leader_refuses_a_malformed_spec(cluster: Cluster):

@@ -87,7 +87,7 @@ async def test_logs_wait_for_a_leader(cluster: Cluster):
     cluster.follower.follow("", "")
 
     async def read() -> list[object]:
-        return [line async for line in cluster.control.logs((), (), LogOptions())]
+        return [line async for batch in cluster.control.logs((), (), LogOptions()) for line in batch]
 
     reading = asyncio.create_task(read())
     await asyncio.sleep(0.05)

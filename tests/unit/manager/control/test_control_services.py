@@ -257,7 +257,7 @@ async def test_every_read_waits_for_the_barrier(world: ControlWorld):
     await world.control.get_service("web")
     await world.control.list_tasks({})
     await world.control.get_object(Task, "t")
-    assert [line async for line in world.control.logs(["web"], [], LogOptions())] == []
+    assert [batch async for batch in world.control.logs(["web"], [], LogOptions())] == []
     assert world.barriers == before + 8
 
 
@@ -266,7 +266,7 @@ async def test_log_broker_gets_ids_instead_of_names(world: ControlWorld):
     await world.add_task("t1", service)
     world.lines = [LogLine(task_id="t1", data=b"hello\n")]
     options = LogOptions(tail=5)
-    assert [line async for line in world.control.logs(["web"], ["t1"], options)] == world.lines
+    assert [line async for batch in world.control.logs(["web"], ["t1"], options) for line in batch] == world.lines
     assert world.log_calls == [([service.id], ["t1"], options)]
     with pytest.raises(NotFound, match="service gone not found"):
         async for _ in world.control.logs(["gone"], [], options):

@@ -148,7 +148,7 @@ async def test_LOG_01_tail_returns_the_last_lines_of_a_task() -> None:
         executor.containers["a"].lines += [
             LogLine("web", "n1", "a", stamp, False, b"%d\n" % stamp) for stamp in range(2000)
         ]
-        lines = [line async for line in leader.logs.logs(["web"], [], LogOptions(tail=1500))]
+        lines = [line async for batch in leader.logs.logs(["web"], [], LogOptions(tail=1500)) for line in batch]
         assert [int(line.data) for line in lines] == list(range(500, 2000))
 
 

@@ -39,11 +39,11 @@ class Reader:
             await self.job
         return self.texts
 
-    async def run(self, lines: AsyncIterator[LogLine]) -> None:
+    async def run(self, lines: AsyncIterator[list[LogLine]]) -> None:
         try:
             async with aclosing(lines) as log:  # type: ignore[type-var]
-                async for line in log:
-                    self.lines.append(line)
+                async for batch in log:
+                    self.lines += batch
         except Unavailable as error:
             self.error = error
 

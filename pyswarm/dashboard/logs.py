@@ -1,4 +1,4 @@
-"""Reads the log of a service or task for the browser."""
+"""Reads the log of a stack, service or task for the browser."""
 
 import re
 from collections.abc import AsyncIterator, Iterator
@@ -45,9 +45,10 @@ def _lines(cluster: Cluster, found: list[tuple[int, bytes]]) -> Iterator[Json]:
         line = split(data, has_timestamp=True)
         details = Details.of(line.details)
         task = cluster.tasks.get(details.task_id)
+        service = cluster.services.get(details.service_id)
         yield {
             "at": seconds_of(line.timestamp),
-            "task": name_of(cluster, task) if task else "",
+            "task": name_of(cluster, task) if task else service["Spec"]["Name"] if service else "",
             "node": node_name(cluster.nodes, details.node_id),
             "text": _shown(line.text),
             **({"error": True} if stream == STDERR else {}),

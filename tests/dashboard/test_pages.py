@@ -12,9 +12,24 @@ from axe_playwright_python.base import AXE_SCRIPT
 from playwright.async_api import Browser, BrowserContext, Page, Route, expect
 
 from core.errors import Unavailable
-from core.model import ContainerSpec, LogLine, NodeSpec, Placement, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus
+from core.labels import STACK
+from core.model import (
+    ContainerSpec,
+    EndpointSpec,
+    LogLine,
+    NodeSpec,
+    Placement,
+    PortConfig,
+    ServiceSpec,
+    Task,
+    TaskSpec,
+    TaskState,
+    TaskStatus,
+)
 from manager.store import Transaction
 from manager.tasks import is_live
+from pyswarm.dashboard.follow import Follower
+from pyswarm.dashboard.usage import Usage
 from tests.support.browser import PATIENCE, Visit, start_browser, visit
 from tests.support.dashboards import Dashboard, run_dashboard
 
@@ -229,6 +244,63 @@ async def test_log_follows_and_filters_the_lines_of_all_nodes(
     await expect(log).to_have_count(6)
 
 
+async def test_log_of_a_stack_has_the_lines_of_its_services_and_of_a_new_one(tab: Visit, dashboard: Dashboard):
+    cluster = dashboard.cluster
+
+    async def add(name: str, stack: str) -> None:
+        spec = ServiceSpec(name, {STACK: stack}, TaskSpec(container=ContainerSpec(image="busybox")), replicas=0)
+        service = await cluster.control.create_service(spec, name.encode())
+        cluster.lines.append(LogLine(service.id, "", "removed", cluster.clock.now(), data=b"hello\n"))
+
+    await add("shop_web", "shop")
+    await add("other_web", "other")
+    await tab.page.goto("/stack/shop")
+    await tab.page.get_by_role("link", name="Logs").click()
+    await expect(tab.page.locator(".log li .task")).to_have_text(["shop_web"])
+    await add("shop_db", "shop")
+    await expect(tab.page.locator(".log li .task")).to_have_text(["shop_web", "shop_db"])
+
+
+async def test_plot_of_a_node_has_axes_and_the_scale_of_its_memory(
+    tab: Visit, dashboard: Dashboard, monkeypatch: pytest.MonkeyPatch
+):
+    figures = {"CPU": 1, "CPUs": 4, "Memory": 2 << 30, "MemoryTotal": 20 << 30}
+    monkeypatch.setattr(Follower, "usage", Usage(nodes=dict.fromkeys(dashboard.cluster.nodes, figures)))
+    await tab.page.goto("/node/w1")
+    for title, values, share in (("CPU", ["100 %", "50 %", "0"], 0.25), ("Memory", ["20 GiB", "10 GiB", "0"], 0.1)):
+        figure = tab.page.locator("figure", has_text=title)
+        await expect(figure.locator(".plot span")).to_have_text([*values, "1 min ago", "now"])
+        drawn = "path => 1 - path.getPointAtLength(0).y / path.ownerSVGElement.viewBox.baseVal.height"
+        assert await figure.locator(".line").evaluate(drawn) == pytest.approx(share)
+
+
+async def test_plot_without_a_limit_is_not_full_and_has_a_gap_where_nothing_was_measured(tab: Visit):
+    await tab.page.goto("/networks")
+    await tab.page.evaluate("""async () => {
+        const [{ largePlot, record }, { draw }] = [await import("/static/plots.js"), await import("/static/dom.js")];
+        const item = { plot: "test", value: 64 << 20, unit: "bytes", limit: 0, least: 1 << 20 };
+        for (const at of [0, 5, 10, 90, 95]) record(item, at);
+        draw(document.body.appendChild(document.createElement("figure")), largePlot(item, 100));
+    }""")
+    await expect(tab.page.locator(".plot span")).to_have_text(["128 MiB", "64 MiB", "0", "2 min ago", "now"])
+    await expect(tab.page.locator(".plot .line")).to_have_count(2)
+
+
+async def test_published_port_opens_in_a_new_tab_at_the_address_of_the_node(tab: Visit, dashboard: Dashboard):
+    cluster = dashboard.cluster
+    endpoint = EndpointSpec(ports=(PortConfig(target_port=80, published_port=8080),))
+    spec = ServiceSpec("site", task=TaskSpec(container=ContainerSpec(image="busybox")), replicas=0, endpoint=endpoint)
+    await cluster.control.create_service(spec, b"site")
+    await tab.context.route("http://10.231.0.1:8080/", lambda route: route.fulfill(body="the site"))
+    await tab.page.goto("/service/site")
+    async with tab.context.expect_page() as opening:
+        await tab.page.get_by_role("link", name="8080 → 80").click()
+    site = await opening.value
+    await expect(site.locator("body")).to_have_text("the site")
+    assert await site.evaluate("[opener, document.referrer]") == [None, ""]
+    await site.close()
+
+
 async def test_changes_run_the_command_that_the_dialog_shows(tab: Visit, dashboard: Dashboard):
     cluster, page = dashboard.cluster, tab.page
     before = await cluster.run("api", 4)
@@ -267,7 +339,7 @@ async def test_change_is_refused_if_the_page_is_outdated(tab: Visit, dashboard: 
     spec = replace(service.spec, labels={"changed": "yes"})
     await cluster.control.update_service(service.id, service.meta.version, spec)
     await dialog.get_by_role("button", name="Restart", exact=True).click()
-    await expect(dialog).to_contain_text('changed the settings in the meantime: Label changed (none) -> "yes"')
+    await expect(dialog).to_contain_text("changed the settings in the meantime: Label changed: none → yes")
     assert (await cluster.control.get_service("web")).spec == spec
 
 

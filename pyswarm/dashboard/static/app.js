@@ -42,6 +42,7 @@ function receive(message) {
 function show() {
   draw($("banner"), banner());
   if (!view) return;
+  clock.isLive = !lostAt && !document.hidden;
   document.title = `${view.title} · ${view.node || "pyswarm"}`;
   draw(
     $("areas"),
@@ -87,7 +88,7 @@ function open(address, replace = false) {
 }
 
 document.addEventListener("click", (event) => {
-  const link = event.target.closest?.("a[href]");
+  const link = event.target.closest?.("a[href]:not([target])");
   if (!link || event.button !== 0 || event.ctrlKey || event.metaKey || event.shiftKey) return;
   event.preventDefault();
   open(link.getAttribute("href"));

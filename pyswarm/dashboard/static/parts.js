@@ -4,7 +4,7 @@ import { buttons } from "./change.js";
 import { command, withCommands } from "./copy.js";
 import { h } from "./dom.js";
 import { log } from "./log.js";
-import { plot, record } from "./plots.js";
+import { largePlot, record, smallPlot } from "./plots.js";
 
 const UNITS = [
   [86400, "d"],
@@ -13,8 +13,8 @@ const UNITS = [
   [1, "s"],
 ];
 
-/** The server's time of the last view, and when it arrived; both in seconds. */
-export const clock = { server: 0, arrived: 0 };
+/** The server's time of the last view, and when it arrived; both in seconds. `isLive` is false while no views arrive. */
+export const clock = { server: 0, arrived: 0, isLive: false };
 
 /** Return the server's time in seconds since 1970. */
 export function now() {
@@ -37,7 +37,9 @@ function time(at) {
 export function cell(value) {
   if (typeof value === "string") return value;
   if (value.list) return h("ul", {}, value.list.map((item) => h("li", {}, cell(item))));
-  if (value.plot) return [small(value), h("span", { class: "figure" }, value.text)];
+  if (value.items) return h("ul", { class: "items" }, value.items.map((item) => h("li", {}, cell(item))));
+  if (value.href) return h("a", { href: value.href, title: value.href, target: "_blank", rel: "noreferrer" }, value.text);
+  if (value.plot) return [value.text, plotted(value, smallPlot)];
   const text = value.spans ? withCommands(value.spans) : value.text || (value.at ? time(value.at) : "");
   const content = value.to ? h("a", { href: value.to }, text) : text;
   return [
@@ -47,9 +49,9 @@ export function cell(value) {
   ];
 }
 
-function small(value) {
-  record(value.plot, value.value, clock.server);
-  return plot(value, now(), 60, 16);
+function plotted(value, plot) {
+  if (clock.isLive) record(value, now());
+  return plot(value, now());
 }
 
 const PARTS = { table, troubles, empty, loading, text, plots, log };
@@ -154,9 +156,8 @@ function plots({ items }) {
     "section",
     { key: "plots", class: "plots" },
     items.map((item) => {
-      record(item.plot, item.value, clock.server);
       const caption = h("figcaption", {}, item.title, " ", h("strong", {}, item.text));
-      return h("figure", { key: item.plot }, caption, plot(item, now(), 400, 48));
+      return h("figure", { key: item.plot }, caption, plotted(item, largePlot));
     }),
   );
 }

@@ -1,36 +1,87 @@
-// Small plots of the last ten minutes. The values come with the views; only this tab keeps them.
+// Plots of the last ten minutes. The values come with the views; only this tab keeps them.
 
 import { h } from "./dom.js";
 
-const KEPT = 600;
-const LEAST = 20;
+/** The times that the width of a plot can stand for, in seconds. */
+const SPANS = [60, 120, 300, 600];
+const KEPT = SPANS.at(-1);
+/** After this many seconds without a value, the line has a gap. */
+const GAP = 15;
+/** A value stays this far below the top of a plot that has no limit, so that the plot does not look full. */
+const HEADROOM = 1.25;
+const SIZES = ["B", "KiB", "MiB", "GiB", "TiB"];
 const series = new Map();
 
-/** Keep `value` of the series `name`. Times are in seconds. A new series takes the place of those that have ended. */
-export function record(name, value, now) {
+/** Keep the value of a cell. Times are in seconds. A new series takes the place of those that have ended. */
+export function record({ plot: name, value }, now) {
   if (!series.has(name)) for (const [other, points] of series) if (points.at(-1)[0] < now - KEPT) series.delete(other);
   const points = series.get(name) ?? [];
-  if (points.at(-1)?.[0] >= now) return;
+  if (points.at(-1)?.[0] > now - 1) return;
   points.push([now, value]);
   while (points[0][0] < now - KEPT) points.shift();
   series.set(name, points);
 }
 
-/**
- * Draw the series of a cell until the time `now`. The width stands for the time since the first value, at least LEAST
- * seconds. The height stands for the largest value, at least `least`.
- */
-export function plot({ plot: name, least }, now, width, height) {
-  const points = series.get(name) ?? [];
-  const most = Math.max(...points.map(([, value]) => value), least);
-  const span = Math.max(LEAST, now - (points[0]?.[0] ?? now));
-  const x = (at) => ((width * (at - now + span)) / span).toFixed(1);
-  const y = (value) => (height - 1 - (height - 2) * (value / most)).toFixed(1);
-  const steps = points.map(([at, value], index) => `${index ? "H" + x(at) : "M" + x(at) + " " + y(value)}V${y(value)}`);
-  const line = `${steps.join("")}H${width}`;
+/** Draw the series of a cell in a table, without axes. Its tooltip names the scale. */
+export function smallPlot(item, now) {
+  const scale = scaleOf(item, now);
+  const title = `0 to ${label(scale.top, item.unit)}, last ${scale.span / 60} min`;
+  return h("span", { class: "small", title }, drawing(scale, now, 60, 16));
+}
+
+/** Draw the series of a cell with axes. */
+export function largePlot(item, now) {
+  const scale = scaleOf(item, now);
   return h(
-    "svg",
-    { viewBox: `0 0 ${width} ${height}`, width, height, "aria-hidden": "true", preserveAspectRatio: "none" },
-    points.length > 0 && [h("path", { class: "area", d: `${line}V${height}H${x(points[0][0])}Z` }), h("path", { d: line })],
+    "div",
+    { class: "plot" },
+    h("div", { class: "values" }, [scale.top, scale.top / 2, 0].map((value) => h("span", {}, label(value, item.unit)))),
+    drawing(scale, now, 400, 80),
+    h("div", { class: "times" }, h("span", {}, `${scale.span / 60} min ago`), h("span", {}, "now")),
   );
+}
+
+/** Return the points of a cell's series, and what the height and width stand for. The height begins at 0. */
+function scaleOf({ plot: name, limit, least, unit }, now) {
+  const points = (series.get(name) ?? []).filter(([at]) => at >= now - KEPT);
+  const most = Math.max(0, ...points.map(([, value]) => value));
+  const top = limit ? Math.max(limit, most) : roundUp(HEADROOM * Math.max(most, least), unit);
+  return { points, top, span: SPANS.find((span) => span >= now - (points[0]?.[0] ?? now)) };
+}
+
+function roundUp(value, unit) {
+  if (unit === "bytes") return 2 ** Math.ceil(Math.log2(value));
+  const power = 10 ** Math.floor(Math.log10(value));
+  return [1, 2, 5, 10].map((step) => step * power).find((top) => top >= value);
+}
+
+function label(value, unit) {
+  if (value === 0) return "0";
+  if (unit !== "bytes") return `${Math.round(value)} %`;
+  const power = Math.min(SIZES.length - 1, Math.floor(Math.log2(value) / 10));
+  const number = value / 1024 ** power;
+  return `${number < 100 ? Number(number.toPrecision(3)) : Math.round(number)} ${SIZES[power]}`;
+}
+
+function drawing({ points, top, span }, now, width, height) {
+  const x = (at) => ((width * (at - now + span)) / span).toFixed(1);
+  const y = (value) => (height * (1 - value / top)).toFixed(1);
+  const paths = withoutGaps(points).map((run) => {
+    const [[first, value], [last]] = [run[0], run.at(-1)];
+    const steps = run.map(([at, next]) => `H${x(at)}V${y(next)}`).join("");
+    const line = `M${x(first)} ${y(value)}${steps}H${x(now - last <= GAP ? now : last)}`;
+    return [h("path", { class: "area", d: `${line}V${height}H${x(first)}Z` }), h("path", { class: "line", d: line })];
+  });
+  const size = { viewBox: `0 0 ${width} ${height}`, width, height, preserveAspectRatio: "none" };
+  return h("svg", { ...size, "aria-hidden": "true" }, h("path", { class: "grid", d: `M0 ${height / 2}H${width}` }), paths);
+}
+
+/** Split the points where nothing was measured, for example while another page was open. */
+function withoutGaps(points) {
+  const runs = [];
+  for (const point of points) {
+    if (point[0] - runs.at(-1)?.at(-1)[0] <= GAP) runs.at(-1).push(point);
+    else runs.push([point]);
+  }
+  return runs;
 }

@@ -8,8 +8,8 @@ from pyswarm.dashboard.cluster import Json
 from pyswarm.dashboard.views.parts import Column
 
 T = TypeVar("T")
-_LEAST = {"CPU": 0.1, "Memory": 1 << 20}
-"""The top of a plot stands for at least this value, in CPUs or bytes."""
+_LEAST = {"CPU": 0.08, "Memory": 1 << 20}
+"""A plot has room for at least this value, in CPUs or bytes."""
 
 
 def show_size(size: int) -> str:
@@ -21,15 +21,20 @@ def show_size(size: int) -> str:
 
 
 def usage_columns(figures: Mapping[str, Json], key: Callable[[T], str]) -> list[Column[T]]:
-    """Return the columns CPU and Memory. `figures` maps the IDs that `key` returns to entries of `/pyswarm/stats`."""
+    """Return the columns CPU and Memory. `figures` maps the IDs that `key` returns to entries of `/pyswarm/stats`.
+
+    The plots of a column have room for the largest of the figures, so that users can compare the rows.
+    """
 
     def column(title: str, name: str) -> Column[T]:
+        largest = max((found[name] for found in figures.values()), default=0)
+
         def order(item: T) -> float:
             return float(figures.get(key(item), {}).get(name, 0))
 
         def show(item: T) -> Json:
             found = figures.get(key(item))
-            return _plotted(found, name, key(item)) if found else ""
+            return _plotted(found, name, key(item), largest) if found else ""
 
         return Column(title, show, order, is_number=True, is_minor=True)
 
@@ -43,18 +48,25 @@ def plots(figures: Json, key: str) -> list[Json]:
     return [{"kind": "plots", "items": [{"title": name, **_plotted(figures, name, key)} for name in ("CPU", "Memory")]}]
 
 
-def _plotted(figures: Json, name: str, key: str) -> Json:
-    """Return a cell with a small plot. The cell's `plot` is the key with which the browser stores earlier values."""
-    text = _show_cpu(figures) if name == "CPU" else _show_memory(figures)
-    return {"text": text, "plot": f"{name} {key}", "value": figures[name], "least": _LEAST[name]}
+def _plotted(figures: Json, name: str, key: str, largest: float = 0) -> Json:
+    """Return a cell with a plot. The cell's `plot` is the key with which the browser stores earlier values.
+
+    The top of the plot is the cell's `limit`. Without a limit, the browser chooses a round value above `least`.
+    """
+    shown = _cpu(figures) if name == "CPU" else _memory(figures)
+    if not shown["limit"]:
+        shown["least"] = max(largest, _LEAST[name]) * (100 if name == "CPU" else 1)
+    return {**shown, "plot": f"{name} {key}"}
 
 
-def _show_cpu(figures: Json) -> str:
+def _cpu(figures: Json) -> Json:
     """Return the share of a node's CPUs. For tasks, return the percentage of one CPU, as `docker stats` does."""
     percent = 100 * figures["CPU"] / figures.get("CPUs", 1)
-    return f"{percent:.0f} %" if percent >= 10 else f"{percent:.1f} %"
+    text = f"{percent:.0f} %" if percent >= 10 else f"{percent:.1f} %"
+    return {"text": text, "value": percent, "unit": "percent", "limit": 100 if "CPUs" in figures else 0}
 
 
-def _show_memory(figures: Json) -> str:
-    limit = figures.get("MemoryLimit") or figures.get("MemoryTotal")
-    return show_size(figures["Memory"]) + (f" of {show_size(limit)}" if limit else "")
+def _memory(figures: Json) -> Json:
+    limit = figures.get("MemoryLimit") or figures.get("MemoryTotal", 0)
+    text = show_size(figures["Memory"]) + (f" of {show_size(limit)}" if limit else "")
+    return {"text": text, "value": figures["Memory"], "unit": "bytes", "limit": limit}

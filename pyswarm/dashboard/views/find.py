@@ -7,7 +7,7 @@ from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.nodes import nodes_table
 from pyswarm.dashboard.views.parts import Context
 from pyswarm.dashboard.views.services import image_of, services_table
-from pyswarm.dashboard.views.task_table import tasks_table
+from pyswarm.dashboard.views.task_table import show_state, tasks_table
 from pyswarm.dashboard.views.tasks import Slot, is_wanted, name_of, node_name
 from pyswarm.dashboard.views.volume_table import volumes_tables
 
@@ -50,4 +50,4 @@ def _of_task(cluster: Cluster, task: Json, names: dict[str, str]) -> tuple[str, 
     own = (task["ID"], container, status.get("Err", ""))
     if not is_wanted(task):
         return own
-    return (*own, name_of(cluster, task), names.get(task.get("NodeID", ""), ""), status["State"])
+    return (*own, name_of(cluster, task), names.get(task.get("NodeID", ""), ""), show_state(cluster, task)["text"])

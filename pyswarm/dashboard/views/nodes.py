@@ -8,7 +8,7 @@ from pyswarm.dashboard.views.buttons import node_buttons
 from pyswarm.dashboard.views.figures import plots, show_size, usage_columns
 from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, facts, link, missing, table
 from pyswarm.dashboard.views.task_table import tasks_table
-from pyswarm.dashboard.views.tasks import Slot, is_wanted, node_name
+from pyswarm.dashboard.views.tasks import Slot, is_running, is_wanted, node_name
 from pyswarm.dashboard.views.volume_table import volumes_on, volumes_tables
 
 _AVAILABILITIES = {"pause": "paused", "drain": "drained"}
@@ -21,7 +21,7 @@ def nodes_page(context: Context) -> Json:
 
 def nodes_table(context: Context, nodes: list[Json], empty: str = "") -> Json:
     """Return a table of nodes, those that are not ready first."""
-    tasks = Counter(task.get("NodeID") for task in context.cluster.tasks.values() if is_wanted(task))
+    tasks = Counter(task["NodeID"] for task in context.cluster.tasks.values() if is_running(context.cluster, task))
     columns: list[Column[Json]] = [
         Column(
             "Node", lambda node: cell(_name(node), to=link("node", node["ID"])), lambda n: natural_sort_key(_name(n))

@@ -10,8 +10,9 @@ from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
 from pyswarm.dashboard.views.home import show_troubles
 from pyswarm.dashboard.views.parts import Context, Page, age, cell, facts, link, missing, tabs
+from pyswarm.dashboard.views.ports import service_ports
 from pyswarm.dashboard.views.reasons import with_commands
-from pyswarm.dashboard.views.services import image_of, pinned_image, ports_of, row_of, show_count, show_ports
+from pyswarm.dashboard.views.services import image_of, pinned_image, row_of, show_count
 from pyswarm.dashboard.views.settings import settings_table
 from pyswarm.dashboard.views.task_table import tasks_table
 from pyswarm.dashboard.views.tasks import is_wanted, log_part, slots
@@ -67,7 +68,7 @@ def _facts(cluster: Cluster, service: Json) -> list[Json]:
     return facts(
         Running=show_count(row),
         Image=image_of(service),
-        Ports=show_ports(ports_of(service)),
+        Ports=service_ports(cluster, service),
         Stack=cell(stack, to=link("stack", stack)) if stack else "",
         Update=row.update,
         Changed=age(seconds_of(service["UpdatedAt"])),

@@ -1,13 +1,14 @@
 """The list of services on the pages Home, Stack and Find."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass
 
-from pyswarm.cli.service.listing import mode_and_replicas, port_ranges
+from pyswarm.cli.service.listing import mode_and_replicas
 from pyswarm.cli.words import natural_sort_key, seconds_of, short_image_name
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.figures import usage_columns
 from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, link, table
+from pyswarm.dashboard.views.ports import service_ports
 from pyswarm.dashboard.views.tasks import Counts, counts_of, is_running
 
 _UPDATES: dict[str, tuple[str, Tone]] = {
@@ -45,7 +46,14 @@ def services_table(context: Context, services: Iterable[Json], title: str = "Ser
     """Return a table of services, those with missing tasks first."""
     rows = [row_of(context.cluster, service) for service in services]
     rows.sort(key=lambda row: (not row.missing, natural_sort_key(row.name)))
-    columns = [*_FIRST, *usage_columns(context.usage.services, lambda row: row.id), *_LAST]
+    columns: list[Column[Row]] = [
+        Column("Service", lambda row: cell(row.name, to=link("service", row.name)), lambda r: natural_sort_key(r.name)),
+        Column("Running", show_count, lambda row: row.counts.running - row.counts.desired),
+        *usage_columns(context.usage.services, lambda row: row.id),
+        Column("Image", lambda row: image_of(row.service), lambda r: image_of(r.service), is_minor=True, is_long=True),
+        Column("Ports", lambda row: service_ports(context.cluster, row.service), is_minor=True),
+        Column("Update", lambda row: row.update, lambda row: row.update["text"], is_minor=True),
+    ]
     return table(context.page, columns, rows, lambda row: row.id, title=title, empty=empty)
 
 
@@ -73,15 +81,6 @@ def show_count(row: Row) -> Json:
     return cell(text, tone="good")
 
 
-def show_ports(ports: Sequence[Json]) -> str:
-    """Return the ports that every node publishes, such as `8080 → 80`."""
-    return ", ".join(port.removeprefix("*:").removesuffix("/tcp").replace("->", " → ") for port in port_ranges(ports))
-
-
-def ports_of(service: Json) -> Sequence[Json]:
-    return (service.get("Endpoint") or {}).get("Ports") or ()
-
-
 def image_of(service: Json) -> str:
     return short_image_name(service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"])
 
@@ -91,14 +90,3 @@ def pinned_image(service: Json) -> str:
     image = str(service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"])
     name, _, digest = image.partition("@")
     return image if digest and ":" in name.rpartition("/")[2] else ""
-
-
-_FIRST: list[Column[Row]] = [
-    Column("Service", lambda row: cell(row.name, to=link("service", row.name)), lambda row: natural_sort_key(row.name)),
-    Column("Running", show_count, lambda row: row.counts.running - row.counts.desired),
-]
-_LAST: list[Column[Row]] = [
-    Column("Image", lambda row: image_of(row.service), lambda row: image_of(row.service), is_minor=True, is_long=True),
-    Column("Ports", lambda row: show_ports(ports_of(row.service)), is_minor=True),
-    Column("Update", lambda row: row.update, lambda row: row.update["text"], is_minor=True),
-]

@@ -1,27 +1,25 @@
 """The settings of a service, and what its last update has changed."""
 
-import json
 import re
-import shlex
 from collections.abc import Mapping
 
-from core.units import format_duration, format_size
 from pyswarm.dashboard.cluster import Json
-from pyswarm.dashboard.views.parts import Column, Context, cell, table
-from pyswarm.dashboard.views.services import show_ports
+from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, table
+from pyswarm.dashboard.views.setting_values import in_words, value_lines
 from pyswarm.stack.plan import FieldChange, changes
 
 _NOTHING: Json = {"TaskTemplate": {"ContainerSpec": {}}, "Mode": {}, "EndpointSpec": {"Mode": ""}}
 """A spec without settings."""
 _CONTAINER = "TaskTemplate.ContainerSpec."
+_NETWORKS = "TaskTemplate.Networks."
 _WITH_KEYS = {
     f"{_CONTAINER}Env.": "Env ",
     f"{_CONTAINER}Labels.": "Container label ",
-    f"{_CONTAINER}Configs.": "Config ",
-    f"{_CONTAINER}Secrets.": "Secret ",
     f"{_CONTAINER}Sysctls.": "Sysctl ",
-    "TaskTemplate.Networks.": "Network ",
+    _NETWORKS: "Network ",
+    "TaskTemplate.LogDriver.Options.": "Log option ",
     "Labels.": "Label ",
+    "Volumes.": "Volume ",
 }
 """Sections whose keys users have chosen, and their names in the table."""
 _SECTIONS = {
@@ -38,10 +36,12 @@ _SECTIONS = {
     "": "",
 }
 """Other sections, and their names in the table. The first section that contains a setting applies."""
-_WORD = re.compile(r"(?<=[a-z])(?=[A-Z])|\.")
-_FILE_DEFAULTS = {".UID": "0", ".GID": "0", ".Mode": 0o444}
+_INNER = re.compile(r"\.(Aliases$|Removed$|DriverOpts(?=\.)|Labels(?=\.))\.?")
+"""Fields that follow a key of the user's choice."""
+_REWRITTEN = (f"{_CONTAINER}Configs.", f"{_CONTAINER}Secrets.", "DependsOn")
+"""Fields that `_readable` replaces."""
+_FILE_DEFAULTS = {"UID": "0", "GID": "0", "Mode": 0o444}
 """Settings of secrets and configs that are not shown if they have the default value."""
-_DURATIONS = {"Delay", "Monitor", "Window", "Interval", "Timeout", "StartPeriod", "StopGracePeriod"}
 _PRIVATE = (f"{_CONTAINER}Env.", "TaskTemplate.LogDriver.Options.")
 _HIDDEN = "(hidden)"
 
@@ -53,14 +53,17 @@ def settings_table(context: Context, service: Json) -> Json:
     """
     names = context.cluster.network_names
     spec, previous = service["Spec"], service.get("PreviousSpec")
-    changed = {change.field: change for change in changes(previous, spec, names)} if previous else {}
-    present = [item for item in changes(_NOTHING, spec, names) if item.field not in changed and not _is_usual(item)]
+    changed = {change.field: change for change in _changes(previous, spec, names)} if previous else {}
+    present = [item for item in _changes(_NOTHING, spec, names) if item.field not in changed]
+    present.sort(key=lambda item: _name(item.field))
 
-    def show(change: FieldChange, value: Json) -> str:
-        return _show(change.field, _hide(change.field, value) if context.is_read_only else value)
+    def show(change: FieldChange, value: Json, tone: Tone = "") -> Json:
+        lines = _lines(change.field, _hide(change.field, value) if context.is_read_only else value)
+        cells = [cell(line, tone=tone) if tone else line for line in lines]
+        return cells[0] if len(cells) == 1 else {"list": cells}
 
     def before(change: FieldChange) -> Json:
-        return cell(show(change, change.before), tone="busy") if change.field in changed else ""
+        return show(change, change.before, "busy") if change.field in changed else ""
 
     columns: list[Column[FieldChange]] = [
         Column("Setting", lambda change: _name(change.field), is_long=True),
@@ -71,29 +74,60 @@ def settings_table(context: Context, service: Json) -> Json:
 
 
 def difference(before: Json, after: Json, network_names: Mapping[str, str]) -> str:
-    """Return the changed settings as a text such as `Image busybox -> nginx`."""
-    found = changes(before, after, network_names)
-    return "; ".join(f"{_name(item.field)} {item.values}" for item in found)
+    """Return the changed settings as a text such as `Image: busybox → nginx`."""
+    return "; ".join(
+        f"{_name(field)}: {' and '.join(_lines(field, old))} → {' and '.join(_lines(field, new))}"
+        for field, old, new in _changes(before, after, network_names)
+    )
 
 
-def _is_usual(change: FieldChange) -> bool:
-    end = change.field[change.field.rfind(".") :]
-    return change.field.endswith(".Joined") or ("s." in change.field and _FILE_DEFAULTS.get(end) == change.after)
+def _changes(before: Json, after: Json, network_names: Mapping[str, str]) -> list[FieldChange]:
+    """Return the settings that differ. All secrets are one setting, and so are configs and networks."""
+    found = [item for item in changes(before, after, network_names) if not _is_left_out(item.field)]
+    old, new = _readable(before, network_names), _readable(after, network_names)
+    return [*found, *(FieldChange(name, old[name], new[name]) for name in new if old[name] != new[name])]
+
+
+def _is_left_out(path: str) -> bool:
+    return path.startswith(_REWRITTEN) or (path.startswith(_NETWORKS) and path.endswith(".Joined"))
+
+
+def _readable(spec: Json, network_names: Mapping[str, str]) -> dict[str, Json]:
+    """Return the settings that `changes` splits up or leaves out, by their names."""
+    container = spec["TaskTemplate"]["ContainerSpec"]
+    networks = spec["TaskTemplate"].get("Networks") or spec.get("Networks") or ()
+    found = {
+        "Configs": [_file(item["ConfigName"], item) for item in container.get("Configs") or ()],
+        "Secrets": [_file(item["SecretName"], item) for item in container.get("Secrets") or ()],
+        "Networks": [network_names.get(item["Target"], item["Target"]) for item in networks],
+        "DependsOn": [
+            f"{item['Service']}: {item['Condition']}{'' if item['Required'] else ', optional'}"
+            for item in spec.get("DependsOn") or ()
+        ],
+        "Mode": [in_words(mode) for mode in spec["Mode"]],
+    }
+    return {name: value or None for name, value in found.items()}
+
+
+def _file(name: str, reference: Json) -> Json:
+    file = dict(reference.get("File") or {})
+    target = file.pop("Name", name)
+    return {"Source": name, "Target": target, **{k: v for k, v in file.items() if v != _FILE_DEFAULTS.get(k)}}
 
 
 def _name(path: str) -> str:
     """Return the name of a setting, such as `Update failure action` or `Env PATH`."""
     for section, name in _WITH_KEYS.items():
         if path.startswith(section):
-            return name + path.removeprefix(section)
+            return name + _INNER.sub(lambda inner: f": {in_words(inner[1])} ", path.removeprefix(section)).rstrip()
     section = next(section for section in _SECTIONS if path.startswith(section))
-    words = _SECTIONS[section] + _WORD.sub(" ", path.removeprefix(section)).lower()
-    return words[0].upper() + words[1:].replace("cpus", "CPUs")
+    words = _SECTIONS[section] + in_words(path.removeprefix(section).removesuffix("Bytes"))
+    return words[0].upper() + words[1:]
 
 
 def _hide(path: str, value: Json) -> Json:
     """Return the value of a setting without texts that may be passwords."""
-    if value is not None and path.startswith(_PRIVATE):
+    if value is not None and (path.startswith(_PRIVATE) or ".DriverOpts." in path):
         return _HIDDEN
     if isinstance(value, list):
         return [_hide(path, item) for item in value]
@@ -104,20 +138,5 @@ def _hide(path: str, value: Json) -> Json:
     return value
 
 
-def _show(path: str, value: Json) -> str:
-    name = path.rpartition(".")[2]
-    if value is None:
-        return "none"
-    if name in _DURATIONS and isinstance(value, int):
-        return format_duration(value)
-    if name == "MemoryBytes":
-        return format_size(value)
-    if name == "NanoCPUs":
-        return f"{value / 10**9:g}"
-    if path == "EndpointSpec.Ports":
-        return show_ports(value)
-    if isinstance(value, list) and all(isinstance(item, str) for item in value):
-        return shlex.join(value)
-    if isinstance(value, list):
-        return "; ".join(" ".join(f"{key}={item[key]}" for key in item) for item in value)
-    return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+def _lines(path: str, value: Json) -> list[str]:
+    return value_lines(path.rpartition(".")[2], value)

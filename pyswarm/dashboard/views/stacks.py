@@ -1,17 +1,21 @@
 """The list of stacks, and the page of a stack with its services."""
 
+import json
 from dataclasses import dataclass
+from urllib.parse import urlencode
 
 from core.labels import STACK
 from pyswarm.cli.words import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.home import show_troubles
-from pyswarm.dashboard.views.parts import Column, Context, Page, cell, link, missing, table
+from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, cell, facts, link, missing, table, tabs
 from pyswarm.dashboard.views.services import row_of, services_table
+from pyswarm.dashboard.views.tasks import log_part
 from pyswarm.dashboard.views.trouble import troubles_of_services
 from pyswarm.dashboard.views.volume_problems import volume_reads
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_tables
 
+TABS = {"": "Services", "logs": "Logs"}
 _FIRST_STACK = "pyswarm stack deploy -c docker-compose.yml shop"
 
 
@@ -47,16 +51,27 @@ def stack_page(context: Context) -> Json:
     services = _stacks(context.cluster).get(name)
     if services is None:
         return {**missing("stack", name), "area": "stacks"}
+    shown = facts(Services=str(len(services)), Running=_show_count(_count(context.cluster, name, services)))
     return {
         "title": name,
         "area": "stacks",
-        "heading": {"facts": []},
-        "parts": [
-            *show_troubles(context, troubles_of_services(context.cluster, services, context.now)),
-            services_table(context, services),
-            *volumes_tables(context, volumes_of(context.cluster, services)),
-        ],
+        "heading": {"facts": shown, "tabs": tabs(context.page, ("stack", name), TABS)},
+        "parts": [_log(name, services)] if context.page.path[2:] == ("logs",) else _services(context, services),
     }
+
+
+def _services(context: Context, services: list[Json]) -> list[Json]:
+    return [
+        *show_troubles(context, troubles_of_services(context.cluster, services, context.now)),
+        services_table(context, services, title=""),
+        *volumes_tables(context, volumes_of(context.cluster, services)),
+    ]
+
+
+def _log(name: str, services: list[Json]) -> Json:
+    """Return the part with one log of all services. It has their IDs, so that the log begins again if they change."""
+    query = urlencode({"filters": json.dumps({"label": [f"{STACK}={name}"]})})
+    return {**log_part(None, f"/pyswarm/services/logs?{query}"), "services": sorted(item["ID"] for item in services)}
 
 
 def _stacks(cluster: Cluster) -> dict[str, list[Json]]:
@@ -74,4 +89,5 @@ def _count(cluster: Cluster, name: str, services: list[Json]) -> _Stack:
 
 
 def _show_count(stack: _Stack) -> Json:
-    return cell(f"{stack.running}/{stack.desired}", tone="good" if stack.running >= stack.desired else "busy")
+    tone: Tone = "good" if stack.running >= stack.desired else "busy" if stack.running else "bad"
+    return cell(f"{stack.running}/{stack.desired}", tone=tone)

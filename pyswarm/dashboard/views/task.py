@@ -6,8 +6,9 @@ from pyswarm.dashboard.views.buttons import task_buttons
 from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
 from pyswarm.dashboard.views.parts import Column, Context, Page, age, cell, facts, link, missing, table, tabs
+from pyswarm.dashboard.views.ports import task_ports
 from pyswarm.dashboard.views.task_table import error_of, show_state
-from pyswarm.dashboard.views.tasks import is_running, is_wanted, log_part, name_of, node_name, state_since
+from pyswarm.dashboard.views.tasks import LIVE, is_running, is_wanted, log_part, name_of, node_name, state_since
 from pyswarm.dashboard.views.verdicts import verdicts_table
 
 TABS = {"": "Task", "logs": "Logs"}
@@ -53,8 +54,9 @@ def _facts(cluster: Cluster, task: Json) -> list[Json]:
         Service=cell(name, to=link("service", name)) if name else "",
         Node=cell(node, to=link("node", task["NodeID"])) if node else "",
         Image=short_image_name(task["Image"]),
+        Ports=task_ports(cluster, task),
         Container=short_id(container.get("ContainerID", "")),
-        Exit_code="" if status["State"] == "running" or not container else str(container.get("ExitCode", 0)),
+        Exit_code="" if status["State"] in LIVE or not container else str(container.get("ExitCode", 0)),
         Created=age(seconds_of(task["CreatedAt"])),
     )
 
@@ -84,7 +86,7 @@ def _others(context: Context, task: Json) -> list[Json]:
     columns: list[Column[Json]] = [
         Column("Task", lambda other: cell(short_id(other["ID"]), to=link("task", other["ID"]))),
         Column("State", lambda other: show_state(context.cluster, other)),
-        Column("Since", lambda other: age(seconds_of(other["Status"]["Timestamp"])), is_minor=True),
+        Column("Since", lambda other: age(state_since(context.cluster, other)), is_minor=True),
         Column("Node", lambda other: node_name(nodes, other.get("NodeID", ""))),
         Column("Error", error_of),
     ]

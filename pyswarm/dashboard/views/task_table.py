@@ -7,7 +7,17 @@ from pyswarm.cli.words import natural_sort_key, seconds_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.figures import usage_columns
 from pyswarm.dashboard.views.parts import Column, Context, age, cell, link, table
-from pyswarm.dashboard.views.tasks import Slot, is_running, is_unreachable, name_of, node_name, state_since, tone_of
+from pyswarm.dashboard.views.ports import task_ports
+from pyswarm.dashboard.views.tasks import (
+    Slot,
+    is_on_down_node,
+    is_running,
+    is_wanted,
+    name_of,
+    node_name,
+    state_since,
+    tone_of,
+)
 
 _key = lru_cache(maxsize=4096)(natural_sort_key)
 
@@ -31,7 +41,7 @@ def tasks_table(context: Context, slots: Sequence[Slot], title: str = "Tasks", e
 
     columns: list[Column[Slot]] = [
         Column("Task", show_name, order),
-        Column("State", lambda slot: show_state(cluster, slot.task), lambda slot: slot.task["Status"]["State"]),
+        Column("State", lambda slot: show_state(cluster, slot.task), lambda s: show_state(cluster, s.task)["text"]),
         Column("Since", lambda slot: age(state_since(cluster, slot.task)), lambda s: -state_since(cluster, s.task)),
         *(
             []
@@ -39,6 +49,7 @@ def tasks_table(context: Context, slots: Sequence[Slot], title: str = "Tasks", e
             else [Column("Node", show_node, lambda s: natural_sort_key(node(s)))]
         ),
         *usage_columns(context.usage.tasks, lambda slot: str(slot.task["ID"])),
+        Column("Ports", lambda slot: task_ports(cluster, slot.task), is_minor=True),
         Column("Last error", _show_error, lambda slot: -_failed_at(slot), is_minor=True),
     ]
     rows = sorted(slots, key=lambda slot: (is_running(cluster, slot.task), -_failed_at(slot), order(slot)))
@@ -46,8 +57,8 @@ def tasks_table(context: Context, slots: Sequence[Slot], title: str = "Tasks", e
 
 
 def show_state(cluster: Cluster, task: Json) -> Json:
-    if is_unreachable(cluster, task):
-        return cell("node is down", tone="bad")
+    if is_on_down_node(cluster, task):
+        return cell("node is down", tone="bad" if is_wanted(task) else "idle")
     return cell(task["Status"]["State"], tone=tone_of(task))
 
 

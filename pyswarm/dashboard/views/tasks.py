@@ -51,15 +51,18 @@ def is_unreachable(cluster: Cluster, task: Json) -> bool:
 
     Such a task keeps its last state. It is not replaced if it must stay with a volume.
     """
+    return is_wanted(task) and is_on_down_node(cluster, task)
+
+
+def is_on_down_node(cluster: Cluster, task: Json) -> bool:
+    """Return whether the task had not ended when its node went down."""
     node = cluster.nodes.get(task.get("NodeID", ""))
-    return (
-        node is not None and node["Status"]["State"] == "down" and is_wanted(task) and task["Status"]["State"] in LIVE
-    )
+    return node is not None and node["Status"]["State"] == "down" and task["Status"]["State"] in LIVE
 
 
 def state_since(cluster: Cluster, task: Json) -> float:
     """Return when the task got its state, or when its node went down, in seconds since 1970."""
-    is_lost = is_unreachable(cluster, task)
+    is_lost = is_on_down_node(cluster, task)
     return seconds_of(cluster.nodes[task["NodeID"]]["UpdatedAt"] if is_lost else task["Status"]["Timestamp"])
 
 
@@ -136,6 +139,6 @@ def node_name(nodes: Mapping[str, Json], node_id: str) -> str:
 
 
 def log_part(service: Json, path: str) -> Json:
-    """Return the page part with the log from the API path `path`. `service` is None if the service was removed."""
+    """Return the page part with the log from the API path `path`. `service` is None if it is not one known service."""
     container = service["Spec"]["TaskTemplate"]["ContainerSpec"] if service else {}
     return {"kind": "log", "path": path, "terminal": bool(container.get("TTY"))}

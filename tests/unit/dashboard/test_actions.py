@@ -84,14 +84,14 @@ def test_changed_settings_are_named(found: Cluster):
     web = found.services["id-web"]
     changed = {**web["Spec"], "Mode": {"Replicated": {"Replicas": 9}}}
     found.services["id-web"] = {**web, "Spec": changed, "PreviousSpec": web["Spec"]}
-    with pytest.raises(FailedPrecondition, match="Replicas 3 -> 9"):
+    with pytest.raises(FailedPrecondition, match="Replicas: 3 → 9"):
         plan(found, asked)
 
 
 def test_rollback_names_the_restored_settings(found: Cluster):
     web = found.services["id-web"]
     found.services["id-web"] = {**web, "PreviousSpec": {**web["Spec"], "Mode": {"Replicated": {"Replicas": 9}}}}
-    assert plan(found, request(found, "rollback")).effect == "Restores the previous settings: Replicas 3 -> 9."
+    assert plan(found, request(found, "rollback")).effect == "Restores the previous settings: Replicas: 3 → 9."
     found.services["id-web"] = {**web, "PreviousSpec": web["Spec"]}
     assert plan(found, request(found, "rollback")).effect == "Replaces the tasks, with the same settings."
 

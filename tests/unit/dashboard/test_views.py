@@ -53,7 +53,7 @@ def test_home_shows_services_with_missing_tasks_first():
         "Service": {"text": "web", "to": "/service/web"},
         "Running": {"text": "2/2", "tone": "good"},
         "Image": "registry.example.com/shop/backend:1.4.2",
-        "Ports": "8080 → 80",
+        "Ports": {"items": [{"text": "8080 → 80"}]},
     }
 
 

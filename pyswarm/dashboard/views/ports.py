@@ -1,0 +1,84 @@
+"""Published ports as texts and links."""
+
+from collections.abc import Iterator, Sequence
+from ipaddress import IPv4Address, IPv6Address, ip_address
+
+from pyswarm.cli.service.listing import port_ranges
+from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.dashboard.views.parts import cell
+from pyswarm.dashboard.views.tasks import is_running
+
+_Address = IPv4Address | IPv6Address
+_HTTPS = {"443", "8443"}
+
+
+def service_ports(cluster: Cluster, service: Json) -> Json:
+    """Return the cell with the service's ports.
+
+    A port of the routing mesh links to the dashboard's node, because the browser may know that node only as the end of
+    a tunnel. A port in host mode links to the node of a running task.
+    """
+    ports = (service.get("Endpoint") or {}).get("Ports") or ()
+    items = list(_items([port for port in ports if not _is_on_host(port)], _address(cluster, cluster.own_id)))
+    if on_host := [port for port in ports if _is_on_host(port)]:
+        tasks = (task for task in cluster.tasks_of.get(service["ID"], {}).values() if is_running(cluster, task))
+        items += _items(on_host, _address(cluster, next((task["NodeID"] for task in tasks), "")))
+    return {"items": items} if items else ""
+
+
+def task_ports(cluster: Cluster, task: Json) -> Json:
+    """Return the cell with the ports that a running task has on its node."""
+    ports = (task["Status"].get("PortStatus") or {}).get("Ports")
+    if not ports or not is_running(cluster, task):
+        return ""
+    return {"items": list(_items(ports, _address(cluster, task["NodeID"])))}
+
+
+def ports_text(ports: Sequence[Json]) -> str:
+    """Return a text such as `8080 → 80, 127.0.0.1:53 → 53/udp (host)`."""
+    return ", ".join(item["text"] for item in _items(ports, None))
+
+
+def _items(ports: Sequence[Json], node: _Address | None) -> Iterator[Json]:
+    """Yield a cell for each port or range of ports. If the address of a `node` is given, TCP ports are links."""
+    groups: dict[tuple[bool, str], list[Json]] = {}
+    for port in ports:
+        plain = {"Protocol": port["Protocol"], **{key: port.get(key, 0) for key in ("PublishedPort", "TargetPort")}}
+        groups.setdefault((_is_on_host(port), port.get("HostIP", "")), []).append(plain)
+    for (is_on_host, host_ip), group in groups.items():
+        prefix = f"{_host(ip_address(host_ip))}:" if host_ip else ""
+        for text in port_ranges(group):
+            published, _, target = text.removeprefix("*:").removesuffix("/tcp").partition("->")
+            first = published.partition("-")[0]
+            address = _reachable(host_ip, node) if text.endswith("/tcp") and first != "0" else None
+            scheme = "https" if _HTTPS & {first, target} else "http"
+            yield cell(
+                f"{prefix}{'any' if first == '0' else published} → {target}{' (host)' if is_on_host else ''}",
+                href=address and f"{scheme}://{_host(address)}:{first}/",
+            )
+
+
+def _reachable(host_ip: str, node: _Address | None) -> _Address | None:
+    """Return the address at which a browser reaches a port of the node, or None if no such address is known."""
+    if node is None or not host_ip:
+        return node
+    own = ip_address(host_ip)
+    if own.is_unspecified:
+        return node if node.version == own.version else None
+    return None if own.is_loopback else own
+
+
+def _address(cluster: Cluster, node_id: str) -> _Address | None:
+    try:
+        address = ip_address(cluster.nodes[node_id]["Status"]["Addr"])
+    except (KeyError, ValueError):
+        return None
+    return None if address.is_unspecified else address
+
+
+def _host(address: _Address) -> str:
+    return f"[{address}]" if address.version == 6 else str(address)
+
+
+def _is_on_host(port: Json) -> bool:
+    return bool(port.get("PublishMode") == "host")

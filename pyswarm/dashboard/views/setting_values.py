@@ -1,0 +1,66 @@
+"""The values of a service's settings as texts."""
+
+import re
+import shlex
+from collections.abc import Iterator
+
+from core.units import format_duration, format_size
+from pyswarm.dashboard.cluster import Json
+from pyswarm.dashboard.views.ports import ports_text
+
+_WORD = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})|\.")
+_SPELLINGS = {"nano cpus": "CPUs", "se linux": "SELinux", "app armor": "AppArmor", "dns config": "DNS", "oom": "OOM"}
+_SPELLED = re.compile(rf"\b({'|'.join(_SPELLINGS)})\b")
+_DURATIONS = {"Delay", "Monitor", "Window", "Interval", "Timeout", "StartPeriod", "StartInterval", "StopGracePeriod"}
+_PAIRS = {"Labels", "Options"}
+"""Mappings with keys that users have chosen."""
+_COMMANDS = {"Command", "Args", "Test"}
+
+
+def in_words(path: str) -> str:
+    """Return a path of the API's fields in words, such as `update config failure action`."""
+    return _SPELLED.sub(lambda found: _SPELLINGS[found[0]], _WORD.sub(" ", path).lower())
+
+
+def value_lines(name: str, value: Json) -> list[str]:
+    """Return the value of the field `name` as one line, or as one line for each item of a list."""
+    if name == "Ports" and isinstance(value, list):
+        return [ports_text(value)]
+    if isinstance(value, list):
+        return [shlex.join(value)] if name in _COMMANDS else [_text(name, item) for item in value]
+    return [_text(name, value)]
+
+
+def _text(name: str, value: Json) -> str:
+    if value is None:
+        return "none"
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    if isinstance(value, int):
+        return _number(name, value)
+    if isinstance(value, dict):
+        return ", ".join(_phrases(value))
+    if isinstance(value, list):  # options of a tmpfs, each a name with an optional value
+        return " ".join("=".join(item) if isinstance(item, list) else str(item) for item in value)
+    return str(value)
+
+
+def _phrases(fields: Json) -> Iterator[str]:
+    """Yield texts such as `target /data` and `read only`, also for the fields of inner objects."""
+    for name, value in fields.items():
+        if isinstance(value, dict) and name in _PAIRS:
+            yield f"{in_words(name)} {shlex.join(f'{key}={item}' for key, item in value.items())}"
+        elif isinstance(value, dict):
+            yield from (f"driver {text}" if name == "DriverConfig" else text for text in _phrases(value))
+        else:
+            yield in_words(name) if value is True else f"{in_words(name.removesuffix('Bytes'))} {_text(name, value)}"
+
+
+def _number(name: str, value: int) -> str:
+    if name in _DURATIONS:
+        return format_duration(value)
+    if name.endswith("Bytes"):
+        return "unlimited" if value < 0 else format_size(value)
+    if name == "NanoCPUs":
+        return f"{value / 10**9:g}"
+    return f"{value:04o}" if name == "Mode" else str(value)

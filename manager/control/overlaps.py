@@ -1,32 +1,46 @@
 """Finds networks whose subnets overlap with the subnets of the nodes' hosts."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from bisect import bisect_left
+from collections.abc import Iterable
 from dataclasses import replace
+from functools import cache
 from ipaddress import ip_network
 
+from core.limits import SITE_PREFIX
 from core.model import Network, Node
 from core.model.network import describe_overlap
 
 
 def with_overlaps(nodes: Iterable[Node], networks: Iterable[Network]) -> list[Node]:
-    """Return the nodes. Their `network_problems` include the networks that overlap with the host's subnets.
+    """Return the nodes. Their `network_problems` include the networks that overlap with the host's subnets or routes.
 
     Networks are created without overlaps. An overlap can arise later, when a node joins or a host's subnets change.
+    Routes that are larger than a site do not count, because networks may have to lie inside them.
     """
-    known = list(networks)
-    found: dict[tuple[str, ...], tuple[str, ...]] = {(): ()}
-    """The problems for each set of host subnets. Many hosts have the same subnets."""
+    held = ((*_range_of(item.subnet), item.subnet, network.spec) for network in networks for item in network.subnets)
+    subnets = sorted(held, key=lambda item: item[0])
+
+    @cache  # many hosts have the same subnets
+    def problems_of(host_subnet: str, is_route: bool) -> tuple[str, ...]:
+        if is_route and ip_network(host_subnet).prefixlen < SITE_PREFIX:
+            return ()
+        first, last = _range_of(host_subnet)
+        begin = bisect_left(subnets, first, key=lambda item: item[1])
+        end = bisect_left(subnets, last + 1, key=lambda item: item[0])
+        return tuple(
+            f"network {spec.name}: {describe_overlap(spec.name, spec.ingress, subnet, host_subnet)}"
+            for _, _, subnet, spec in subnets[begin:end]
+        )
 
     def complete(node: Node) -> Node:
         description = node.description
         if description is None:
             return node
-        subnets = description.host_subnets
-        if subnets not in found:
-            found[subnets] = tuple(_problems(subnets, known))
-        if not found[subnets]:
+        found = [problem for item in description.host_subnets for problem in problems_of(item, False)]
+        found += [problem for item in description.host_routes for problem in problems_of(item, True)]
+        if not found:
             return node
-        problems = tuple(dict.fromkeys((*description.network_problems, *found[subnets])))
+        problems = tuple(dict.fromkeys((*description.network_problems, *found)))
         return replace(node, description=replace(description, network_problems=problems))
 
     return [complete(node) for node in nodes]
@@ -38,9 +52,7 @@ def overlapping(subnet: str, host_subnets: Iterable[str]) -> str:
     return next((text for text in host_subnets if ip_network(text).overlaps(wanted)), "")
 
 
-def _problems(host_subnets: Sequence[str], networks: Iterable[Network]) -> Iterator[str]:
-    for network in networks:
-        for item in network.subnets:
-            if found := overlapping(item.subnet, host_subnets):
-                reason = describe_overlap(network.spec.name, network.spec.ingress, item.subnet, found)
-                yield f"network {network.spec.name}: {reason}"
+def _range_of(subnet: str) -> tuple[int, int]:
+    """Return the first and the last address as numbers."""
+    parsed = ip_network(subnet)
+    return int(parsed.network_address), int(parsed.broadcast_address)

@@ -128,10 +128,10 @@ async def test_subnet_in_use_is_refused(world: ControlWorld) -> None:
     await refused(world, around_node, InvalidArgument, "contains the address 192.168.0.7 of a node")
 
 
-async def connect_host(world: ControlWorld, *subnets: str) -> None:
+async def connect_host(world: ControlWorld, *subnets: str, routes: tuple[str, ...] = ()) -> None:
     """Add the node `office`, whose host is connected to the subnets."""
     node = await world.add_node("office")
-    description = NodeDescription("office", host_subnets=subnets)
+    description = NodeDescription("office", host_subnets=subnets, host_routes=routes)
     await world.write(lambda tx: tx.update(replace(node, description=description)))
 
 
@@ -157,6 +157,15 @@ async def test_node_shows_existing_networks_that_overlap_with_its_host(world: Co
         "tasks on this node do not see the addresses of clients; to replace the network, remove the published ports "
         "of all services, run `pyswarm network rm ingress`, then `pyswarm network create --ingress ingress`",
     ]
+
+
+async def test_node_shows_networks_that_overlap_with_a_small_route_of_its_host(world: ControlWorld) -> None:
+    for name, subnet in (("back", "10.1.1.0/24"), ("front", "10.2.0.0/24"), ("side", "10.0.255.0/24")):
+        allocated = replace(await create(world, name), subnets=(Subnet(subnet),))
+        await world.write(lambda tx, allocated=allocated: tx.update(allocated))
+    await connect_host(world, routes=("10.0.0.0/8", "10.1.0.0/16"))
+    (problem,) = (await world.control.get_node("office")).description.network_problems
+    assert problem.startswith("network back: its subnet 10.1.1.0/24 overlaps with the host's subnet 10.1.0.0/16")
 
 
 async def test_second_ingress_network_is_refused(world: ControlWorld) -> None:

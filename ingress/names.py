@@ -15,7 +15,7 @@ class NameTable(NamedTuple):
     """All data that a relay needs to resolve names."""
 
     zones: Mapping[str, NameZone]
-    """The names in each network. The keys are network IDs."""
+    """The keys are the zones' IDs."""
     askers: Mapping[str, Asker]
     """The containers that may ask for names. The keys are the containers' addresses."""
 
@@ -29,7 +29,7 @@ class NameChange(NamedTuple):
     zones: tuple[NameZone, ...]
     """New and changed zones, with only their new and changed records."""
     removed_records: Mapping[str, tuple[str, ...]]
-    """The names that were removed from each remaining zone. The keys are network IDs."""
+    """The names that were removed from each remaining zone. The keys are the zones' IDs."""
     removed_zones: tuple[str, ...]
     askers: tuple[Asker, ...]
     """New and changed askers."""
@@ -37,21 +37,21 @@ class NameChange(NamedTuple):
 
 
 def name_table(zones: tuple[NameZone, ...], askers: tuple[Asker, ...]) -> NameTable:
-    return NameTable({zone.network_id: zone for zone in zones}, {asker.address: asker for asker in askers})
+    return NameTable({zone.id: zone for zone in zones}, {asker.address: asker for asker in askers})
 
 
 def name_difference(old: NameTable, new: NameTable) -> NameChange:
     """Return the change that turns `old` into `new`."""
     zones = []
     removed_records = {}
-    for network_id, zone in new.zones.items():
-        before = old.zones.get(network_id, NameZone(network_id))
+    for zone_id, zone in new.zones.items():
+        before = old.zones.get(zone_id, NameZone(zone_id))
         if before == zone:
             continue
         records = {name: found for name, found in zone.records.items() if before.records.get(name) != found}
-        zones.append(NameZone(network_id, zone.gateway, records))
+        zones.append(NameZone(zone_id, zone.gateway, records))
         if removed := tuple(sorted(before.records.keys() - zone.records.keys())):
-            removed_records[network_id] = removed
+            removed_records[zone_id] = removed
     return NameChange(
         zones=tuple(zones),
         removed_records=removed_records,
@@ -64,10 +64,10 @@ def name_difference(old: NameTable, new: NameTable) -> NameChange:
 def name_change_to_json(change: NameChange) -> dict[str, Any]:
     """Return `change` as JSON values, for `name_change_from_json`."""
     return {
-        "zones": [[zone.network_id, zone.gateway, dict(zone.records)] for zone in change.zones],
+        "zones": [[zone.id, zone.gateway, dict(zone.records)] for zone in change.zones],
         "removed_records": dict(change.removed_records),
         "removed_zones": change.removed_zones,
-        "askers": [[asker.address, asker.network_ids, asker.nameservers] for asker in change.askers],
+        "askers": [[asker.address, asker.zone_ids, asker.nameservers] for asker in change.askers],
         "removed_askers": change.removed_askers,
     }
 
@@ -78,17 +78,17 @@ def name_change_from_json(data: Any) -> NameChange:
         return NameChange(
             zones=tuple(
                 NameZone(
-                    _text(network),
-                    _address(gateway),
-                    {_text(name): _addresses(found) for name, found in records.items()},
+                    _text(zone),
+                    "" if gateway == "" else _address(gateway),
+                    {_text(name): _values(found) for name, found in records.items()},
                 )
-                for network, gateway, records in data["zones"]
+                for zone, gateway, records in data["zones"]
             ),
-            removed_records={_text(network): _texts(names) for network, names in data["removed_records"].items()},
+            removed_records={_text(zone): _texts(names) for zone, names in data["removed_records"].items()},
             removed_zones=_texts(data["removed_zones"]),
             askers=tuple(
-                Asker(_address(address), _texts(networks), _addresses(nameservers))
-                for address, networks, nameservers in data["askers"]
+                Asker(_address(address), _texts(zones), None if nameservers is None else _addresses(nameservers))
+                for address, zones, nameservers in data["askers"]
             ),
             removed_askers=_texts(data["removed_askers"]),
         )
@@ -108,6 +108,11 @@ def _texts(values: Any) -> tuple[str, ...]:
 
 def _address(value: Any) -> str:
     return str(ip_address(_text(value)))
+
+
+def _values(values: Any) -> tuple[str, ...]:
+    """Return the values of a record: addresses, or a name that ends with a dot."""
+    return tuple(value if _text(value).endswith(".") else _address(value) for value in values)
 
 
 def _addresses(values: Any) -> tuple[str, ...]:

@@ -7,14 +7,23 @@ from typing import Protocol
 from core.model.network import NetworkError
 from core.records import dataclass
 
+SEARCH_DOMAIN = "pyswarm.internal"
+"""Each name of a container's networks also resolves in this domain."""
+
 
 @dataclass(frozen=True, slots=True)
 class NameZone:
-    network_id: str = ""
+    """The names of a network, or names that only some containers see."""
+
+    id: str = ""
+    """For the names of a network, the network's id."""
     gateway: str = ""
-    """The network's containers send their DNS queries to this address."""
+    """The network's containers send their DNS queries to this address. Empty if the zone is not a network's."""
     records: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Maps names in lower case to addresses. Queries for a name without addresses get an empty answer."""
+    """Maps names in lower case to addresses. Queries for a name without addresses get an empty answer.
+
+    The value for a reverse lookup, such as of `3.1.0.10.in-addr.arpa`, is one name that ends with a dot.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,9 +31,10 @@ class Asker:
     """A container on this node whose DNS queries are answered."""
 
     address: str = ""
-    network_ids: tuple[str, ...] = ()
-    nameservers: tuple[str, ...] = ()
-    """DNS servers for names that are in none of the container's networks. If empty, the host's DNS servers are used."""
+    zone_ids: tuple[str, ...] = ()
+    """The first of these zones that has a name gives the answer. Zones that do not exist are skipped."""
+    nameservers: tuple[str, ...] | None = None
+    """The DNS servers for all other names; None for the host's servers. If empty, no query is forwarded."""
 
 
 class Names(Protocol):

@@ -105,6 +105,8 @@ class NetworkService:
     names: tuple[str, ...] = ()
     virtual_ips: tuple[str, ...] = ()
     """Empty if the service's name resolves to the addresses of its tasks."""
+    stack: str = ""
+    """The name of the service's stack, if any. Tasks find the names of their own stack first."""
 
 
 @dataclass(frozen=True, slots=True)

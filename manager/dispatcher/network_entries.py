@@ -3,6 +3,7 @@
 A peer is a container in one network. An entry has the names and virtual IPs of a service in one network.
 """
 
+from core.labels import STACK
 from core.model import (
     AttachedContainer,
     Cluster,
@@ -52,6 +53,7 @@ def entries_of(service: Service, ingress: set[str]) -> dict[str, NetworkService]
             service.id,
             () if network_id in ingress else (service.spec.name, *aliases.get(network_id, ())),
             virtual_ips.get(network_id, ()),
+            "" if network_id in ingress else service.spec.labels.get(STACK, ""),
         )
         for network_id in (virtual_ips.keys() | aliases.keys() if is_dnsrr else virtual_ips)
     }

@@ -104,7 +104,15 @@ _ALL: tuple[StoredKind[Any], ...] = (
         name=lambda network: "" if network.removed else network.spec.name,
         is_removed=lambda network: network.removed,
     ),
-    StoredKind(Service, "service", name=lambda service: service.spec.name, indexes={"volume": _volumes_of_service}),
+    StoredKind(
+        Service,
+        "service",
+        name=lambda service: service.spec.name,
+        indexes={
+            "volume": _volumes_of_service,
+            "network": lambda service: [reference.network_id for reference in service.spec.task.networks],
+        },
+    ),
     StoredKind(Secret, "secret", name=_dependency_name, watched=_without_data),
     StoredKind(Config, "config", name=_dependency_name, watched=_without_data),
     StoredKind(

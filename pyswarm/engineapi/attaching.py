@@ -9,11 +9,11 @@ from urllib.parse import parse_qs, quote, urlencode
 from aiohttp import web
 
 from core.errors import InvalidArgument, NotFound, PyswarmError
-from core.model import Network, NetworkAddress, NetworkReference
+from core.model import DNSConfig, Network, NetworkAddress, NetworkReference
 from core.records import dataclass
 from pyswarm.engineapi.engine_networks import find_engine_network
 from pyswarm.engineapi.errors import ApiError, cluster_error
-from pyswarm.engineapi.ports import ATTACHMENT_LABEL, Attached, Attachments, AttachRequest
+from pyswarm.engineapi.ports import ATTACHMENT_LABEL, DNS_LABEL, Attached, Attachments, AttachRequest
 from pyswarm.engineapi.request import ENGINE, NODE
 from pyswarm.engineapi.versions import number
 from pyswarm.engineapi.wire.fields import Fields
@@ -84,7 +84,6 @@ async def connect_container(request: web.Request, network: Network, asked: Json)
         requested=tuple(_requested(network, endpoint)),
         container_id=container["Id"],
         name=container["Name"].removeprefix("/"),
-        nameservers=tuple(server for server in _own_dns(container) if not ip_address(server).is_loopback),
     )
     try:
         async with attachments.attach(wanted) as attached:
@@ -127,15 +126,12 @@ def attach_request(config: Json, networks: Mapping[str, Network], name: str) -> 
         networks=tuple(_reference(network, endpoint, config.get("Hostname", "")) for network, endpoint in chosen),
         requested=tuple(address for network, endpoint in chosen for address in _requested(network, endpoint)),
         name=name,
-        nameservers=tuple(server for server in _own_dns(config) if not ip_address(server).is_loopback),
+        dns=_own_dns(config),
     )
 
 
 def with_networks(config: Json, ids: Mapping[str, str], attached: Attached, *, with_mac: bool) -> Json:
     """Return the request's body for the engine. `ids` maps `Wish.ref` to the ids of the cluster's networks.
-
-    The networks' DNS server forwards queries to the container's own DNS servers. It cannot reach servers at loopback
-    addresses, so such servers stay in the container's list.
 
     `with_mac` adds the MAC address at the top level, as API versions before `SEVERAL_NETWORKS_API` expect.
     """
@@ -148,16 +144,19 @@ def with_networks(config: Json, ids: Mapping[str, str], attached: Attached, *, w
     first = connections.get(mode) or next(iter(connections.values()))
     if mode in connections:
         host["NetworkMode"] = first.network
-    host["Dns"] = [first.nameserver, *(server for server in _own_dns(config) if ip_address(server).is_loopback)]
+    host |= first.dns_settings()
     labels = {**(config.get("Labels") or {}), ATTACHMENT_LABEL: attached.id}
+    if servers := _own_dns(config).nameservers:
+        labels[DNS_LABEL] = ",".join(servers)
     changed = {**config, "HostConfig": host, "NetworkingConfig": {"EndpointsConfig": endpoints}, "Labels": labels}
     if with_mac:
         changed["MacAddress"] = first.mac
     return changed
 
 
-def _own_dns(config: Json) -> list[str]:
-    return (config.get("HostConfig") or {}).get("Dns") or []
+def _own_dns(config: Json) -> DNSConfig:
+    host = Fields(config).child("HostConfig") or Fields({})
+    return DNSConfig(host.texts("Dns"), host.texts("DnsSearch"), host.texts("DnsOptions"))
 
 
 def _reference(network: Network, endpoint: Json, hostname: str) -> NetworkReference:
@@ -226,6 +225,8 @@ def _parsed(body: bytes) -> Json | None:
         fields.labels("Labels")
         if (host := fields.child("HostConfig")) is not None:
             host.text("NetworkMode")
+            host.texts("DnsSearch")
+            host.texts("DnsOptions")
             for server in host.texts("Dns"):
                 ip_address(server)
         if (networking := fields.child("NetworkingConfig")) is not None:

@@ -8,7 +8,7 @@ from dataclasses import field
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from core.errors import AlreadyExists, Unavailable
-from core.model import Availability, ClusterSpec, Network, NetworkAddress, NetworkReference
+from core.model import Availability, ClusterSpec, DNSConfig, Network, NetworkAddress, NetworkReference
 from core.records import dataclass
 from worker.network import Attachment
 from worker.network.state import KnownNetwork
@@ -20,6 +20,7 @@ if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
 
 __all__ = [
     "ATTACHMENT_LABEL",
+    "DNS_LABEL",
     "AlreadyInSwarm",
     "AttachRequest",
     "Attached",
@@ -108,8 +109,8 @@ class AttachRequest:
     container_id: str = ""
     """Empty if the container does not exist yet."""
     name: str = ""
-    nameservers: tuple[str, ...] = ()
-    """The DNS servers in the container's own settings."""
+    dns: DNSConfig = field(default_factory=DNSConfig)
+    """The user's DNS settings for a container that does not exist yet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +122,8 @@ class Attached:
 
 ATTACHMENT_LABEL = "io.pyswarm.attachment"
 """Marks containers that were created in a network of the cluster, but belong to no service."""
+DNS_LABEL = "io.pyswarm.dns"
+"""The DNS servers that the user has chosen for such a container, separated by commas."""
 
 
 class Attachments(Protocol):
@@ -139,7 +142,7 @@ class Attachments(Protocol):
         ...
 
     async def refresh(self) -> None:
-        """Report this node's containers to the managers. Call this after disconnecting a container."""
+        """Report this node's containers to the managers. Call this after changing a container's networks."""
         ...
 
 

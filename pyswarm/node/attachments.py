@@ -103,7 +103,7 @@ class NodeAttachments:
         self._pending[pending] += 1
         try:
             attached = await self._reserve(attachment_id, request)
-            yield Attached(attached.id, await self._set_up(attached, request.nameservers))
+            yield Attached(attached.id, await self._set_up(attached, request.dns))
         finally:
             self._pending[pending] -= 1
             await asyncio.shield(self.refresh())
@@ -135,9 +135,9 @@ class NodeAttachments:
             found = await self._ask_patiently(partial(_attach, message))
         return decode(AttachedContainer, found)
 
-    async def _set_up(self, attached: AttachedContainer, nameservers: tuple[str, ...]) -> Mapping[str, Attachment]:
+    async def _set_up(self, attached: AttachedContainer, dns: DNSConfig) -> Mapping[str, Attachment]:
         """Wait until this node has the container's networks. Return how to connect the container to each network."""
-        spec = TaskSpec(ContainerSpec(dns=DNSConfig(nameservers)), networks=attached.networks)
+        spec = TaskSpec(ContainerSpec(dns=dns), networks=attached.networks)
         task = Task(attached.id, spec=spec, addresses=attached.addresses)
         try:
             async with asyncio.timeout(_NETWORK_SECONDS):
@@ -205,6 +205,7 @@ class NodeAttachments:
         # list.
         pending = {key for key, count in self._pending.items() if count}
         containers = await self._containers.list()
+        await self._networks.set_standalone(await self._containers.standalone(containers))
         if not (containers or self._reported or self._expected()):
             return
         message = pb.ReportContainersRequest(containers=[item.report() for item in containers], pending=pending)

@@ -2,7 +2,9 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Collection, Mapping
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from contextlib import suppress
+from ipaddress import ip_address
 from typing import Any
 from urllib.parse import urlencode
 
@@ -12,12 +14,13 @@ from core.model import NetworkAddress, NetworkReference
 from core.records import dataclass
 from proto import attachments_pb2 as pb
 from pyswarm.engineapi.engine import LocalEngine
-from pyswarm.engineapi.ports import ATTACHMENT_LABEL
+from pyswarm.engineapi.ports import ATTACHMENT_LABEL, DNS_LABEL
 from worker.executor.docker.config import TASK_LABEL
+from worker.network import Standalone
 from worker.network.engine import LABEL
 from worker.network.redirect import redirect_names
 
-_EVENTS = ("start", "die", "destroy", "rename", "disconnect")
+_EVENTS = ("start", "die", "destroy", "rename", "connect", "disconnect")
 
 log = logger("node.attachments")
 
@@ -32,6 +35,10 @@ class EngineContainer:
     state: str
     networks: Mapping[str, str]
     """The container's networks. Maps each network's name in the engine to its id in the cluster."""
+    addresses: tuple[str, ...]
+    """The container's IPv4 addresses in `networks`."""
+    others: frozenset[str]
+    """The names of the container's networks that belong only to the engine."""
 
     def report(self) -> pb.ReportedContainer:
         return pb.ReportedContainer(
@@ -50,6 +57,8 @@ class EngineContainers:
         self._engine = engine
         self._redirected: dict[str, int] = {}
         """The containers whose DNS queries are redirected. Maps each container's id to its process id."""
+        self._nameservers: dict[str, tuple[str, ...]] = {}
+        """Maps the ids of containers to the DNS servers that the user has chosen."""
 
     async def changes(self) -> AsyncIterator[Collection[str]]:
         """Yield `()` first, then a tuple for each event that can change a container's networks, name or state.
@@ -98,6 +107,18 @@ class EngineContainers:
             if name in endpoints
         }
 
+    async def standalone(self, containers: Sequence[EngineContainer]) -> dict[str, Standalone]:
+        """Return what decides where the containers' DNS queries are forwarded. The keys are addresses."""
+        networks = await self._get("/networks") if containers else None
+        with_way_out = {item["Name"] for item in networks or () if not item["Internal"] and item["Driver"] != "null"}
+        found: dict[str, Standalone] = {}
+        for container in containers:
+            if container.id not in self._nameservers:
+                self._nameservers[container.id] = _nameservers(await self._get(f"/containers/{container.id}/json"))
+            described = Standalone(self._nameservers[container.id], not with_way_out.isdisjoint(container.others))
+            found |= dict.fromkeys(container.addresses, described)
+        return found
+
     async def serve_names(self, container: EngineContainer) -> None:
         """Redirect a running container's DNS queries to its networks' DNS server, unless they already go there."""
         details = await self._get(f"/containers/{container.id}/json")
@@ -116,6 +137,7 @@ class EngineContainers:
     def forget(self, kept: Collection[str]) -> None:
         """Forget the containers whose ids are not in `kept`."""
         self._redirected = {key: pid for key, pid in self._redirected.items() if key in kept}
+        self._nameservers = {key: servers for key, servers in self._nameservers.items() if key in kept}
 
     async def _get(self, path: str) -> Any:
         """Return the engine's answer, or None if there is no such object."""
@@ -129,13 +151,29 @@ class EngineContainers:
 def _read(listed: Mapping[str, Any], networks: Mapping[str, str]) -> EngineContainer:
     """Return a container of the engine's list. `networks` maps names in the engine to ids in the cluster."""
     names = [name.removeprefix("/") for name in listed.get("Names") or ()]
+    endpoints = listed["NetworkSettings"]["Networks"]
     return EngineContainer(
         id=listed["Id"],
         name=next((name for name in names if "/" not in name), ""),  # a linked container has more names, like /web/db
         attachment_id=(listed.get("Labels") or {}).get(ATTACHMENT_LABEL, ""),
         state=listed["State"],
-        networks={name: networks[name] for name in listed["NetworkSettings"]["Networks"] if name in networks},
+        networks={name: networks[name] for name in endpoints if name in networks},
+        addresses=tuple(_address(endpoint) for name, endpoint in endpoints.items() if name in networks),
+        others=frozenset(endpoints.keys() - networks.keys()),
     )
+
+
+def _nameservers(details: Mapping[str, Any] | None) -> tuple[str, ...]:
+    """Return the DNS servers that the user has chosen for a container. Invalid addresses are left out."""
+    if details is None:
+        return ()
+    labels = details["Config"].get("Labels") or {}
+    servers = labels.get(DNS_LABEL, "").split(",") if ATTACHMENT_LABEL in labels else details["HostConfig"].get("Dns")
+    found = []
+    for server in servers or ():
+        with suppress(ValueError):
+            found.append(str(ip_address(server)))
+    return tuple(found)
 
 
 def _address(endpoint: Mapping[str, Any]) -> str:

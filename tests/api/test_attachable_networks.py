@@ -5,7 +5,7 @@ import json
 import pytest
 
 from core.model import AttachedContainer
-from pyswarm.engineapi.ports import ATTACHMENT_LABEL, InitRequest
+from pyswarm.engineapi.ports import ATTACHMENT_LABEL, DNS_LABEL, InitRequest
 from tests.support.attaching import GATEWAY
 from tests.support.docker_cli import DockerCli
 from tests.support.fake_engine import FakeEngine
@@ -24,7 +24,9 @@ async def back(node, docker: DockerCli, engine: FakeEngine) -> str:
     (network_id,) = (await docker("network", "create", *flags, "back")).lines
     name = f"pyswarm-{network_id[:12]}"
     node.known_networks = (KnownNetwork(network_id, NetworkSettings("back")),)
-    engine.answers["/networks"] = [{"Id": "e" * 64, "Name": name, "Labels": {LABEL: network_id}}]
+    engine.answers["/networks"] = [
+        {"Id": "e" * 64, "Name": name, "Labels": {LABEL: network_id}, "Internal": False, "Driver": "bridge"}
+    ]
     engine.answers["/containers/json"] = []
     engine.answers["/containers/create"] = {"Id": CONTAINER, "Warnings": []}
     return name
@@ -71,7 +73,7 @@ async def test_new_container_gets_an_address_from_the_cluster(node, docker, engi
     assert endpoint["MacAddress"].startswith("02:42:0a:08:00:")
     assert body["HostConfig"]["NetworkMode"] == back
     assert body["HostConfig"]["Dns"] == [GATEWAY]
-    assert body["Labels"] == {ATTACHMENT_LABEL: container.id}
+    assert body["Labels"] == {ATTACHMENT_LABEL: container.id, DNS_LABEL: "9.9.9.9"}
     assert (container.name, container.container_id, container.stopped) == ("web", CONTAINER, True)
     assert set(container.networks[0].aliases) == {"db", "host"}
     refused = await docker.run("network", "rm", "back")

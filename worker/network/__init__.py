@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Protocol
 
-from core.model import NetworkAck, NetworkUpdate, Task
+from core.model import DNSConfig, NetworkAck, NetworkUpdate, Task
 from core.records import dataclass
 
 
@@ -21,6 +21,27 @@ class Attachment:
     """The address of the DNS server for the network's names."""
     driver_options: Mapping[str, str] = field(default_factory=dict)
     """The service's options for the engine's network driver."""
+    dns: DNSConfig = field(default_factory=DNSConfig)
+    """The container's other DNS settings. They are the same in all its attachments."""
+
+    def dns_settings(self) -> dict[str, list[str]]:
+        """Return the fields of HostConfig for a container whose first network this is."""
+        found = {
+            "Dns": (self.nameserver, *self.dns.nameservers),
+            "DnsSearch": self.dns.search,
+            "DnsOptions": self.dns.options,
+        }
+        return {key: list(values) for key, values in found.items() if values}
+
+
+@dataclass(frozen=True, slots=True)
+class Standalone:
+    """What only the engine knows about a container that belongs to no service."""
+
+    nameservers: tuple[str, ...] = ()
+    """The DNS servers that the user has chosen."""
+    has_way_out: bool = False
+    """Whether the container is also in a network of the engine that is not internal."""
 
 
 class Networks(Protocol):
@@ -54,6 +75,10 @@ class Networks(Protocol):
         """
         ...
 
+    async def set_standalone(self, containers: Mapping[str, Standalone]) -> None:
+        """Replace the descriptions of the attached containers. The keys are their addresses in the networks."""
+        ...
+
 
 class NoNetworks:
     """Acknowledges every update without applying it, for simulated nodes."""
@@ -67,3 +92,5 @@ class NoNetworks:
 
     async def attachments(self, task: Task) -> tuple[Attachment, ...]:
         return ()
+
+    async def set_standalone(self, containers: Mapping[str, Standalone]) -> None: ...

@@ -4,18 +4,19 @@ The state is stored, so that a restarted daemon can repair the networks even if 
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Container, Iterable
+from collections.abc import Awaitable, Callable, Container, Iterable, Mapping
 from contextlib import suppress
+from pathlib import Path
 
 from core.errors import PyswarmError
 from core.faults import describe
 from core.logs import logger
-from core.model import Names, NetworkAck, NetworkError, NetworkUpdate, Task
+from core.model import DNSConfig, Names, NetworkAck, NetworkError, NetworkUpdate, Task
 from core.model.ingress import IngressNetwork
 from core.model.network import describe_overlap
 from worker.database import Database
 from worker.executor import TaskError, TemporaryError
-from worker.network import Attachment
+from worker.network import Attachment, Standalone
 from worker.network.engine import EngineNetworks, engine_name
 from worker.network.events import LinkEvents
 from worker.network.kernel import Kernel, interfaces, own_link
@@ -23,6 +24,7 @@ from worker.network.links import remove_bridges
 from worker.network.names import askers, gateway, zones
 from worker.network.plan import bridge_name, device_name, ingress_network, mac_address
 from worker.network.probe import IPV6, PUBLISHED_PORTS, features
+from worker.network.resolver import engine_settings
 from worker.network.routes import host_subnets, overlapping_subnet
 from worker.network.state import KnownNetwork, Networks, merged
 from worker.network.storage import load, save
@@ -73,6 +75,7 @@ class NodeNetworks:
         self._database = database
         self._nameservers = {task.id: own for task, _ in database.tasks() if (own := _nameservers(task))}
         """For each task id: the DNS servers in the task's spec."""
+        self._standalone: Mapping[str, Standalone] = {}
         self._on_errors = on_errors
         self._on_ingress = on_ingress
         self._networks = load(database)
@@ -168,6 +171,7 @@ class NodeNetworks:
         # The container's default route uses the first network, so internal networks come last.
         found.sort(key=lambda item: (item[0].settings.internal, item[0].settings.ingress))
         options = {reference.network_id: reference.driver_options for reference in task.spec.networks}
+        dns = engine_settings(task.spec.container.dns or DNSConfig(), [item[0] for item in found], _resolv_conf())
         return tuple(
             Attachment(
                 network=engine_name(network),
@@ -175,9 +179,16 @@ class NodeNetworks:
                 mac=mac_address(addresses),
                 nameserver=gateway(network),
                 driver_options=options.get(network.id, {}),
+                dns=dns,
             )
             for network, addresses in found
         )
+
+    async def set_standalone(self, containers: Mapping[str, Standalone]) -> None:
+        if containers != self._standalone:
+            self._standalone = containers
+            async with self._changed:
+                await self._publish_names(self._networks)
 
     async def close(self) -> None:
         """Stop changing the networks, and leave them as they are."""
@@ -292,9 +303,10 @@ class NodeNetworks:
 
     async def _publish_names(self, present: Networks) -> dict[str, str]:
         """Serve the names of the networks. The result maps network ids to errors."""
+        clients = askers(present, self._node_id, self._nameservers, self._standalone)
         try:
             async with asyncio.timeout(NAMES_TIMEOUT):
-                errors = await self._names.apply(zones(present), askers(present, self._node_id, self._nameservers))
+                errors = await self._names.apply(zones(present, self._node_id), clients)
         except (PyswarmError, TimeoutError) as error:
             reason = str(error) or f"the relay does not answer within {NAMES_TIMEOUT:g} s"
             return dict.fromkeys(present, f"names do not resolve: {reason}")
@@ -345,6 +357,8 @@ class UnsupportedNetworks:
         if task.spec.networks:
             raise TaskError(f"tasks on this node cannot use networks: {'; '.join(self.problems)}")
         return ()
+
+    async def set_standalone(self, containers: Mapping[str, Standalone]) -> None: ...
 
     async def remove(self) -> None: ...
 
@@ -401,6 +415,13 @@ def _check_subnets(network: KnownNetwork, supported: Container[str]) -> None:
             raise TaskError("IPv6 is turned off on this host: run `sysctl -w net.ipv6.conf.all.disable_ipv6=0`")
         if found := overlapping_subnet(subnet.subnet):
             raise TaskError(describe_overlap(network.settings.name, network.settings.ingress, subnet.subnet, found))
+
+
+def _resolv_conf() -> str:
+    try:
+        return Path("/etc/resolv.conf").read_text(errors="replace")
+    except OSError:
+        return ""
 
 
 def _nameservers(task: Task) -> tuple[str, ...]:

@@ -1,23 +1,25 @@
 """The packet filter's rules for a node's networks.
 
 - A connection to a virtual IP goes to a container of the service. Without containers, the connection is refused.
+  The exception is a task that connects to its own service, as its health check may do: it reaches itself.
 - Containers reach only containers and virtual IPs of their own networks.
+- Internal networks have no way out. On the node, their containers reach only the DNS server.
 - In the ingress network, only nodes reach containers.
 - Only nodes with containers in the same networks can send packets to this node's networks.
 
 Most sets and some rules exist twice, for IPv4 and for IPv6.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from string import Template
 
 from core.filter_tables import Table
-from core.model.network import node_mac_address
+from core.model.network import NetworkPeer, node_mac_address
 from worker.network.plan import BRIDGE_PREFIX, DEFAULT_PORT, bridge_name
 from worker.network.queries import QUERY
 from worker.network.shortcuts import CLIENT_PORTS
-from worker.network.state import KnownNetwork, Networks
+from worker.network.state import KnownNetwork, Networks, has_way_out, memberships
 
 TABLE = "inet pyswarm"
 MARK = 0x70737731
@@ -50,6 +52,8 @@ for _number in _PROTOCOLS:
         f"services{_number}": f"map {{ type ifname . {_address} : verdict; }}",
         # Connections from a container to itself.
         f"itself{_number}": f"set {{ type {_address} . {_address}; }}",
+        # The ingress addresses of tasks whose other networks are all internal.
+        f"closed{_number}": f"set {{ type {_address}; }}",
         f"nodes{_number}": f"set {{ type {_address}; }}",
     }
 
@@ -95,9 +99,10 @@ _RULES = {
         "ct state established,related accept",
         "iifname . oifname @same_bridge accept",
         "iifname . oifname . ether saddr @entries accept",
+        "iifname @internal drop",
+        *_both(f"iifname {_BRIDGES} $ip saddr @closed$n drop"),
         f"oifname {_BRIDGES} ct status dnat accept",
         f"oifname {_BRIDGES} drop",
-        "iifname @internal drop",
     ),
     "input": (
         f"iifname != {_BRIDGES} accept",
@@ -106,9 +111,11 @@ _RULES = {
         "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept",
         *_both("iifname . $ip daddr @virtual_ips$n meta l4proto tcp reject with tcp reset"),
         *_both("iifname . $ip daddr @virtual_ips$n reject"),
+        # DNS queries to the relay do not pass this chain (see queries.py).
+        "iifname @internal drop",
+        *_both("$ip saddr @closed$n drop"),
         *_both("iifname . $ip daddr @own_addresses$n accept"),
         *_both("$ip daddr @addresses$n drop"),
-        "iifname @internal drop",
     ),
 }
 
@@ -140,6 +147,7 @@ def rules(networks: Networks, node_id: str) -> Table:
             elements[f"own_addresses{version}"][f"{bridge} . {subnet.gateway}"] = ""
             if version == 6:
                 elements["subnets6"][subnet.subnet] = ""
+        local = [peer for peer in network.peers.values() if peer.node_id == node_id]
         for service in network.services.values():
             peers = () if network.settings.ingress else network.backends(service.service_id)
             backends = sorted({address for peer in peers for address in peer.addresses})
@@ -148,13 +156,17 @@ def rules(networks: Networks, node_id: str) -> Table:
                 chains[chain] = _forward_to(
                     tuple(address for address in backends if _version(address) == version) or (virtual_ip,)
                 )
+                if not backends and not network.settings.ingress:
+                    chains[chain] = (*_to_itself(local, service.service_id, version), *chains[chain])
                 elements[f"addresses{version}"][virtual_ip] = ""
                 elements[f"virtual_ips{version}"][f"{bridge} . {virtual_ip}"] = ""
                 elements[f"services{version}"][f"{bridge} . {virtual_ip}"] = f"jump {chain}"
         for address in {peer.node_addr for peer in network.peers.values() if peer.node_addr}:
             elements[f"nodes{_version(address)}"][address] = ""
-        for address in [item for peer in network.peers.values() if peer.node_id == node_id for item in peer.addresses]:
+        for address in [item for peer in local for item in peer.addresses]:
             elements[f"itself{_version(address)}"][f"{address} . {address}"] = ""
+    for address in _closed_addresses(networks, node_id):
+        elements[f"closed{_version(address)}"][address] = ""
     return Table(TABLE, _SETS, _HOOKS, chains, elements)
 
 
@@ -170,6 +182,22 @@ def backends(networks: Networks) -> Mapping[str, frozenset[str]]:
         )
         for network in networks.values()
     }
+
+
+def _closed_addresses(networks: Networks, node_id: str) -> Iterator[str]:
+    for task_id, own in memberships(networks, node_id).items():
+        if not has_way_out(own):
+            yield from (
+                item for network in own if network.settings.ingress for item in network.peers[task_id].addresses
+            )
+
+
+def _to_itself(local: Iterable[NetworkPeer], service_id: str, version: int) -> Iterator[str]:
+    """Yield rules that send a connection from a container of the service back to this container."""
+    addresses = (address for peer in local if peer.service_id == service_id for address in peer.addresses)
+    protocol = _PROTOCOLS[version]
+    for address in sorted(address for address in addresses if _version(address) == version):
+        yield f"{protocol} saddr {address} dnat {protocol} to {address}"
 
 
 def _version(address: str) -> int:

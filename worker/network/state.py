@@ -61,6 +61,25 @@ def attached_to(networks: Iterable[KnownNetwork], node_id: str) -> set[str]:
     return {peer.task_id for peer in peers if peer.node_id == node_id and peer.addresses and not peer.service_id}
 
 
+def memberships(networks: Networks, node_id: str) -> dict[str, list[KnownNetwork]]:
+    """Return the networks of each container on the node. The keys are the ids of tasks and attached containers."""
+    found: dict[str, list[KnownNetwork]] = {}
+    for network in networks.values():
+        for peer in network.peers.values():
+            if peer.node_id == node_id and peer.addresses:
+                found.setdefault(peer.task_id, []).append(network)
+    return found
+
+
+def has_way_out(own: Iterable[KnownNetwork]) -> bool:
+    """Return whether a container in the networks `own` may reach the outside.
+
+    The ingress network does not open a container whose other networks are all internal.
+    """
+    chosen = [network for network in own if not network.settings.ingress]
+    return not chosen or not all(network.settings.internal for network in chosen)
+
+
 def merged(networks: Networks, update: NetworkUpdate) -> Networks:
     """Return the networks after `update`. Unknown networks are added only by changes with `settings`."""
     found = {} if update.complete else {key: known for key, known in networks.items() if key not in update.removed}

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from random import random
 
 from core.model import Asker, NameZone
+from core.model.names import SEARCH_DOMAIN
 from ingress.names import NameChange
 from ingress.relay.capacity import SourceCapacity
 from ingress.relay.loop import Loop
@@ -13,6 +14,7 @@ from ingress.relay.names.upstream import Upstream
 from ingress.relay.names.wire import (
     BAD_VERSION,
     MAX_TCP,
+    NO_SUCH_NAME,
     REFUSED,
     SERVER_FAILURE,
     Malformed,
@@ -28,6 +30,7 @@ from ingress.relay.names.wire import (
 MAX_FORWARDED = 4096
 """The maximum number of forwarded queries that wait for an answer."""
 MAX_FORWARDED_PER_CONTAINER = 1024
+_SEARCH_DOMAIN = encoded_name(SEARCH_DOMAIN) or b""
 
 
 class NameServer:
@@ -47,7 +50,7 @@ class NameServer:
         self._upstream = Upstream(loop, port)
         self._waiting = SourceCapacity(MAX_FORWARDED, MAX_FORWARDED_PER_CONTAINER)
         self._records: dict[str, dict[bytes, Records]] = {}
-        """The keys are network IDs, then encoded names."""
+        """The keys are the zones' IDs, then encoded names."""
         self._askers: dict[str, Asker] = {}
         self._addresses: dict[str, str] = {}
         """The gateway address of each network. The keys are network IDs."""
@@ -65,14 +68,14 @@ class NameServer:
         self.change(change)
 
     def change(self, change: NameChange) -> None:
-        for network_id in change.removed_zones:
-            self._records.pop(network_id, None)
-            self._addresses.pop(network_id, None)
+        for zone_id in change.removed_zones:
+            self._records.pop(zone_id, None)
+            self._addresses.pop(zone_id, None)
         for zone in change.zones:
             self._change_zone(zone)
-        for network_id, names in change.removed_records.items():
+        for zone_id, names in change.removed_records.items():
             for name in names:
-                self._records.get(network_id, {}).pop(encoded_name(name) or b"", None)
+                self._records.get(zone_id, {}).pop(encoded_name(name) or b"", None)
         for address in change.removed_askers:
             self._askers.pop(address, None)
         self._askers.update({asker.address: asker for asker in change.askers})
@@ -95,26 +98,28 @@ class NameServer:
         if asker is None or query.version:
             respond(error(message, REFUSED if asker is None else BAD_VERSION, query))
             return
-        found = self._find(network_id, asker, query) if query.internet else None
+        is_searched = query.name.endswith(_SEARCH_DOMAIN)
+        name = query.name.removesuffix(_SEARCH_DOMAIN) + b"\0" if is_searched else query.name
+        found = self._find(asker, name) if query.internet else None
         if found is not None:
             limit = MAX_TCP if tcp else query.udp_size
             respond(answer(message, query, found, limit, random()))
+        elif is_searched:
+            respond(error(message, NO_SUCH_NAME, query))
         else:
             self._forward(message, query, asker, tcp, respond)
 
-    def _find(self, network_id: str, asker: Asker, query: Query) -> Records | None:
-        """Return the name's addresses in the container's networks, if any. Search `network_id` first."""
-        known = None
-        if network_id in asker.network_ids:
-            known = self._records[network_id].get(query.name)
-            if known and (known.ipv4 or known.ipv6):
-                return known
-        for other in asker.network_ids:
-            found = self._records.get(other, {}).get(query.name)
-            if found and (found.ipv4 or found.ipv6):
+    def _find(self, asker: Asker, name: bytes) -> Records | None:
+        """Return the records of the first zone that has the name.
+
+        A name without addresses also ends the search. Otherwise clients would reach another service with the same name
+        while theirs is down.
+        """
+        for zone_id in asker.zone_ids:
+            found = self._records.get(zone_id, {}).get(name)
+            if found is not None:
                 return found
-            known = known or found
-        return known
+        return None
 
     def _forward(self, message: bytes, query: Query, asker: Asker, tcp: bool, respond: Respond) -> None:
         servers = self._servers(asker)
@@ -134,13 +139,14 @@ class NameServer:
 
         Leave out the addresses of this server and of the container itself: a query sent there would come back.
         """
-        servers = asker.nameservers or self._hosts.addresses()
+        servers = self._hosts.addresses() if asker.nameservers is None else asker.nameservers
         return tuple(server for server in servers if server != asker.address and server not in self._own_addresses)
 
     def _change_zone(self, zone: NameZone) -> None:
-        records = self._records.setdefault(zone.network_id, {})
+        records = self._records.setdefault(zone.id, {})
         for name, addresses in zone.records.items():
             encoded = encoded_name(name)
             if encoded is not None:
                 records[encoded] = encoded_records(addresses)
-        self._addresses[zone.network_id] = zone.gateway
+        if zone.gateway:
+            self._addresses[zone.id] = zone.gateway

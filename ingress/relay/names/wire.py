@@ -13,12 +13,12 @@ _MIN_UDP = 512
 _MAX_NAME = 255
 _MAX_LABEL = 63
 
-NO_ERROR, FORMAT_ERROR, SERVER_FAILURE, NOT_IMPLEMENTED, REFUSED = 0, 1, 2, 4, 5
+NO_ERROR, FORMAT_ERROR, SERVER_FAILURE, NO_SUCH_NAME, NOT_IMPLEMENTED, REFUSED = 0, 1, 2, 3, 4, 5
 """Response codes."""
 BAD_VERSION = 16
 """For unknown versions of EDNS. The OPT record contains the upper bits of this response code."""
 
-_A, _AAAA, _OPT, _ANY = 1, 28, 41, 255
+_A, _PTR, _AAAA, _OPT, _ANY = 1, 12, 28, 41, 255
 _INTERNET = 1
 _TTL = 1
 """In seconds."""
@@ -61,6 +61,8 @@ class Query(NamedTuple):
 class Records(NamedTuple):
     ipv4: bytes
     ipv6: bytes
+    pointer: bytes = b""
+    """One PTR record, if any."""
 
 
 _IPV4_SIZE, _IPV6_SIZE = _RECORD.size + 4, _RECORD.size + 16
@@ -117,15 +119,23 @@ def _options(message: bytes, start: int) -> tuple[int, int]:
 
 def encoded_name(name: str) -> bytes | None:
     """Return `name` in the format of `Query.name`, or None if no query can contain it."""
-    labels = name.lower().removesuffix(".").encode().split(b".")
+    return _labels(name.lower())
+
+
+def _labels(name: str) -> bytes | None:
+    labels = name.removesuffix(".").encode().split(b".")
     if not all(0 < len(label) <= _MAX_LABEL for label in labels):
         return None
     encoded = b"".join(bytes([len(label)]) + label for label in labels) + b"\0"
     return encoded if len(encoded) <= _MAX_NAME else None
 
 
-def encoded_records(addresses: Sequence[str]) -> Records:
-    packed = [ip_address(address).packed for address in addresses]
+def encoded_records(values: Sequence[str]) -> Records:
+    """Encode a value of `NameZone.records`. A name that is not valid in DNS gives no record."""
+    if values and values[0].endswith("."):
+        name = _labels(values[0])
+        return Records(b"", b"", _RECORD.pack(_QUESTION_NAME, _PTR, _INTERNET, _TTL, len(name)) + name if name else b"")
+    packed = [ip_address(address).packed for address in values]
     return Records(
         b"".join(_RECORD.pack(_QUESTION_NAME, _A, _INTERNET, _TTL, 4) + item for item in packed if len(item) == 4),
         b"".join(_RECORD.pack(_QUESTION_NAME, _AAAA, _INTERNET, _TTL, 16) + item for item in packed if len(item) == 16),
@@ -144,6 +154,8 @@ def answer(message: bytes, query: Query, records: Records, limit: int, start: fl
         found = records.ipv4
     elif query.kind == _AAAA:
         found, size = records.ipv6, _IPV6_SIZE
+    elif query.kind == _PTR and records.pointer:
+        found, size = records.pointer, len(records.pointer)
     count = len(found) // size
     if count > 1:
         first = int(start * count) * size

@@ -14,6 +14,7 @@ from pyswarm.cli.options import ENV, ENV_FILE, LABEL, MOUNT, PUBLISH, Choice, ma
 from pyswarm.cli.output import print_once
 from pyswarm.cli.registry_auth import auth_headers
 from pyswarm.cli.service.change import env_key
+from pyswarm.cli.service.checks import check_services
 from pyswarm.cli.service.dependencies import CONFIG, SECRET, add_references
 from pyswarm.cli.service.flags import apply_shared, shared_flags
 from pyswarm.cli.service.image import pin_image
@@ -62,6 +63,7 @@ def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: A
     if given["dry_run"]:
         print_explanation(client.post("/pyswarm/services/dry-run", spec), planned=True)
         print_plan(client, [spec])
+        check_services(client, [spec])
         return
     created = client.post("/services/create", spec, headers=headers)
     for text in filter(None, (*(created.get("Warnings") or ()), warning)):

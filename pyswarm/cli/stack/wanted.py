@@ -14,6 +14,7 @@ from pyswarm.cli.client import Client, Json
 from pyswarm.cli.completion import complete_names
 from pyswarm.cli.files import read_all
 from pyswarm.cli.output import print_text
+from pyswarm.cli.service.checks import check_services
 from pyswarm.stack.document import Table
 from pyswarm.stack.load import Stack, load
 from pyswarm.stack.names import is_external, object_name, scoped
@@ -69,6 +70,8 @@ class Wanted(NamedTuple):
 def wanted_objects(client: Client, stack: Stack, name: str, prune: bool) -> Wanted:
     """Return the stack's objects, or raise an error for the first mistake in the files. The cluster is not changed.
 
+    Warnings go to standard error.
+
     `prune` is true if services that are no longer in the files will be removed.
     """
     if not name.strip() or name != name.strip("'\""):
@@ -83,7 +86,7 @@ def wanted_objects(client: Client, stack: Stack, name: str, prune: bool) -> Want
     _check_existing(stack, wanted, name, existing)
     _check_ports(stack, name, prune, existing)
     port_holders(wanted.services, {service["Spec"]["Name"]: service for service in existing})  # raises InvalidArgument
-    client.post("/pyswarm/services/check", with_placeholder_ids(wanted.services))
+    check_services(client, with_placeholder_ids(wanted.services))
     return wanted
 
 

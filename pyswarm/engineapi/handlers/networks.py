@@ -107,7 +107,11 @@ async def connect(request: web.Request) -> web.StreamResponse:
     """Connect a container to a network, or disconnect it."""
     network = await _find(request, request.match_info["ref"])
     if network is None:
-        return await pass_on(request)
+        response = await pass_on(request)
+        # An attached container can have gained or lost its way to outside DNS servers.
+        if (attachments := request.app[NODE].attachments()) is not None:
+            await attachments.refresh()
+        return response
     asked = await read_body(request)
     if not isinstance(asked, dict):
         raise InvalidArgument("the request body must be a JSON object")

@@ -76,10 +76,12 @@ def test_invalid_names_are_not_encoded(name: str) -> None:
     assert encoded_name(name) is None
 
 
-names = st.dictionaries(st.sampled_from(["web", "db", "tasks.web"]), st.sampled_from([(), ("10.0.0.2",), ("fd00::2",)]))
+names = st.dictionaries(
+    st.sampled_from(["web", "db", "tasks.web"]), st.sampled_from([(), ("10.0.0.2",), ("fd00::2",), ("web.1.back.",)])
+)
 zones = st.lists(
-    st.builds(NameZone, st.sampled_from(["net1", "net2"]), st.sampled_from(["10.0.0.1", "10.0.1.1"]), names),
-    unique_by=lambda zone: zone.network_id,
+    st.builds(NameZone, st.sampled_from(["net1", "net2"]), st.sampled_from(["10.0.0.1", "10.0.1.1", ""]), names),
+    unique_by=lambda zone: zone.id,
 )
 askers = st.lists(
     st.builds(Asker, st.sampled_from(["10.0.0.5", "10.0.0.6"]), st.sampled_from([("net1",), ("net1", "net2")])),

@@ -221,10 +221,36 @@ async def test_only_containers_of_a_network_get_its_names(node: Node) -> None:
     assert await names.apply((first, second), (asker(nameservers=(upstream.address,)), both)) == ()
     assert (await node.ask("db")).rcode() == dns.rcode.NXDOMAIN
     assert (await node.ask("db", gateway=OTHER_GATEWAY)).rcode() == dns.rcode.NXDOMAIN
-    for gateway, web in ((GATEWAY, "10.0.1.2"), (OTHER_GATEWAY, "10.0.2.3")):
+    for gateway in (GATEWAY, OTHER_GATEWAY):
         assert await node.addresses("db", source=OTHER_CONTAINER, gateway=gateway) == {"10.0.2.2"}
-        assert await node.addresses("web", source=OTHER_CONTAINER, gateway=gateway) == {web}
+        assert await node.addresses("web", source=OTHER_CONTAINER, gateway=gateway) == {"10.0.1.2"}
     assert (await node.ask("web", source=STRANGER)).rcode() == dns.rcode.REFUSED
+
+
+async def test_first_zone_with_the_name_answers_even_without_addresses(node: Node) -> None:
+    zones = (zone("stack", "", db=()), zone(db=("10.0.1.2",)))
+    assert await node.cluster.ports[2].names.apply(zones, (asker("missing", "stack", "net1"),)) == ()
+    assert await node.addresses("db") == set()
+
+
+async def test_reverse_lookup_returns_the_name(node: Node) -> None:
+    records = {"2.1.0.10.in-addr.arpa": ("Web.1.back.",), "3.1.0.10.in-addr.arpa": ("a" * 64 + ".",)}
+    await node.apply(NameZone("net1", GATEWAY, records), asker())
+    assert str((await node.ask("2.1.0.10.IN-ADDR.arpa", "PTR")).answer[0][0]) == "Web.1.back."
+    assert (await node.ask("3.1.0.10.in-addr.arpa", "PTR")).answer == []
+
+
+async def test_names_in_the_search_domain_are_never_forwarded(node: Node) -> None:
+    await node.apply(zone(web=("10.0.1.2",)), asker())
+    assert await node.addresses("web.pyswarm.internal") == {"10.0.1.2"}
+    for name in ("db.pyswarm.internal", "pyswarm.internal"):
+        assert (await node.ask(name)).rcode() == dns.rcode.NXDOMAIN
+
+
+async def test_no_query_is_forwarded_for_a_container_without_servers(node: Node) -> None:
+    await node.apply(zone(), asker(nameservers=()))
+    assert (await node.ask("example.com")).rcode() == dns.rcode.SERVFAIL
+    assert (await node.cluster.ports[2].stats())["names_forwarded"] == 0
 
 
 async def test_new_names_and_containers_replace_the_old_ones(node: Node) -> None:

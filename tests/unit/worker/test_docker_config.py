@@ -371,11 +371,12 @@ ATTACHMENTS = (
 def test_config_of_a_task_in_networks(api):
     spec = ContainerSpec(image="busybox", dns=DNSConfig(("192.0.2.53", "127.0.0.1"), ("ex.org",), ("ndots:1",)))
     task = dataclasses.replace(make_task(), spec=TaskSpec(container=spec))
-    config = container_config(task, "cluster-1", "node-1", api, ATTACHMENTS)
+    first = dataclasses.replace(ATTACHMENTS[0], dns=DNSConfig(("127.0.0.1",), ("ex.org", "pyswarm.internal")))
+    config = container_config(task, "cluster-1", "node-1", api, (first, *ATTACHMENTS[1:]))
     assert config["HostConfig"] == {
         "NetworkMode": "pyswarm-a",
         "Dns": ["10.0.1.1", "127.0.0.1"],
-        "DnsSearch": ["ex.org"],
+        "DnsSearch": ["ex.org", "pyswarm.internal"],
         "DnsOptions": ["ndots:1"],
         "Sysctls": {"net.ipv4.conf.all.rp_filter": "2"},
     }

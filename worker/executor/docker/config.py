@@ -222,16 +222,8 @@ def _dns(spec: ContainerSpec) -> dict[str, Any]:
 
 
 def _network_options(spec: ContainerSpec, attachments: Sequence[Attachment]) -> dict[str, Any]:
-    """Return the fields of HostConfig for a container in these networks.
-
-    The networks' DNS server forwards queries to the service's own DNS servers. It cannot reach servers on the
-    container's loopback addresses, so the container queries these directly.
-    """
-    own = spec.dns.nameservers if spec.dns is not None else ()
-    options: dict[str, Any] = {
-        "NetworkMode": attachments[0].network,
-        "Dns": [attachments[0].nameserver, *(server for server in own if ip_address(server).is_loopback)],
-    }
+    """Return the fields of HostConfig for a container in these networks."""
+    options: dict[str, Any] = {"NetworkMode": attachments[0].network, **attachments[0].dns_settings()}
     if len(attachments) > 1:
         # The kernel's strict reverse path filter would drop packets if the route back to their sender leads through
         # another network.

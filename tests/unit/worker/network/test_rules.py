@@ -23,6 +23,12 @@ def test_virtual_ip_without_containers_forwards_to_itself() -> None:
     assert found.chains["to_10.0.1.2"] == ("dnat ip to 10.0.1.2",)
 
 
+def test_virtual_ip_without_serving_containers_leads_its_own_local_tasks_to_themselves() -> None:
+    starting = (peer("a", "10.0.1.3", serving=False), peer("b", "10.0.1.4", "there", serving=False))
+    found = rules(known(network(1, *starting, peer("c", "10.0.1.5", service="web"), services=(DB,))), HERE)
+    assert found.chains["to_10.0.1.2"] == ("ip saddr 10.0.1.3 dnat ip to 10.0.1.3", "dnat ip to 10.0.1.2")
+
+
 def test_virtual_ip_forwards_to_addresses_of_the_same_ip_version() -> None:
     addresses = ("10.0.1.3", "fd00:1::3")
     both = NetworkPeer("a", addresses, HERE, "192.0.2.1", "db", serving=True)

@@ -1,0 +1,12 @@
+"""Lets a manager check the specs of services without creating them."""
+
+from collections.abc import Sequence
+
+from pyswarm.cli.client import Client, Json
+from pyswarm.cli.output import print_warnings
+
+
+def check_services(client: Client, specs: Sequence[Json]) -> None:
+    """Print the manager's warnings to standard error. Raises InvalidArgument for an invalid spec."""
+    answer = client.post("/pyswarm/services/check", specs)  # daemons of earlier versions send no body
+    print_warnings((answer or {}).get("Warnings") or ())

@@ -9,3 +9,5 @@ FIRST = 1
 """The level of managers that report no level."""
 LEVEL = 5
 """The level of this version."""
+LEVEL_HEADER = "Pyswarm-Feature-Level"
+"""The header with the level in the daemon's response to a ping. An older daemon ignores newer fields of requests."""

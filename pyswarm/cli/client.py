@@ -12,6 +12,7 @@ from typing import Any, BinaryIO, TypeVar
 from urllib.parse import quote, urlencode
 
 from core.errors import MAY_BE_MADE, FailedPrecondition, InvalidArgument, Unavailable
+from core.levels import FIRST, LEVEL_HEADER
 from pyswarm.cli.errors import ApiError, CannotConnect
 from pyswarm.cli.host import ENVIRONMENT
 from pyswarm.node.config import DEFAULT_SOCKET
@@ -49,6 +50,10 @@ class Client:
         except CannotConnect:
             return False
         return True
+
+    def feature_level(self) -> int:
+        """Return the daemon's feature level (core.levels). Daemons below level 5 do not report it."""
+        return int(self._send("GET", "/_ping", None, None).getheader(LEVEL_HEADER, FIRST))
 
     def get(
         self,

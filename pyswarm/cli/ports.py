@@ -3,25 +3,32 @@
 import re
 
 from core.errors import InvalidArgument
+from core.host_addresses import parse_host_address
 from pyswarm.cli.arguments import fields
 from pyswarm.cli.client import Json
 
 _EXAMPLE = "write it like 8080:80 or published=8080,target=80"
 _PROTOCOLS = ("tcp", "udp", "sctp")
+_KEYS = ("protocol", "mode", "published", "target", "host_ip")
 _MODES = ("ingress", "host")
 
 
 def parse_publish(text: str) -> list[Json]:
     """Parse ports such as `8080:80`, `80`, `8000-8002:80-82/tcp` or `published=8080,target=80,protocol=tcp,mode=host`.
 
-    Raises InvalidArgument.
+    `127.0.0.1:8080:80`, `[::1]::80` and `host_ip=127.0.0.1,target=80` have a host address. Raises InvalidArgument.
     """
     if "=" in text:
         return [_long(text)]
+    if text.count(":") < 2:
+        return _short(text)
+    address, published, target = text.rsplit(":", 2)
+    return [_on_address(port, address) for port in _short(f"{published}:{target}")]
+
+
+def _short(text: str) -> list[Json]:
     body, _, protocol = text.partition("/")
     published, _, target = body.rpartition(":")
-    if ":" in published:
-        raise InvalidArgument(f"hostip is not supported: a service listens on every address of every node; {_EXAMPLE}")
     targets = _range(target)
     if published in ("", "0"):
         # The cluster chooses the port.
@@ -38,13 +45,20 @@ def parse_publish(text: str) -> list[Json]:
 def _long(text: str) -> Json:
     given = {"protocol": "tcp", "mode": "ingress", "published": "0", "target": ""}
     for key, value in fields(text.lower()):
-        if key not in given:
-            raise InvalidArgument(f"invalid field key {key!r}; valid keys: {', '.join(given)}")
+        if key not in _KEYS:
+            raise InvalidArgument(f"invalid field key {key!r}; valid keys: {', '.join(_KEYS)}")
         given[key] = value
     if not given["target"]:
         raise InvalidArgument(f"missing mandatory field 'target': {_EXAMPLE}")
     published = 0 if given["published"] == "0" else _number(given["published"])
-    return _port(_number(given["target"]), published, given["protocol"], given["mode"])
+    port = _port(_number(given["target"]), published, given["protocol"], given["mode"])
+    return _on_address(port, given["host_ip"]) if "host_ip" in given else port
+
+
+def _on_address(port: Json, address: str) -> Json:
+    if not address:  # probably an unset variable, which must not open the port on all addresses
+        raise InvalidArgument("the host address is empty: write it like 127.0.0.1:8080:80, or leave it out")
+    return {**port, "HostIP": parse_host_address(address)}
 
 
 def _port(target: int, published: int, protocol: str, mode: str) -> Json:

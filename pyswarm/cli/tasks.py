@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
+from core.host_addresses import with_address
 from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.errors import ApiError
 from pyswarm.cli.options import listing_flags, no_resolve_option, no_trunc_option
@@ -163,5 +164,10 @@ def _row(task: Json, name: str, node: str, now: float, whole: bool) -> Row:
         DesiredState=capitalised(task["DesiredState"]),
         CurrentState=f"{capitalised(status['State'])} {age} ago",
         Error=f'"{shown}"' if shown else "",
-        Ports=",".join(f"*:{p.get('PublishedPort', 0)}->{p['TargetPort']}/{p['Protocol']}" for p in ports),
+        Ports=",".join(map(_port, ports)),
     )
+
+
+def _port(port: Json) -> str:
+    published = with_address(port.get("HostIP", ""), port.get("PublishedPort", 0), "*:")
+    return f"{published}->{port['TargetPort']}/{port['Protocol']}"

@@ -52,6 +52,10 @@ def _mount(volume: Section, stack: Stack, name: str) -> Json:
         mount["BindOptions"] = {"Propagation": options.text("propagation")}
         if options.flag("create_host_path"):
             mount["BindOptions"]["CreateMountpoint"] = True
+        if options.text("recursive") == "readonly":
+            options.fail(
+                "recursive", "readonly is not supported: use `disabled` to leave out the mounts below the source"
+            )
         if options.text("recursive") == "disabled":
             mount["BindOptions"]["NonRecursive"] = True
     elif kind == "tmpfs" and "tmpfs" in volume:

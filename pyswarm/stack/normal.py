@@ -4,7 +4,6 @@ For example, environment variables become a mapping.
 """
 
 from collections.abc import Callable, Mapping
-from ipaddress import ip_address
 from typing import Any
 
 from core.errors import InvalidArgument
@@ -15,7 +14,15 @@ from pyswarm.stack.words import split_words
 Normalize = Callable[[Any, Place], Any]
 
 _PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
-_PORT_KEYS = {"TargetPort": "target", "PublishedPort": "published", "Protocol": "protocol", "PublishMode": "mode"}
+_RESTRICTIONS = ("ro", "rro", "readonly", "read_only", "read-only", "noexec", "nosuid", "nodev")
+"""Other unknown options of a volume are ignored, as by Docker's command. These must not be."""
+_PORT_KEYS = {
+    "TargetPort": "target",
+    "PublishedPort": "published",
+    "Protocol": "protocol",
+    "PublishMode": "mode",
+    "HostIP": "host_ip",
+}
 
 
 class _ItemError(InvalidArgument):
@@ -167,26 +174,9 @@ def _port(value: Any, place: Place) -> list[Table]:
     start, _, protocol = text.rpartition(":")
     if protocol.lower() in ("tcp", "udp", "sctp"):
         raise InvalidArgument(f"invalid port {text!r}: write it like {start}/{protocol.lower()}")
-    address, _, ports = text.rpartition(":") if text.count(":") > 1 else ("", "", text)
-    published = ""
-    if address:
-        address, _, published = address.rpartition(":")
-        ports = f"{published}:{ports}" if published else ports
-        address = _address(address)
-    found = []
-    for port in parse_publish(ports):
-        long = _table(place, **{_PORT_KEYS[key]: item for key, item in port.items()})
-        if address:
-            long.put("host_ip", address, place)
-        found.append(long)
-    return found
-
-
-def _address(text: str) -> str:
-    try:
-        return str(ip_address(text.removeprefix("[").removesuffix("]"))) if text else ""
-    except ValueError:
-        raise InvalidArgument(f"invalid address {text!r}: write ports like 8080:80") from None
+    if text.startswith(":") and text.count(":") == 2:  # an empty host address
+        text = text[1:]
+    return [_table(place, **{_PORT_KEYS[key]: item for key, item in port.items()}) for port in parse_publish(text)]
 
 
 def _volume(value: Any, place: Place) -> list[Table]:
@@ -208,6 +198,8 @@ def _volume(value: Any, place: Place) -> list[Table]:
             volume.put("volume", _table(place, nocopy=True), place)
         elif option in _PROPAGATIONS:
             volume.put("bind", _table(place, propagation=option), place)
+        elif option.strip().lower() in _RESTRICTIONS:
+            raise InvalidArgument(f"invalid option {option!r} in {value!r}: the only option that limits access is ro")
     return [volume]
 
 

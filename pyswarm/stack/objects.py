@@ -30,6 +30,8 @@ def network_bodies(stack: Stack, name: str) -> tuple[list[Json], list[str]]:
 
 
 def _network(definition: Section, full_name: str, stack: str) -> Json:
+    if definition.flag("enable_ipv4") is False:
+        definition.fail("enable_ipv4", "cannot be false: the cluster's networks use IPv4")
     body: Json = {
         "Name": full_name,
         "Driver": definition.text("driver") or "overlay",

@@ -5,6 +5,7 @@ from graphlib import CycleError, TopologicalSorter
 from typing import Any
 
 from core.errors import InvalidArgument
+from core.host_addresses import PortHolders
 
 Json = Any
 
@@ -17,16 +18,18 @@ def port_holders(services: Sequence[Json], existing: Mapping[str, Json]) -> list
 
     Raises InvalidArgument if services exchange their ports, because then there is no such order.
     """
-    held: dict[tuple[str, int], list[tuple[str, str]]] = {}
+    held = PortHolders[tuple[str, str]]()
     for service in services:
         name = service["Name"]
-        for port, mode in _published(existing[name]["Spec"].get("EndpointSpec") if name in existing else None).items():
-            held.setdefault(port, []).append((name, mode))
+        for port, mode in published_ports(
+            existing[name]["Spec"].get("EndpointSpec") if name in existing else None
+        ).items():
+            held.add(port, (name, mode))
     graph = {
         service["Name"]: {
             holder
-            for port, mode in _published(service.get("EndpointSpec")).items()
-            for holder, held_mode in held.get(port, ())
+            for port, mode in published_ports(service.get("EndpointSpec")).items()
+            for holder, held_mode in held.of(port)
             if holder != service["Name"] and "ingress" in (mode, held_mode)
         }
         for service in services
@@ -47,14 +50,16 @@ def has_released_ports(before: Json, service: Json) -> bool:
 
     `before` is the service before its update, and `service` is the service now.
     """
-    given_up = _published(before["Spec"].get("EndpointSpec")).keys() - _published(service["Spec"].get("EndpointSpec"))
-    return given_up.isdisjoint(_published(service.get("Endpoint")))
+    given_up = published_ports(before["Spec"].get("EndpointSpec")).keys() - published_ports(
+        service["Spec"].get("EndpointSpec")
+    )
+    return given_up.isdisjoint(published_ports(service.get("Endpoint")))
 
 
-def _published(endpoint: Json) -> dict[tuple[str, int], str]:
-    """Return the mode of each published port that has a number. The keys are protocols and numbers."""
+def published_ports(endpoint: Json) -> dict[tuple[str, int, str], str]:
+    """Return the mode of each published port that has a number. The keys are protocol, number and host address."""
     return {
-        (port.get("Protocol", "tcp"), port["PublishedPort"]): port.get("PublishMode", "ingress")
+        (port.get("Protocol", "tcp"), port["PublishedPort"], port.get("HostIP", "")): port.get("PublishMode", "ingress")
         for port in (endpoint or {}).get("Ports") or ()
         if port.get("PublishedPort")
     }

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from typing import NoReturn, TypeVar
 
 from core.errors import InvalidArgument
+from core.host_addresses import parse_host_address
 from core.units import parse_cpus, parse_duration, parse_size
 from pyswarm.stack.document import Items, StackError, Table, text_of
 
@@ -60,6 +61,9 @@ class Section:
     def cpus(self, key: str) -> int | None:
         """Return nano-CPUs."""
         return self._convert(key, parse_cpus)
+
+    def host_address(self, key: str) -> str:
+        return self._convert(key, parse_host_address) or ""
 
     def texts(self, key: str) -> list[str]:
         return [text_of(item) for item in self.table.get(key) or ()]

@@ -18,6 +18,8 @@ DEFAULT_NETWORK = "default"
 """The network of services without the key `networks`."""
 HOST_MODE = "host"
 """The only supported value of `network_mode`. Docker's command ignores this key."""
+NO_NEW_PRIVILEGES = frozenset({"no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"})
+"""The only supported values in `security_opt`. Docker's command ignores this key."""
 _NODE_NETWORKS = ("host", "bridge")
 _NO_NETWORK = "none"
 _NETWORK_NEEDED = "a service needs a network: to isolate it, use a network with `internal: true`"
@@ -95,7 +97,7 @@ def _container(service: Section, stack: Stack, name: str) -> Json:
             "Sysctls": service.mapping("sysctls"),
             # Docker's command also sends this field. Without it, pyswarm would change the specs of services that
             # Docker's command has created, and restart their tasks.
-            "Privileges": {"NoNewPrivileges": False},
+            "Privileges": {"NoNewPrivileges": not NO_NEW_PRIVILEGES.isdisjoint(service.texts("security_opt"))},
             "CapabilityAdd": added,
             "CapabilityDrop": dropped,
             "Ulimits": _ulimits(service.section("ulimits")),
@@ -309,6 +311,7 @@ def _endpoint(service: Section, deploy: Section, has_ports: bool) -> Json:
                 "TargetPort": port.whole("target"),
                 "PublishedPort": port.whole("published"),
                 "PublishMode": port.text("mode"),
+                "HostIP": port.host_address("host_ip"),
             }
         )
         for port in service.sections("ports")

@@ -7,7 +7,7 @@ from pyswarm.stack.document import StackError, Table
 from pyswarm.stack.load import Stack
 from pyswarm.stack.mounts import unknown_options
 from pyswarm.stack.section import Section
-from pyswarm.stack.services import HOST_MODE, is_on_host_network
+from pyswarm.stack.services import HOST_MODE, NO_NEW_PRIVILEGES, is_on_host_network
 
 _IGNORED = frozenset(
     {
@@ -51,6 +51,7 @@ _IGNORED = frozenset(
         "uts",
     }
 )
+_IGNORED_IN_NETWORK = ("interface_name", "ipv4_address", "ipv6_address", "link_local_ips", "mac_address")
 _POINTLESS = {
     "container_name": "Setting the container name is not supported.",
     "expose": "Exposing ports is unnecessary - services on the same network can access each other's containers on any "
@@ -74,7 +75,8 @@ def check(stack: Stack) -> Iterator[str]:
         for key in service:
             if key in _REFUSED:
                 raise StackError(service.places[key], f"services.{name}.{key}", f"not possible here: {_REFUSED[key]}")
-            used.setdefault(key, []).append(str(service.places[key]))
+            if key != "security_opt" or not NO_NEW_PRIVILEGES.issuperset(service[key]):
+                used.setdefault(key, []).append(str(service.places[key]))
         yield from _ignored_values(service, f"services.{name}", stack)
     if ignored := sorted(_IGNORED & used.keys()):
         places = ", ".join(f"{key} ({used[key][0]})" for key in ignored)
@@ -102,6 +104,10 @@ def _ignored_values(service: Table, path: str, stack: Stack) -> Iterator[str]:
             f"{service.places['ports']}: {path}.ports: ignored, because the service uses the nodes' own network, on "
             "which all its ports are open\n"
         )
+    networks = Section(service, path).section("networks")
+    for network in map(networks.section, networks.table):
+        for key in (key for key in _IGNORED_IN_NETWORK if key in network):
+            yield f"{network.table.place_of(key)}: {network.path}.{key}: ignored, because the cluster chooses it\n"
     for host in service.get("extra_hosts") or ():
         if ":" not in host:
             yield (

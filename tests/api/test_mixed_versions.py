@@ -141,8 +141,12 @@ def test_volumes_are_adopted_once_the_managers_of_the_last_release_are_updated(t
         new1.pyswarm("node", "update", "--availability", "drain", "old")  # its simulated containers end with its daemon
         create(old, "db", Mounts=[{"Type": "volume", "Source": "data", "Target": "/data"}])
         assert old.addr in new1.pyswarm("update", "--volume-placement", "pin", check=False)
+        local = ("service", "create", "--detach", "--no-resolve-image", "--publish", "127.0.0.1:80:80", "busybox")
+        assert "would open it on all addresses" in new1.pyswarm("--host", old.client.host, *local, check=False)
+        assert "host_ip cannot be stored" in new1.pyswarm(*local, check=False)
 
         pass_leadership(old, new1, new2)
+        assert "Update pyswarm on old" in new1.pyswarm(*local, check=False)
         assert "Update pyswarm on old" in new1.pyswarm("update", "--volume-placement", "pin", check=False)
         create(new1, "cache", Mounts=[{"Type": "volume", "Source": "cached", "Target": "/data"}])
         before = wait_for("all tasks run", lambda: running_tasks(old))

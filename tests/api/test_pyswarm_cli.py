@@ -148,7 +148,7 @@ DIFFERENT = {
     "service create --restart-delay x busybox": ADVICE,
     "service create --replicas -1 busybox": ADVICE,
     "service create --publish a:b busybox": ADVICE,
-    "service create --publish 127.0.0.1:80:80 busybox": ADVICE,
+    "service create --publish localhost:80:80 busybox": ADVICE,
     "service create --mount foo busybox": ADVICE,
     "service create --mount type=bind busybox": ADVICE,
     "service create --label =x busybox": ADVICE,

@@ -79,4 +79,6 @@ def stated(value: Any) -> Any:
 @pytest.mark.parametrize("number", range(len(FORMS)), ids=FORMS)
 def test_service_is_sent_as_docker_sends_it(sent, number):
     docker, ours = (services[f"s_s{number}"] for services in sent)
+    for port in (ours.get("EndpointSpec") or {}).get("Ports") or ():
+        assert port.pop("HostIP", "") in FORMS[number]  # Docker's command drops the address
     assert stated(ours) == stated(docker)

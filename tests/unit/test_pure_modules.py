@@ -19,8 +19,8 @@ PURE_MODULES = {
     "manager": "ingress_network outdated turns",
     "manager/allocator": "*",
     "manager/attachments": "changes",
-    "manager/control": "dependencies explain filters kinds lookup networks nodes objects overlaps port_errors"
-    " proxied_ports references remedies services",
+    "manager/control": "address_warnings dependencies explain filters kinds lookup networks nodes objects overlaps"
+    " port_errors proxied_ports references remedies services",
     "manager/control/validation": "*",
     "manager/dispatcher": "assignments change_log inbox info ingress_state network_entries network_log network_state"
     " nodes reports volumes",
@@ -34,11 +34,12 @@ PURE_MODULES = {
     "pyswarm/cli/volume": "progress words",
     "pyswarm/dashboard": "actions cluster usage",
     "pyswarm/dashboard/views": "*",
-    "pyswarm/engineapi": "container_networks history_entries service_changes service_history volume_changes",
+    "pyswarm/engineapi": "container_networks history_entries kept_addresses service_changes service_history"
+    " volume_changes",
     "pyswarm/monitoring": "*",
     "pyswarm/remote": "calls search terminal_size",
-    "pyswarm/stack": "document interpolation merge mounts names normal output plan port_order section services"
-    " start_order unsupported words",
+    "pyswarm/stack": "document existing_networks interpolation merge mounts names normal output plan port_order"
+    " section services start_order unsupported words",
     "raft": "awake membership messages",
     "raft/algorithm": "reads silence",
     "raft/guard": "*",

@@ -6,6 +6,7 @@ from typing import Any, TypeVar
 
 import click
 
+from core.host_addresses import PortHolders
 from pyswarm.cli.client import Json
 from pyswarm.cli.service.dependencies import remove_references
 from pyswarm.cli.service.flags import apply_shared
@@ -70,17 +71,29 @@ def _change(section: Json, field: str, add: Sequence[T], remove: Sequence[str], 
 
 
 def _change_ports(spec: Json, add: Sequence[Json], remove: Sequence[Sequence[Json]]) -> None:
-    """Remove ports by target, protocol and mode, then add ports.
+    """Remove ports by target, protocol, mode and, if it is given, host address. Then add ports.
 
-    A port that the service already has is not added twice.
+    An added port replaces the same port on overlapping addresses, so `127.0.0.1:80:80` replaces `80:80`.
     """
     if not (add or remove):
         return
     endpoint = spec.setdefault("EndpointSpec", {})
-    removed = [_port_key(port) for ports in remove for port in ports]
-    kept = [port for port in endpoint.get("Ports") or [] if _port_key(port) not in removed]
-    ports = {(port.get("PublishedPort", 0), *_port_key(port)): port for port in (*kept, *add)}
-    endpoint["Ports"] = [ports[key] for key in sorted(ports)]
+    removed = {(*_port_key(port), port.get("HostIP", "")) for ports in remove for port in ports}
+    added = PortHolders[None]()
+    for port in add:
+        added.add(_binding(port), None)
+    kept = [
+        port
+        for port in endpoint.get("Ports") or []
+        if removed.isdisjoint((*_port_key(port), address) for address in ("", port.get("HostIP", "")))
+        and added.is_free(_binding(port))
+    ]
+    ports = {_binding(port): port for port in (*kept, *add)}
+    endpoint["Ports"] = [ports[key] for key in sorted(ports, key=lambda key: (key[1], key))]
+
+
+def _binding(port: Json) -> tuple[tuple[int, str, str], int, str]:
+    return _port_key(port), port.get("PublishedPort", 0), port.get("HostIP", "")
 
 
 def _port_key(port: Json) -> tuple[int, str, str]:
@@ -120,5 +133,7 @@ def _shown(value: str | list[Json]) -> str:
     """
     if isinstance(value, str):
         return value
-    fields = {"target": "TargetPort", "protocol": "Protocol", "mode": "PublishMode"}
-    return " ".join(",".join(f"{name}={port[field]}" for name, field in fields.items()) for port in value)
+    fields = {"target": "TargetPort", "protocol": "Protocol", "mode": "PublishMode", "host_ip": "HostIP"}
+    return " ".join(
+        ",".join(f"{name}={port[field]}" for name, field in fields.items() if field in port) for port in value
+    )

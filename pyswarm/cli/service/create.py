@@ -17,6 +17,7 @@ from pyswarm.cli.service.change import env_key
 from pyswarm.cli.service.checks import check_services
 from pyswarm.cli.service.dependencies import CONFIG, SECRET, add_references
 from pyswarm.cli.service.flags import apply_shared, shared_flags
+from pyswarm.cli.service.host_addresses import check_host_addresses
 from pyswarm.cli.service.image import pin_image
 from pyswarm.cli.service.lists import by_key, create_lists, set_lists
 from pyswarm.cli.service.mode import MODES, new_mode
@@ -38,7 +39,9 @@ _NOUNS = "badger crane falcon ferret finch gecko heron ibex koala lemur lynx mar
 @click.option("--env-file", multiple=True, type=ENV_FILE, help="Read environment variables from a file.")
 @click.option("-l", "--label", multiple=True, type=LABEL, help="Service labels, like key=value.")
 @click.option("--container-label", multiple=True, type=LABEL, help="Container labels, like key=value.")
-@click.option("-p", "--publish", multiple=True, type=PUBLISH, help="Publish a port: 8080:80, or target=80,mode=host.")
+@click.option(
+    "-p", "--publish", multiple=True, type=PUBLISH, help="Publish a port: [127.0.0.1:]8080:80, or target=80,mode=host."
+)
 @click.option("--constraint", multiple=True, help="Placement constraints, like node.role==worker.")
 @click.option("--mount", multiple=True, type=MOUNT, help="Attach a filesystem mount: type=bind,source=/a,target=/b.")
 @click.option(
@@ -55,6 +58,7 @@ _NOUNS = "badger crane falcon ferret finch gecko heron ibex koala lemur lynx mar
 def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: Any) -> None:
     name = given["name"] or f"{random.choice(_ADJECTIVES.split())}_{random.choice(_NOUNS.split())}"
     spec = service_spec(name, image, arguments, given)
+    check_host_addresses(client, spec)
     add_references(client, spec["TaskTemplate"]["ContainerSpec"], given)
     template = spec["TaskTemplate"]
     change_networks(client, spec, given["network"], ())

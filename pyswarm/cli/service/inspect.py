@@ -84,6 +84,8 @@ def pretty_service(service: Json, networks: Sequence[str], now: float, relays: S
         proxied = proxy_versions(spec.get("Labels") or {})
         for port in ports:
             yield f" PublishedPort = {port.get('PublishedPort', 0)}"
+            if port.get("HostIP"):
+                yield f"  HostIP = {port['HostIP']}"
             yield f"  Protocol = {port['Protocol']}"
             yield f"  TargetPort = {port['TargetPort']}"
             end = " " if port is ports[-1] else ""

@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from core.host_addresses import with_address
 from pyswarm.cli.client import Client, Json
 from pyswarm.cli.commands import command
 from pyswarm.cli.node.listing import resolve as resolve_node
@@ -113,15 +114,20 @@ def mode_and_replicas(found: Json) -> tuple[str, str]:
 def port_ranges(ports: Sequence[Json]) -> Iterator[str]:
     """Yield the ingress ports, with consecutive ports as a range: `*:8080-8081->80-81/tcp`, `*:9000-9001->80/tcp`."""
     ingress = [port for port in ports if port.get("PublishMode", "ingress") == "ingress"]
+    for address in sorted({port.get("HostIP", "") for port in ingress}):
+        yield from _ranges_on(address, [port for port in ingress if port.get("HostIP", "") == address])
+
+
+def _ranges_on(address: str, ports: Sequence[Json]) -> Iterator[str]:
     runs: list[list[tuple[str, int, int]]] = []
-    for protocol, published, target in sorted((p["Protocol"], p["PublishedPort"], p["TargetPort"]) for p in ingress):
+    for protocol, published, target in sorted((p["Protocol"], p["PublishedPort"], p["TargetPort"]) for p in ports):
         if runs and _extends(runs[-1], protocol, published, target):
             runs[-1].append((protocol, published, target))
         else:
             runs.append([(protocol, published, target)])
     for run in runs:
         (protocol, first, first_target), (_, last, last_target) = run[0], run[-1]
-        yield f"*:{_span(first, last)}->{_span(first_target, last_target)}/{protocol}"
+        yield f"{with_address(address, _span(first, last), '*:')}->{_span(first_target, last_target)}/{protocol}"
 
 
 def _extends(run: Sequence[tuple[str, int, int]], protocol: str, published: int, target: int) -> bool:

@@ -10,6 +10,7 @@ from pyswarm.cli.completion import complete_scale
 from pyswarm.cli.errors import ApiError
 from pyswarm.cli.output import print_once, remove_each
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option, service_argument, services_argument
+from pyswarm.cli.service.host_addresses import check_host_addresses, with_stated_addresses
 from pyswarm.cli.service.progress import follow_change
 
 
@@ -85,6 +86,7 @@ def send_update(
     Raises ApiError, also if another client has updated the service since `current` was read.
     """
     query = {"version": current["Version"]["Index"], **({"rollback": "previous"} if rollback else {})}
-    answer = client.post(f"/services/{current['ID']}/update", current["Spec"], query, headers)
+    check_host_addresses(client, current["Spec"])
+    answer = client.post(f"/services/{current['ID']}/update", with_stated_addresses(current["Spec"]), query, headers)
     for warning in (answer or {}).get("Warnings") or ():
         print_once(warning)

@@ -9,17 +9,20 @@ from typing import Any, NamedTuple, TypeVar
 import click
 
 from core.errors import InvalidArgument
+from core.host_addresses import PortHolders, with_address
 from core.labels import STACK
 from pyswarm.cli.client import Client, Json
 from pyswarm.cli.completion import complete_names
 from pyswarm.cli.files import read_all
 from pyswarm.cli.output import print_text
 from pyswarm.cli.service.checks import check_services
+from pyswarm.cli.service.host_addresses import check_host_addresses
 from pyswarm.stack.document import Table
+from pyswarm.stack.existing_networks import check_networks
 from pyswarm.stack.load import Stack, load
 from pyswarm.stack.names import is_external, object_name, scoped
 from pyswarm.stack.objects import file_bodies, network_bodies
-from pyswarm.stack.port_order import port_holders
+from pyswarm.stack.port_order import port_holders, published_ports
 from pyswarm.stack.section import Section
 from pyswarm.stack.services import is_on_host_network, service_body
 from pyswarm.stack.unsupported import check
@@ -81,7 +84,11 @@ def wanted_objects(client: Client, stack: Stack, name: str, prune: bool) -> Want
     networks, external = network_bodies(stack, name)
     files = {noun: file_bodies(stack, name, f"{noun}s") for noun in NOUNS}
     wanted = Wanted(networks, external, files, [service_body(stack, name, key) for key in stack.services])
+    for service in wanted.services:
+        check_host_addresses(client, service)
     _check_external(client, stack, wanted, name)
+    for warning in check_networks(stack, name, client.get("/networks") if stack.networks else ()):
+        print_text(warning, err=True)
     existing = client.get("/services")
     _check_existing(stack, wanted, name, existing)
     _check_ports(stack, name, prune, existing)
@@ -175,22 +182,25 @@ def _check_ports(stack: Stack, name: str, prune: bool, existing: Sequence[Json])
     in the files do not count.
     """
     own = {scoped(name, key) for key in stack.services}
-    held: dict[tuple[str, int], list[tuple[str, str]]] = {}
+    held = PortHolders[tuple[str, str]]()
     for other in existing:
         spec = other["Spec"]
         if spec["Name"] in own or (prune and (spec.get("Labels") or {}).get(STACK) == name):
             continue
-        for port in (other.get("Endpoint") or {}).get("Ports") or ():
-            key = (port["Protocol"], port.get("PublishedPort", 0))
-            held.setdefault(key, []).append((port["PublishMode"], spec["Name"]))
+        for binding, mode in published_ports(other.get("Endpoint")).items():
+            held.add(binding, (mode, spec["Name"]))
     for service, table in stack.services.items():
         section = Section(table, f"services.{service}")
         ports = [] if is_on_host_network(section, stack) else list(section.sections("ports"))
-        for port in ports:
-            number = port.whole("published")
-            for mode, holder in held.get((port.text("protocol").lower(), number or 0), ()) if number else ():
+        numbered = [
+            (port, (port.text("protocol").lower(), number, port.host_address("host_ip")))
+            for port in ports
+            if (number := port.whole("published"))
+        ]
+        for port, binding in numbered:
+            for mode, holder in held.of(binding):
                 if "ingress" in (mode, port.text("mode")):
-                    port.fail("", f"port {number} is already in use by service {holder}: publish another port")
-        for port in ports:
-            key = (port.text("protocol").lower(), port.whole("published") or 0)
-            held.setdefault(key, []).append((port.text("mode"), scoped(name, service)))
+                    shown = with_address(binding[2], binding[1])
+                    port.fail("", f"port {shown} is already in use by service {holder}: publish another port")
+        for port, binding in numbered:
+            held.add(binding, (port.text("mode"), scoped(name, service)))

@@ -10,14 +10,17 @@ from core.ids import is_id
 from core.model import MountType, Service, ServiceSpec
 from core.socket_mounts import service_notes
 from manager.control import TaskCounts
+from manager.control.address_warnings import address_warnings
 from manager.control.validation import validate_service_spec
 from manager.scheduler.unknown_keys import warnings_on
 from manager.volumes import problems
 from pyswarm.engineapi.answer import answer, answer_list, as_json, done, merge
 from pyswarm.engineapi.author import author
 from pyswarm.engineapi.errors import ask
+from pyswarm.engineapi.kept_addresses import with_kept_addresses
 from pyswarm.engineapi.registry_auth import with_credentials
 from pyswarm.engineapi.request import JSON_CACHE, NODE, control, filters, flag, new_request_id, read_body, version
+from pyswarm.engineapi.wire.endpoint import stated_host_addresses
 from pyswarm.engineapi.wire.explanation import show_explanation
 from pyswarm.engineapi.wire.json_types import omit_zero
 from pyswarm.engineapi.wire.service import (
@@ -84,6 +87,7 @@ async def update(request: web.Request) -> web.Response:
         current = await ask(cluster.get_service(ref))
         if not has_dependencies(body):
             spec = replace(spec, depends_on=current.spec.depends_on)
+        spec = with_kept_addresses(spec, stated_host_addresses(body), current.spec)
         spec = with_credentials(spec, request, current)
         await ask(cluster.update_service(current.id, wanted, spec, by=author(request)))
         log_change(request, current.spec.name, "update")
@@ -95,8 +99,8 @@ async def update(request: web.Request) -> web.Response:
 def _warnings(request: web.Request, spec: ServiceSpec) -> list[str]:
     """Return the warnings about a stored spec. There is no read barrier, whose failure would hide the success."""
     view = request.app[NODE].view()
-    of_volumes = problems.of_spec(view, spec) if view is not None else ()
-    return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in of_volumes)]
+    of_cluster = (*problems.of_spec(view, spec), *address_warnings(view, spec)) if view is not None else ()
+    return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in of_cluster)]
 
 
 def _socket_notes(spec: ServiceSpec) -> list[str]:

@@ -11,6 +11,7 @@ from aiohttp import web
 from core import engine_swarm
 from core.errors import PyswarmError
 from core.late_imports import import_late
+from core.levels import LEVEL, LEVEL_HEADER
 from core.model import Node, Reachability, Role
 from pyswarm.engineapi.answer import answer
 from pyswarm.engineapi.ports import NodeApi
@@ -28,7 +29,8 @@ _TWO_MANAGERS = (
 async def ping(request: web.Request) -> web.Response:
     """Answer a ping. The response's headers include the API version that the client should use."""
     await request.app[ENGINE].find_api_version()
-    return web.Response(text="OK", headers={"Cache-Control": "no-cache, no-store, must-revalidate"})
+    headers = {"Cache-Control": "no-cache, no-store, must-revalidate", LEVEL_HEADER: str(LEVEL)}
+    return web.Response(text="OK", headers=headers)
 
 
 async def version(request: web.Request) -> web.Response:

@@ -1,5 +1,6 @@
 """Published ports and virtual IPs: requested (EndpointSpec) and allocated (Endpoint)."""
 
+from core.host_addresses import parse_host_address
 from core.model import Endpoint, EndpointMode, EndpointSpec, PortConfig, Protocol, PublishMode
 from pyswarm.engineapi.wire.fields import Fields
 from pyswarm.engineapi.wire.json_types import Json, omit_zero
@@ -15,6 +16,12 @@ def read_endpoint_spec(fields: Fields | None) -> EndpointSpec | None:
         mode=fields.choice("Mode", ENDPOINT_MODES, EndpointMode.VIP),
         ports=tuple(_read_port(port) for port in fields.children("Ports")),
     )
+
+
+def stated_host_addresses(body: object) -> list[bool]:
+    """Return for each port of a service's spec whether it has the field `HostIP`, which Docker does not have."""
+    endpoint = Fields(body).child("EndpointSpec")
+    return [port.has("HostIP") for port in endpoint.children("Ports")] if endpoint else []
 
 
 def show_endpoint_spec(spec: EndpointSpec) -> Json:
@@ -39,6 +46,7 @@ def show_ports(ports: tuple[PortConfig, ...]) -> list[Json]:
             "Protocol": api_name(port.protocol),
             **omit_zero(TargetPort=port.target_port, PublishedPort=port.published_port),
             "PublishMode": api_name(port.publish_mode),
+            **omit_zero(HostIP=port.host_ip),
         }
         for port in ports
     ]
@@ -51,4 +59,5 @@ def _read_port(fields: Fields) -> PortConfig:
         target_port=fields.integer("TargetPort", high=_MAX_PORT),
         published_port=fields.integer("PublishedPort", high=_MAX_PORT),
         publish_mode=fields.choice("PublishMode", PUBLISH_MODES, PublishMode.INGRESS),
+        host_ip=parse_host_address(fields.text("HostIP")),
     )

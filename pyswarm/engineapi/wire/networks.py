@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 
 from core.errors import InvalidArgument
+from core.host_addresses import with_address
 from core.model import (
     AttachedContainer,
     Network,
@@ -202,7 +203,7 @@ def _options(network: Network) -> Json:
 
 def _ports(service: Service) -> list[str]:
     return [
-        f"Target: {port.target_port}, Publish: {port.published_port}"
+        f"Target: {port.target_port}, Publish: {with_address(port.host_ip, port.published_port)}"
         for port in service.endpoint.ports
         if port.publish_mode is PublishMode.INGRESS
     ]

@@ -121,8 +121,13 @@ def published_ports(task: Task, bindings: Mapping[str, Any] | None) -> tuple[Por
                 target_port=port.target_port,
                 published_port=int(binding["HostPort"]),
                 publish_mode=PublishMode.HOST,
+                host_ip=port.host_ip,
             )
-            if port.published_port in (0, published.published_port) and published not in found:
+            is_own = port.published_port in (0, published.published_port) and port.host_ip in (
+                "",
+                binding.get("HostIp"),
+            )
+            if is_own and published not in found:
                 found.append(published)
     return tuple(found)
 
@@ -317,5 +322,6 @@ def _port_bindings(ports: list[PortConfig]) -> dict[str, list[dict[str, str]]]:
     bindings: dict[str, list[dict[str, str]]] = {}
     for port in ports:
         host_port = str(port.published_port) if port.published_port else ""
-        bindings.setdefault(_port_key(port), []).append({"HostPort": host_port})
+        address = {"HostIp": port.host_ip} if port.host_ip else {}
+        bindings.setdefault(_port_key(port), []).append({**address, "HostPort": host_port})
     return bindings

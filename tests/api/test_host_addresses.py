@@ -1,0 +1,140 @@
+"""Published ports with a host address, in the commands `pyswarm` and `docker` and in compose files."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from core.model import Endpoint, NodeDescription
+from manager.store import Transaction
+from tests.support.docker_cli import DockerCli
+from tests.support.memory_cluster import MemoryCluster
+from tests.support.pyswarm_cli import PyswarmCli
+
+BOTH = ["127.0.0.1:5432/tcp", "[::1]:5432/tcp"]
+
+
+def ports(cluster: MemoryCluster, name: str = "db") -> list[str]:
+    (service,) = (service for service in cluster.store.services() if service.spec.name == name)
+    assert service.spec.endpoint is not None
+    return [str(port.binding) for port in service.spec.endpoint.ports]
+
+
+def create(name: str, *published: str) -> tuple[str, ...]:
+    flags = (f"--publish={text}" for text in published)
+    return "service", "create", "--detach", "--no-resolve-image", "--name", name, *flags, "postgres"
+
+
+def update(*flags: str) -> tuple[str, ...]:
+    return "service", "update", "--detach", *flags, "db"
+
+
+async def test_commands_show_the_host_addresses(pyswarm: PyswarmCli, cluster: MemoryCluster):
+    await pyswarm(*create("db", "[0:0::1]:53-54:53-54/udp", "80:80", "host_ip=::ffff:127.0.0.1,published=81,target=81"))
+
+    def allocate(tx: Transaction) -> None:
+        (service,) = tx.services()
+        tx.update(replace(service, endpoint=Endpoint(service.spec.endpoint.ports)))
+
+    await cluster.write(allocate)
+    listed = await pyswarm("service", "ls", "--format", "{{.Ports}}")
+    assert listed.stdout == "*:80->80/tcp, 127.0.0.1:81->81/tcp, [::1]:53-54->53-54/udp\n"
+    assert (
+        " PublishedPort = 81\n  HostIP = 127.0.0.1\n" in (await pyswarm("service", "inspect", "--pretty", "db")).stdout
+    )
+
+
+async def test_updates_change_the_host_addresses_as_stated(pyswarm: PyswarmCli, cluster: MemoryCluster):
+    await pyswarm(*create("db", "5432:5432"))
+    for flags, expected in (
+        (["--publish-add", "127.0.0.1:5432:5432"], BOTH[:1]),
+        (["--publish-add", "[::1]:5432:5432"], BOTH),
+        (["--force"], BOTH),
+        (["--publish-rm", "127.0.0.1:5432:5432"], BOTH[1:]),
+        (["--rollback"], BOTH),
+        (["--publish-add", "5432:5432"], ["5432/tcp"]),
+        (["--rollback"], BOTH),
+        (["--publish-rm", "5432"], []),
+    ):
+        await pyswarm(*update(*flags))
+        assert ports(cluster) == expected, flags
+
+
+async def test_dockers_command_opens_no_port_that_has_a_host_address(
+    pyswarm: PyswarmCli, docker: DockerCli, cluster: MemoryCluster
+):
+    await pyswarm(*create("db", "127.0.0.1:5432:5432", "[::1]:5432:5432"))
+    for command in (update("--env-add", "A=1"), ("service", "scale", "--detach", "db=2")):
+        await docker(*command)
+        assert ports(cluster) == BOTH
+    await docker(*update("--publish-add", "8080:80"))
+    assert sorted(ports(cluster)) == sorted([*BOTH, "8080/tcp"])
+    for changed in ("5433:5432", "5432:5433", "published=5432,target=5432,mode=host"):
+        refused = await docker.run(*update("--publish-rm", "5432", "--publish-add", changed))
+        assert "would open it on all addresses" in refused.stderr
+    await docker(*update("--publish-rm", "5432"))
+    assert ports(cluster) == ["8080/tcp"]
+
+
+@pytest.mark.parametrize(
+    ("other", "refusal"),
+    [
+        ("127.0.0.2:80:80", ""),
+        ("[::]:80:80", ""),
+        ("host_ip=127.0.0.2,published=80,target=80,mode=host", ""),
+        ("80:80", "port '127.0.0.1:80' is already in use by service 'db'"),
+        ("0.0.0.0:80:80", "port '127.0.0.1:80' is already in use by service 'db'"),
+        ("host_ip=127.0.0.1,published=80,target=80,mode=host", "is already in use by service 'db'"),
+        ("81:80 127.0.0.1:81:80", "127.0.0.1:81/tcp overlaps with 81/tcp"),
+        ("127.0.0.1:81:81/sctp", "work only for IPv4 clients on other hosts"),
+    ],
+)
+async def test_ports_conflict_only_on_overlapping_addresses(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, other: str, refusal: str
+):
+    await pyswarm(*create("db", "127.0.0.1:80:80"))
+    result = await pyswarm.run(*create("other", *other.split()))
+    assert bool(result.exit) == bool(refusal), result.stderr
+    assert refusal in result.stderr
+
+
+async def test_user_is_warned_of_unknown_addresses_and_of_outdated_nodes(pyswarm: PyswarmCli, cluster: MemoryCluster):
+    assert (await pyswarm(*create("local", "127.0.0.1:80:80"))).stderr == ""
+    (node,) = cluster.store.nodes()
+    await cluster.write(lambda tx: tx.update(replace(node, description=NodeDescription(hostname="old", level=4))))
+    warnings = (await pyswarm(*create("db", "192.0.2.77:80:80"))).stderr
+    assert "no node advertises 192.0.2.77" in warnings
+    assert "update pyswarm on old" in warnings
+
+
+async def test_stack_follows_the_host_addresses_in_its_file(
+    pyswarm: PyswarmCli, docker: DockerCli, cluster: MemoryCluster, tmp_path: Path
+):
+    file = tmp_path / "s.yml"
+    deploy = ("stack", "deploy", "--detach", "--resolve-image=never", "-c", str(file), "s")
+    short = "services:\n  db: {image: postgres, ports: ['127.0.0.1:5432:5432']}\n"
+    file.write_text(short)
+    await docker(*deploy)  # like earlier versions of pyswarm, Docker's command drops the address
+    assert ports(cluster, "s_db") == ["5432/tcp"]
+    assert "EndpointSpec.Ports" in (await pyswarm.run("stack", "plan", "-c", str(file), "s")).stdout
+
+    await pyswarm(*deploy)
+    assert ports(cluster, "s_db") == BOTH[:1]
+    await docker(*deploy)
+    assert ports(cluster, "s_db") == BOTH[:1]
+
+    file.write_text("services:\n  db: {image: postgres, ports: ['5432:5432']}\n")
+    await pyswarm(*deploy)
+    assert ports(cluster, "s_db") == ["5432/tcp"]
+    await pyswarm("stack", "rollback", "--detach", "s")
+    assert ports(cluster, "s_db") == BOTH[:1]
+
+    long = "  b: {image: postgres, ports: [{host_ip: '%s', published: 5432, target: 1}]}\n"
+    for address, refusal in (("0.0.0.0", "port 0.0.0.0:5432 is already in use"), ("db", "invalid host address")):
+        file.write_text(short + long % address)
+        refused = await pyswarm.run(*deploy)
+        assert "services.b.ports[0]" in refused.stderr
+        assert refusal in refused.stderr
+    file.write_text(short + long % "[::1]")
+    await pyswarm(*deploy)
+    assert ports(cluster, "s_b") == BOTH[1:]

@@ -1,0 +1,62 @@
+"""A setting in a compose file that restricts something has its effect, or the user is told."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.support.docker_cli import Result
+from tests.support.memory_cluster import MemoryCluster
+from tests.support.pyswarm_cli import PyswarmCli
+
+
+async def deploy(pyswarm: PyswarmCli, folder: Path, service: str, network: str = "") -> Result:
+    file = folder / "s.yml"
+    file.write_text(f"services: {{web: {{image: nginx, {service}}}}}\nnetworks: {{default: {{{network}}}}}")
+    return await pyswarm.run("stack", "deploy", "--detach", "--resolve-image=never", "-c", str(file), "s")
+
+
+@pytest.mark.parametrize(
+    ("service", "network", "refusal"),
+    [
+        ("volumes: ['/a:/b:readonly']", "", "invalid option 'readonly'"),
+        ("volumes: ['/a:/b:z, ro']", "", "invalid option ' ro'"),
+        ("volumes: ['/a:/b:ro,noexec']", "", "invalid option 'noexec'"),
+        ("volumes: [{type: bind, source: /a, target: /b, bind: {recursive: readonly}}]", "", "bind.recursive"),
+        ("", "enable_ipv4: false", "networks.default.enable_ipv4"),
+    ],
+)
+async def test_unsupported_restriction_is_refused(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path, service: str, network: str, refusal: str
+):
+    result = await deploy(pyswarm, tmp_path, service, network)
+    assert result.exit == 1
+    assert refusal in result.stderr
+    assert not list(cluster.store.services())
+
+
+async def test_changed_settings_of_an_existing_network_are_reported(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
+):
+    for _ in range(2):
+        assert (await deploy(pyswarm, tmp_path, "", "attachable: true")).stderr == ""
+    warned = await deploy(pyswarm, tmp_path, "")
+    assert warned.exit == 0
+    assert "networks.default: the existing network differs in attachable" in warned.stderr
+    for network in ("internal: true", "internal: true, external: true, name: s_default"):
+        refused = await deploy(pyswarm, tmp_path, "", network)
+        assert refused.exit == 1
+        assert "network s_default exists and is not internal" in refused.stderr
+
+
+async def test_no_new_privileges_applies_and_other_security_options_get_a_warning(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
+):
+    assert (await deploy(pyswarm, tmp_path, "security_opt: ['no-new-privileges:true']")).stderr == ""
+    (service,) = cluster.store.services()
+    assert service.spec.task.container.privileges.no_new_privileges
+    assert "security_opt" in (await deploy(pyswarm, tmp_path, "security_opt: ['apparmor:strict']")).stderr
+
+
+async def test_fixed_address_of_a_service_gets_a_warning(pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path):
+    result = await deploy(pyswarm, tmp_path, "networks: {default: {ipv4_address: 10.0.0.9}}")
+    assert "services.web.networks.default.ipv4_address: ignored" in result.stderr

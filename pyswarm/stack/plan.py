@@ -2,6 +2,8 @@
 
 import json
 from collections.abc import Iterator, Mapping
+from itertools import takewhile
+from operator import eq
 from typing import Any, NamedTuple
 
 from core.volumes import PREFIX, own_labels
@@ -21,6 +23,8 @@ _RESTARTING = ("TaskTemplate.", "EndpointSpec.Ports")
 _WITHOUT_RESTART = ("TaskTemplate.Placement.", "TaskTemplate.RestartPolicy.")
 _MAX_SHOWN = 100
 """The maximum length of a value in `FieldChange.values`. Longer values are cut."""
+_CONTEXT = 30
+"""The number of equal characters that are shown before the first difference of two long values."""
 
 
 class FieldChange(NamedTuple):
@@ -35,8 +39,11 @@ class FieldChange(NamedTuple):
 
     @property
     def values(self) -> str:
-        """A text such as `3 -> 5`."""
-        return f"{_shown(self.before)} -> {_shown(self.after)}"
+        """A text such as `3 -> 5`. Of long values, it shows the place where they begin to differ."""
+        texts = ["(none)" if item is None else json.dumps(item, ensure_ascii=False) for item in self[1:]]
+        equal = len(list(takewhile(bool, map(eq, *texts))))
+        start = max(0, equal - _CONTEXT) if max(map(len, texts)) > _MAX_SHOWN else 0
+        return " -> ".join(_part(text, start) for text in texts)
 
 
 def changes(current: Json, wanted: Json, network_names: Mapping[str, str]) -> list[FieldChange]:
@@ -154,6 +161,6 @@ def _without_empty_fields(value: Json, name: str) -> Json:
     return [_without_empty_fields(item, name) for item in value] if isinstance(value, list) else value
 
 
-def _shown(value: Json) -> str:
-    text = "(none)" if value is None else json.dumps(value, ensure_ascii=False)
-    return text if len(text) <= _MAX_SHOWN else f"{text[:_MAX_SHOWN]}..."
+def _part(text: str, start: int) -> str:
+    end = start + _MAX_SHOWN
+    return f"{'...' if start else ''}{text[start:end]}{'...' if end < len(text) else ''}"

@@ -50,6 +50,23 @@ async def test_digest_is_requested_once_per_image_and_kept_if_the_registry_fails
     assert images == {f"busybox:latest@sha256:{'1' * 64}"}
 
 
+async def test_plan_takes_the_flags_of_deploy_and_shows_a_new_digest(
+    cluster: MemoryCluster, engine: FakeEngine, socket_path: Path, tmp_path: Path
+) -> None:
+    file, pyswarm = tmp_path / "shop.yml", PyswarmCli(socket_path)
+    file.write_text("services: {web: {image: busybox}}")
+    engine.answers[REGISTRY] = {"Descriptor": {"digest": f"sha256:{'1' * 64}"}}
+    await pyswarm("stack", "deploy", "--detach", "-c", str(file), "shop")
+    plan = ("stack", "plan", "-c", str(file), "shop", "-q", "--detach=false", "--timeout=5m", "--rollback-on-failure")
+    assert (await pyswarm(*plan, "--with-registry-auth", "--prune")).stdout == "No changes.\n"
+    engine.answers[REGISTRY] = {"Descriptor": {"digest": f"sha256:{'2' * 64}"}}
+    for mode in ("changed", "never"):
+        assert (await pyswarm(*plan, "--resolve-image", mode)).stdout == "No changes.\n"
+    shown = await pyswarm.run(*plan)
+    assert shown.exit == 2
+    assert f'-> "busybox:latest@sha256:{"2" * 64}"' in shown.stdout
+
+
 async def test_repeated_deployment_sends_only_services_that_it_affects(
     cluster: MemoryCluster, socket_path: Path, tmp_path: Path
 ) -> None:

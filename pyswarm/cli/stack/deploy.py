@@ -10,13 +10,13 @@ from core.errors import PyswarmError
 from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command, fail_if
 from pyswarm.cli.mounts import named_volumes
-from pyswarm.cli.options import Choice
 from pyswarm.cli.output import print_text
+from pyswarm.cli.stack.flags import deploy_options
 from pyswarm.cli.stack.history import Specs, read_record, recorded_deployment, services_by_name, write_record
 from pyswarm.cli.stack.planned import network_names
 from pyswarm.cli.stack.remove import OTHERS, name_of, remove_objects, remove_services
 from pyswarm.cli.stack.sending import Headers, prepare_services, send_services
-from pyswarm.cli.stack.waiting import wait_for_services, wait_options
+from pyswarm.cli.stack.waiting import wait_for_services
 from pyswarm.cli.stack.wanted import (
     NOUNS,
     Wanted,
@@ -39,24 +39,7 @@ _IN_BACKGROUND = (
 @command("deploy", "Deploy a new stack or update an existing stack.")
 @stack_argument
 @files_options
-@click.option("--prune", is_flag=True, help="Remove the stack's services that are no longer in the files.")
-@click.option(
-    "--resolve-image",
-    type=Choice(["always", "changed", "never"]),
-    default="always",
-    show_default=True,
-    help="Query the registry to resolve image digest and supported platforms.",
-)
-@click.option("--with-registry-auth", is_flag=True, help="Send registry authentication details to the nodes.")
-@click.option(
-    "-d/ ", "--detach/--no-detach", default=None, help="Exit immediately instead of waiting for the services."
-)
-@wait_options
-@click.option(
-    "--rollback-on-failure",
-    is_flag=True,
-    help="Return to the earlier state if the services do not come up. Implies --detach=false.",
-)
+@deploy_options
 @click.pass_obj
 def deploy(client: Client, /, stack: str, files: tuple[str, ...], profiles: tuple[str, ...], **given: Any) -> None:
     waits = given["detach"] is False or given["timeout"] is not None or given["rollback_on_failure"]

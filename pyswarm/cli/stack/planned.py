@@ -1,6 +1,7 @@
 """`stack plan`."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
 
 import click
 
@@ -8,6 +9,9 @@ from core.socket_mounts import service_notes
 from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command
 from pyswarm.cli.output import print_text
+from pyswarm.cli.stack.flags import deploy_options
+from pyswarm.cli.stack.history import services_by_name
+from pyswarm.cli.stack.sending import prepare_services
 from pyswarm.cli.stack.wanted import (
     NOUNS,
     Wanted,
@@ -20,21 +24,24 @@ from pyswarm.cli.stack.wanted import (
     with_placeholder_ids,
 )
 from pyswarm.cli.volume.notes import print_plan
-from pyswarm.stack.plan import FieldChange, changes, keep_pinned_image, other_versions
+from pyswarm.stack.plan import FieldChange, changes, other_versions
 
 CHANGES = 2
 """The exit code if `deploy` would change anything."""
 
 
-@command("plan", "Show what `deploy` would change. The exit code is 2 if there are changes.")
+@command("plan", "Show what `deploy` would change with the same flags. The exit code is 2 if there are changes.")
 @stack_argument
 @files_options
-@click.option("--prune", is_flag=True, help="Also show the services that `deploy --prune` would remove.")
+@deploy_options
 @click.pass_context
-def plan(ctx: click.Context, stack: str, files: tuple[str, ...], profiles: tuple[str, ...], prune: bool) -> None:
+def plan(ctx: click.Context, /, stack: str, files: tuple[str, ...], profiles: tuple[str, ...], **given: Any) -> None:
     client: Client = ctx.obj
+    prune = given["prune"]
     wanted = wanted_objects(client, read_stack(files, profiles), stack, prune)
-    lines = [*_new_objects(client, wanted, stack), *_services(client, wanted, stack, prune)]
+    existing = services_by_name(client, stack)
+    prepare_services(client, [item for item in wanted.services if item["Name"] in existing], existing, given)
+    lines = [*_new_objects(client, wanted, stack), *_services(client, wanted, existing, prune)]
     for line in lines or ["No changes."]:
         print_text(line)
     # Scripts compare standard output with `No changes.`
@@ -70,16 +77,14 @@ def _has_data(client: Client, noun: str, body: Json) -> bool:
     return bool(client.post(f"/pyswarm{path}/compare", {"Data": body["Data"]})["Same"])
 
 
-def _services(client: Client, wanted: Wanted, stack: str, prune: bool) -> Iterator[str]:
-    existing = {service["Spec"]["Name"]: service["ID"] for service in objects_of(client, "services", stack)}
+def _services(client: Client, wanted: Wanted, existing: Mapping[str, Json], prune: bool) -> Iterator[str]:
     names = network_names(client)
     ids = {noun: {item["Spec"]["Name"]: item["ID"] for item in client.get(f"/{noun}s")} for noun in NOUNS}
     for service in wanted.services:
         if service["Name"] not in existing:
             yield f"+ service {service['Name']}"
             continue
-        current = client.get(path_to("/services", existing[service["Name"]]), {"insertDefaults": False})["Spec"]
-        keep_pinned_image(current, service)
+        current = client.get(path_to("/services", existing[service["Name"]]["ID"]), {"insertDefaults": False})["Spec"]
         add_ids(service, lambda noun, item: ids[noun].get(item, ""))
         # After a rollback, a service can use an old version of a secret or config, although there is a newer version.
         newer = [f"{noun} {item}: newer data" for noun, item in other_versions(current, service)]

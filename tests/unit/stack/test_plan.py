@@ -62,3 +62,11 @@ def test_change_of_a_volume_setting_restarts_no_task():
 def test_change_of_another_volume_label_restarts_tasks():
     (change,) = changes(with_volume(), with_volume(team="shop"), {})
     assert change.restarts_tasks
+
+
+def test_long_values_are_shown_where_they_differ():
+    before, after = (spec({"Args": ["x" * 200, f"--level={level}", "y" * 200]}) for level in ("info", "debug"))
+    (change,) = changes(before, after, {})
+    old, new = change.values.split(" -> ")
+    assert old == f'...{"x" * 18}", "--level=info", "{"y" * 62}...'
+    assert new == f'...{"x" * 18}", "--level=debug", "{"y" * 61}...'

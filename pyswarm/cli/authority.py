@@ -13,7 +13,7 @@ from core.words import absent_nodes
 from pyswarm.cli.client import Client, Json
 from pyswarm.cli.commands import command
 from pyswarm.cli.files import read_text
-from pyswarm.cli.options import DURATION
+from pyswarm.cli.options import PERIOD
 from pyswarm.cli.retry import INTERVAL, ask_again
 
 _CONTINUES = (
@@ -27,7 +27,7 @@ _FILE = click.Path(path_type=Path)
 @click.option("--rotate", is_flag=True, help="Replace the root certificate with a new one, or with --ca-cert.")
 @click.option("--ca-cert", type=_FILE, metavar="FILE", help="File with the new root certificate, in PEM.")
 @click.option("--ca-key", type=_FILE, metavar="FILE", help="File with the private key of --ca-cert, in PEM.")
-@click.option("--cert-expiry", type=DURATION, help="Validity of node certificates (minimum 1h, default 2160h).")
+@click.option("--cert-expiry", type=PERIOD, help="Validity of node certificates (minimum 1h, default 2160h).")
 @click.option("-d", "--detach", is_flag=True, help="Do not wait until all nodes use the new root certificate.")
 @click.option("-q", "--quiet", is_flag=True, help="Suppress progress output.")
 @click.pass_obj

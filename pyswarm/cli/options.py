@@ -120,6 +120,17 @@ def parse_positive_duration(text: str) -> int:
     return duration
 
 
+def not_zero(parse: Callable[[str], int]) -> Callable[[str], int]:
+    """Return a parser that also refuses 0, for settings whose 0 the API reads as the default value."""
+
+    def parse_not_zero(text: str) -> int:
+        if not (value := parse(text)):
+            raise InvalidArgument("it must be more than 0")
+        return value
+
+    return parse_not_zero
+
+
 def parse_swap(text: str) -> int:
     """Return bytes, or -1 for no limit."""
     return -1 if text.strip() == "-1" else parse_size(text)
@@ -166,10 +177,12 @@ def parse_boolean_flag(text: str) -> bool:
 
 DURATION = Parsed("duration", parse_duration)
 POSITIVE_DURATION = Parsed("duration", parse_positive_duration)
+PERIOD = Parsed("duration", not_zero(parse_duration))
 SIZE = Parsed("bytes", parse_size)
 SWAP = Parsed("bytes", parse_swap)
 CPUS = Parsed("decimal", parse_cpus)
 COUNT = Parsed("uint", parse_count)
+POSITIVE_COUNT = Parsed("uint", not_zero(parse_count))
 RATIO = Parsed("ratio", parse_ratio)
 NUMBER = Parsed("int", parse_number)
 COMMAND = Parsed("command", parse_command)

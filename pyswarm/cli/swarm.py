@@ -20,7 +20,7 @@ from pyswarm.cli.client import Client, Json
 from pyswarm.cli.commands import Group, command
 from pyswarm.cli.files import read_line
 from pyswarm.cli.network.ipam import parse_range
-from pyswarm.cli.options import BOOLEAN, COUNT, DURATION, NUMBER, Choice, Parsed
+from pyswarm.cli.options import BOOLEAN, COUNT, NUMBER, PERIOD, POSITIVE_COUNT, Choice, Parsed
 from pyswarm.cli.unlocking import print_unlock_key
 
 STDIN = "-"
@@ -47,14 +47,14 @@ swarm = Group(
 _SETTINGS = (
     (
         "dispatcher_heartbeat",
-        DURATION,
+        PERIOD,
         "Dispatcher",
         "HeartbeatPeriod",
         "Time between node heartbeats (default 1s).",
     ),
     (
         "cert_expiry",
-        DURATION,
+        PERIOD,
         "CAConfig",
         "NodeCertExpiry",
         "Validity of node certificates (minimum 1h, default 2160h).",
@@ -66,7 +66,7 @@ _SETTINGS = (
         "TaskHistoryRetentionLimit",
         "Number of tasks to keep for each slot (default 5).",
     ),
-    ("snapshot_interval", COUNT, "Raft", "SnapshotInterval", "Number of log entries between Raft snapshots."),
+    ("snapshot_interval", POSITIVE_COUNT, "Raft", "SnapshotInterval", "Number of log entries between Raft snapshots."),
     ("max_snapshots", COUNT, "Raft", "KeepOldSnapshots", "Number of older Raft snapshots to keep (default 0)."),
     (
         "volume_placement",
@@ -134,7 +134,7 @@ def _with_settings(spec: Json, given: dict[str, Any]) -> Json:
 )
 @click.option(
     "--default-addr-pool-mask-length",
-    type=COUNT,
+    type=POSITIVE_COUNT,
     default="24",
     show_default=True,
     help="Prefix length of the subnets from the address pools.",

@@ -121,7 +121,6 @@ SAME = """
     swarm join-token worker
     swarm join-token -q manager
     swarm update --dispatcher-heartbeat 3s
-    swarm update --dispatcher-heartbeat 0s
     swarm update --cert-expiry 30m
     swarm leave
 """.strip().splitlines()
@@ -298,6 +297,22 @@ async def test_output_for_secrets_configs_and_jobs_matches_docker(docker, pyswar
 async def test_info_and_version_print_one_json_object(pyswarm):
     assert json.loads((await pyswarm("info", "--format", "json")).stdout)["Swarm"]["LocalNodeState"] == "active"
     assert json.loads((await pyswarm("version", "--format", "json")).stdout)["Server"]["ApiVersion"]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "update --snapshot-interval 0",
+        "update --dispatcher-heartbeat 0",
+        "update --cert-expiry 0s",
+        "ca --rotate --cert-expiry 0s",
+        "init --default-addr-pool-mask-length 0",
+    ],
+)
+async def test_setting_of_zero_is_refused_instead_of_becoming_the_default(pyswarm, command):
+    refused = await pyswarm.run("swarm", *command.split())
+    assert refused.exit != 0
+    assert f'for "{command.split()[-2]}" flag: it must be more than 0' in refused.stderr
 
 
 async def test_info_has_dockers_wording_and_order(docker, pyswarm):

@@ -3,12 +3,14 @@
 import logging
 import sys
 import threading
+import time
 from collections.abc import Callable
 from types import TracebackType
 from typing import Literal
 
 import structlog
 
+from core.log_repeats import RepeatLimit
 from core.text import printable
 
 Format = Literal["human", "json"]
@@ -33,9 +35,10 @@ def configure(format: Format = "human", level: str = "info") -> None:
         processors=[
             structlog.contextvars.merge_contextvars,
             structlog.processors.add_log_level,
-            timestamp,
             _call_listeners,
             structlog.processors.format_exc_info,
+            RepeatLimit(time.monotonic),
+            timestamp,
             *renderers,
         ],
         wrapper_class=structlog.make_filtering_bound_logger(logging.getLevelNamesMapping()[level.upper()]),

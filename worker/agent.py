@@ -134,6 +134,11 @@ class Agent:
         return self._keeper.refusal
 
     @property
+    def outage(self) -> str:
+        """A warning if this node cannot reach the leader; else empty."""
+        return self._keeper.outage
+
+    @property
     def removal(self) -> str:
         """The managers' message that this node was removed from the cluster; else empty."""
         return self._keeper.removal

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 from random import Random
 
 from core.backoff import Backoff
+from core.clock import SECOND
 from core.errors import (
     DeadlineExceeded,
     NotLeader,
@@ -16,6 +17,7 @@ from core.errors import (
     Untrusted,
 )
 from core.logs import logger
+from core.units import format_duration
 from worker.managers import ManagerList
 from worker.session import is_cancelled
 
@@ -30,6 +32,8 @@ three heartbeat periods plus 1 s."""
 SHORT_SESSION = 60.0
 """Seconds. If a session breaks earlier, the manager may be overloaded."""
 _MAX_PATIENCE = 16
+USUAL_GAP = 10.0
+"""Seconds. A longer time without a session is reported to the user. A change of the leader takes less."""
 
 log = logger("worker.session")
 
@@ -65,6 +69,11 @@ class SessionKeeper:
         self._failed_after = 0.0
         """Duration of the last failed connection attempt in seconds. The next pause is shorter by this time, so that
         the node finds a new leader before the leader marks the node as down."""
+        self._failures: dict[str, str] = {}
+        """For each manager's address: why the last attempt failed. Empty during a session."""
+        self._lost_at: float | None = None
+        """When the first of these attempts failed."""
+        self._has_connected = False
         self._new_leader = ""
         self._interruption: asyncio.Timeout | None = None
 
@@ -73,10 +82,24 @@ class SessionKeeper:
         """Why the managers refuse this node, or why this node does not trust a manager; empty if there is no reason."""
         return self.removal or self._refusal
 
+    @property
+    def outage(self) -> str:
+        """A warning if this node has had no session since its start, or none for an unusually long time; else empty."""
+        seconds = 0.0 if self._lost_at is None else asyncio.get_running_loop().time() - self._lost_at
+        if self._has_connected and seconds < USUAL_GAP + self.spread:
+            return ""
+        since = f"for {format_duration(int(seconds) * SECOND)}" if self._has_connected else "since its daemon started"
+        reasons = "".join(f"\n  {addr}: {reason}" for addr, reason in sorted(self._failures.items()))
+        return (
+            f"this node has not reached a leader {since}, so its tasks may be outdated: run `pyswarm node ls` on a "
+            f"manager to see whether it still belongs to the cluster{reasons}"
+        )
+
     def welcomed(self) -> None:
         """Record that the manager has accepted the current session."""
         self.removal = self._refusal = ""
-        self._welcomed = True
+        self._welcomed = self._has_connected = True
+        self._failures, self._lost_at = {}, None
         self._managers.leads(self._addr)
         self._backoff.reset()
 
@@ -128,11 +151,14 @@ class SessionKeeper:
             if self._welcomed and now() - started_at >= SHORT_SESSION:
                 self._patience = 1
             log.debug("not the leader", addr=self._addr, leader=error.leader)
+            self._note_failure(f"the leader is {error.leader}" if error.leader else "this manager knows no leader")
             self._redirected = self._managers.not_leader(self._addr, error.leader) and not self._redirected
             return self._redirected
         except PyswarmError as error:
             self._broken = self._welcomed
-            log.info("no session", addr=self._addr, reason=error.message)
+            if self._failures.get(self._addr) != error.message:
+                log.info("no session", addr=self._addr, reason=error.message)
+            self._note_failure(error.message)
             self._refusal = _refusal(self._addr, error)
             if isinstance(error, Removed):
                 self.removal = error.message
@@ -141,13 +167,19 @@ class SessionKeeper:
                 self._patience = min(2 * self._patience, _MAX_PATIENCE) if duration < SHORT_SESSION else 1
             elif isinstance(error, Unavailable | DeadlineExceeded):
                 self._failed_after = duration
-        except Exception:
+        except Exception as error:
             log.exception("the session failed unexpectedly", addr=self._addr)
+            self._note_failure(f"internal error: {error!r}")
         else:
             return True
         self._redirected = False
         self._managers.failed(self._addr)
         return False
+
+    def _note_failure(self, reason: str) -> None:
+        self._failures[self._addr] = reason
+        if self._lost_at is None:
+            self._lost_at = asyncio.get_running_loop().time()
 
 
 def _refusal(addr: str, error: PyswarmError) -> str:

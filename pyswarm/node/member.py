@@ -212,10 +212,11 @@ class Member:
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """Warnings for the user: an unfinished join, unserved published ports, problems of networks and sockets."""
-        arrival = (self._role.arrival,) if self._role.arrival else ()
+        """Warnings for the user: an unfinished join, no leader, and problems of ports, networks and sockets."""
+        outage = self._role.arrival or ("" if self.error else self._agent.outage)
+        connection = (outage,) if outage else ()
         unserved = (error.message for error in self._ports.unserved)
-        return (*arrival, *unserved, *self._networks.problems, *self._networks.errors, *self._sockets.warnings)
+        return (*connection, *unserved, *self._networks.problems, *self._networks.errors, *self._sockets.warnings)
 
     @property
     def networks(self) -> tuple[KnownNetwork, ...]:

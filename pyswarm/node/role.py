@@ -22,6 +22,8 @@ if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
 
 _RETRY, _LONGEST_RETRY = 1.0, 8.0
 """The first and the longest time between attempts to change the role, in seconds."""
+_STABLE = 60.0
+"""Seconds. If a manager fails earlier after its start, the pause before its next start grows."""
 
 log = logger("node")
 
@@ -56,6 +58,7 @@ class ManagerRole:
         self._attempted = asyncio.Event()
         self._ending: asyncio.Task[None] | None = None
         """The task that stops the previous manager. Until this task ends, the folder of the Raft log is in use."""
+        self._restarts = Backoff(Random(), first=_RETRY, limit=_LONGEST_RETRY)
         self._was_worker = False
         """Whether the node has been a worker since its Raft log was last deleted."""
 
@@ -130,6 +133,8 @@ class ManagerRole:
 
     async def _watch(self, manager: Manager) -> None:
         """Restart the manager if it fails, for example because the disk is full."""
+        now = asyncio.get_running_loop().time
+        started_at = now()
         locking = asyncio.create_task(self._lock(manager))
         try:
             failure = await manager.ended()
@@ -139,7 +144,9 @@ class ManagerRole:
             log.error("the manager has failed; restarting it", reason=failure)
             self.problem = f"the manager on this node has failed: {failure}"
             await self._stop_manager()
-            await asyncio.sleep(_RETRY)
+            if now() - started_at > _STABLE:
+                self._restarts.reset()
+            await asyncio.sleep(self._restarts.next())
             self._check_due.set()
 
     async def _stop_manager(self) -> None:

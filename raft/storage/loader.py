@@ -61,7 +61,8 @@ def _remove_tear(tear: Tear) -> None:
         finally:
             os.close(descriptor)
     log.warning(
-        "a crash left an incomplete record at the end of the log; this record was never acknowledged and is removed",
+        "an interrupted write left an incomplete record at the end of the log; it was never acknowledged and is "
+        "removed",
         path=str(tear.path),
         offset=tear.offset,
         bytes=size - tear.offset,

@@ -3,8 +3,12 @@
 import json
 import subprocess
 import sys
+from contextlib import suppress
 
 import pytest
+from structlog import DropEvent
+
+from core.log_repeats import RepeatLimit
 
 _PROGRAM = """
 import asyncio, gc, logging, sys, threading, warnings
@@ -106,3 +110,20 @@ except LookupError:
 def test_events_below_the_level_are_omitted() -> None:
     rooms = {json.loads(line)["room"] for line in output_of("json", "error").splitlines()}
     assert rooms == {"ours", "asyncio", "python"}
+
+
+def test_repeated_error_is_logged_three_times_in_ten_minutes() -> None:
+    now, logged = 0, []
+    limit = RepeatLimit(lambda: now)
+    for now in range(601):
+        for level, event in (("error", "the disk is full"), ("info", "a user changes a service")):
+            with suppress(DropEvent):
+                logged.append((now, limit(None, level, {"event": event})))
+    errors = [(at, event.get("skipped")) for at, event in logged if event["event"] == "the disk is full"]
+    assert errors == [(0, None), (1, None), (2, None), (600, 597)]
+    assert len(logged) == len(errors) + 601
+
+
+def test_repeats_are_limited_in_the_real_log() -> None:
+    program = "from core import logs; logs.configure(); [logs.logger('a').error('full', n=n % 2) for n in range(100)]"
+    assert subprocess.run([sys.executable, "-c", program], capture_output=True).stderr.count(b"full") == 6

@@ -7,6 +7,8 @@ import asyncio
 from itertools import pairwise
 from random import Random
 
+from structlog.testing import capture_logs
+
 from core.errors import NotLeader, PyswarmError, Removed, Unavailable
 from worker.keeper import LONGEST_PAUSE, SessionKeeper
 from worker.managers import ManagerList
@@ -54,6 +56,39 @@ async def test_removal_error_is_kept_until_a_manager_accepts_the_node() -> None:
     await asyncio.wait([keeping])
     removed = Removed("n1").message
     assert refusals == ["", removed, removed, ""]
+
+
+async def test_node_without_a_leader_warns_and_logs_each_reason_once() -> None:
+    is_reachable = asyncio.Event()
+    ended = asyncio.Event()
+
+    async def hold(addr: str, timeout: float) -> None:
+        if is_reachable.is_set():
+            keeper.welcomed()
+            await ended.wait()
+        raise Unavailable("connection refused")
+
+    keeper = SessionKeeper(ManagerList(["one:2377"]), Random(1), hold)
+    assert "has not reached a leader since its daemon started" in keeper.outage
+    is_reachable.set()
+    with capture_logs() as events:
+        keeping = asyncio.create_task(keeper.run())
+        await asyncio.sleep(1)
+        assert keeper.outage == ""
+        is_reachable.clear()
+        ended.set()
+        await asyncio.sleep(5)
+        assert keeper.outage == "", "a change of the leader is no reason for a warning"
+        await asyncio.sleep(60.5)
+    assert keeper.outage.startswith("this node has not reached a leader for 1m5s")
+    assert keeper.outage.endswith("one:2377: connection refused")
+    assert [event["event"] for event in events] == ["no session"]
+    is_reachable.set()
+    ended.clear()
+    await asyncio.sleep(5)
+    assert keeper.outage == ""
+    keeping.cancel()
+    await asyncio.wait([keeping])
 
 
 async def test_AGT_08_slow_failure_shortens_the_next_pause() -> None:

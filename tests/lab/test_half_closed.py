@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from core.model import IngressNetwork, NetworkPeer, NetworkService, NetworkSettings, Protocol, Subnet
+from core.model import Binding, IngressNetwork, NetworkPeer, NetworkService, NetworkSettings, Protocol, Subnet
 from ingress.kernel.ports import KernelPorts
 from tests.support.namespaces import Hosts, Namespace, run, tcp_client
 from worker.network.kernel import Kernel
@@ -80,7 +80,7 @@ class Mesh:
             kernel = host.call(Kernel, node)
             assert host.call(kernel.apply, known_networks()) == {}
             host.call(kernel.close)
-            host.call(KernelPorts(node).change, {(Protocol.TCP, PUBLISHED): (("10.255.0.10", 80),)}, ingress)
+            host.call(KernelPorts(node).change, {Binding(Protocol.TCP, PUBLISHED): (("10.255.0.10", 80),)}, ingress)
 
     def connect(self, stack: ExitStack, path: tuple) -> tuple[socket.socket, socket.socket]:
         """Return the client's and the server's end of a new connection."""

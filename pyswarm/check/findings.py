@@ -7,6 +7,8 @@ from typing import Any, NamedTuple
 from core.clock import SECOND
 from core.ports import JOINING_OFFSET, MANAGER_PORT, RELAY_PORT
 from core.units import format_duration, format_size
+from worker.network import needs
+from worker.network.rulesets import Ruleset
 
 _OLDEST_ENGINE = (20, 10)
 _LIMITS = {"MemoryLimit": "memory", "CpuCfsQuota": "CPU", "PidsLimit": "process"}
@@ -115,6 +117,20 @@ def port_findings(ports: Collection[Port], listeners: Iterable[Listener]) -> Ite
         yield Finding("ports", status, f"{program} (process {pid}) uses port {port}: {advice}")
     if not used:
         yield Finding("ports", Status.OK, f"{', '.join(map(str, ports))} are free or used by pyswarm")
+
+
+def firewall_findings(
+    rulesets: Sequence[Ruleset], ports: Collection[Port], published: Collection[tuple[str, int]]
+) -> Iterator[Finding]:
+    """Judge whether the firewalls drop packets that this node needs. For `ports`, see `port_findings`."""
+    data_path = [port.number for port in ports if port.protocol == "UDP"]
+    managers = [port.number for port in ports if port.protocol == "TCP" and port != RELAY]
+    wanted = {
+        Status.ERROR: (needs.FORWARDING, *needs.between_nodes(data_path)),
+        Status.WARNING: (*needs.with_managers(managers), *needs.for_published(published), needs.FORWARDED_QUERIES),
+    }
+    found = [Finding("firewall", key, text) for key, group in wanted.items() for text in needs.unmet(group, rulesets)]
+    yield from found or [Finding("firewall", Status.OK, "nftables works, and no firewall closes pyswarm's ports")]
 
 
 def _is_ours(command: Sequence[str]) -> bool:

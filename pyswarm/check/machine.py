@@ -22,7 +22,9 @@ from pyswarm.check.findings import (
     Finding,
     Listener,
     Port,
+    Status,
     engine_findings,
+    firewall_findings,
     judged,
     port_findings,
     program_findings,
@@ -31,6 +33,7 @@ from pyswarm.check.findings import (
     unwritable_finding,
 )
 from worker.network import probe
+from worker.network.firewalls import firewalls, published_ports
 
 _SYNCS = 9
 _SYNCED_BYTES = 4096
@@ -45,7 +48,7 @@ def quick_findings(engine: Mapping[str, Any], state_dir: Path, ports: Collection
     yield from engine_findings(engine)
     yield from judged("apparmor", _apparmor_problems(), "AppArmor does not prevent containers from starting")
     yield from judged("settings", probe.wrong_settings(), "the kernel forwards packets")
-    yield from judged("firewall", _firewall_problems(), "nftables works, and no table drops forwarded packets")
+    yield from _firewall_findings(ports)
     yield from port_findings(ports, _listeners())
     folders = {_existing(Path(path)) for path in (state_dir, engine.get("DockerRootDir") or state_dir)}
     yield from space_findings({str(folder): shutil.disk_usage(folder).free for folder in sorted(folders)})
@@ -67,17 +70,20 @@ def _apparmor_problems() -> Iterator[str]:
         yield "the engine cannot start containers without AppArmor's parser: run `apt install apparmor`"
 
 
-def _firewall_problems() -> Iterator[str]:
+def _firewall_findings(ports: Collection[Port]) -> Iterator[Finding]:
     try:
         with closing(Nftables()) as nftables:
-            nftables.run("list tables")
-            yield from probe.firewalls(nftables)
-    except PyswarmError as error:
-        yield error.message
-    try:
+            rulesets, published = firewalls(nftables), published_ports(nftables)
         check_table()
+    except PyswarmError as error:
+        yield Finding("firewall", Status.ERROR, error.message)
     except OSError as error:
-        yield f"the kernel's connection table cannot be read ({error.strerror}): run `modprobe nf_conntrack_netlink`"
+        problem = (
+            f"the kernel's connection table cannot be read ({error.strerror}): run `modprobe nf_conntrack_netlink`"
+        )
+        yield Finding("firewall", Status.ERROR, problem)
+    else:
+        yield from firewall_findings(rulesets, ports, published)
 
 
 def _listeners() -> Iterator[Listener]:

@@ -6,6 +6,7 @@ from itertools import takewhile
 from operator import eq
 from typing import Any, NamedTuple
 
+from core.host_addresses import with_address
 from core.volumes import PREFIX, own_labels
 from pyswarm.stack.names import IMAGE
 
@@ -112,6 +113,7 @@ def _comparable(spec: Json, network_names: Mapping[str, str]) -> Json:
     }
     mode = {"Replicated": {"Replicas": 1}} if spec["Mode"] == {"Replicated": {}} else spec["Mode"]
     endpoint = {"Mode": "vip", **(spec.get("EndpointSpec") or {})}
+    endpoint["Ports"] = [_short_port(port) for port in endpoint.get("Ports") or ()]
     updates = {key: {**_UPDATE, **spec[key]} for key in ("UpdateConfig", "RollbackConfig") if spec.get(key) is not None}
     restart = template.get("RestartPolicy")
     restart = None if restart is None else {"Condition": "any", **restart}
@@ -124,6 +126,14 @@ def _comparable(spec: Json, network_names: Mapping[str, str]) -> Json:
         "EndpointSpec": endpoint,
         "TaskTemplate": {**template, "ContainerSpec": container, "Networks": networks, "RestartPolicy": restart},
     }
+
+
+def _short_port(port: Json) -> str:
+    """Return a text like `127.0.0.1:8080:80/tcp`, so that several ports fit into one line."""
+    published = with_address(port.get("HostIP", ""), port.get("PublishedPort", 0))
+    mode = " in mode host" if port.get("PublishMode") == "host" else ""
+    name = f" ({port['Name']})" if port.get("Name") else ""
+    return f"{published}:{port.get('TargetPort', 0)}/{port.get('Protocol') or 'tcp'}{mode}{name}"
 
 
 def _labels(mount: Json) -> Mapping[str, str]:

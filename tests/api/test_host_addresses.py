@@ -116,7 +116,8 @@ async def test_stack_follows_the_host_addresses_in_its_file(
     file.write_text(short)
     await docker(*deploy)  # like earlier versions of pyswarm, Docker's command drops the address
     assert ports(cluster, "s_db") == ["5432/tcp"]
-    assert "EndpointSpec.Ports" in (await pyswarm.run("stack", "plan", "-c", str(file), "s")).stdout
+    planned = await pyswarm.run("stack", "plan", "-c", str(file), "s")
+    assert 'Ports: ["5432:5432/tcp"] -> ["127.0.0.1:5432:5432/tcp"]' in planned.stdout
 
     await pyswarm(*deploy)
     assert ports(cluster, "s_db") == BOTH[:1]

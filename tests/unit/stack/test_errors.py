@@ -32,7 +32,7 @@ def error_of(text: str) -> str:
         ("network_mode: none", "web.network_mode: a service needs a network: to isolate it, use a network"),
         ("ports: 80", "web.ports: must be a list, not 80"),
         ("ports: ['80:80', '80:http']", "web.ports[1]: invalid port 'http': write it like 8080:80"),
-        ("ports: ['1.2.3:80:80']", "web.ports[0]: invalid address '1.2.3': write ports like 8080:80"),
+        ("ports: ['1.2.3:80:80']", "web.ports[0]: invalid host address '1.2.3': write an IP address"),
         ("ports: ['8091:80:tcp']", "web.ports[0]: invalid port '8091:80:tcp': write it like 8091:80/tcp"),
         ("ports: [{target: 80, publised: 80}]", "web.ports[0].publised: unknown key; did you mean published?"),
         ("ports: [{published: 80}]", "web.ports[0]: the key target is missing: it is the port in the container"),

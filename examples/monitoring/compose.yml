@@ -8,11 +8,10 @@ services:
       - --config.file=/etc/prometheus/prometheus.yml
       - --storage.tsdb.path=/prometheus
       - --storage.tsdb.retention.time=15d
-    user: "0" # only root can open pyswarm's socket
     configs:
       - {source: prometheus, target: /etc/prometheus/prometheus.yml}
     volumes:
-      - /run/pyswarm:/run/pyswarm:ro # not only the socket, because a restarted daemon creates a new socket
+      - /run/pyswarm/discovery.sock:/run/pyswarm/discovery.sock:ro # can only read, and shows no environment values
       - data:/prometheus
     ports: ["9090:9090"]
     networks: [metrics]
@@ -25,6 +24,7 @@ services:
     image: prom/node-exporter
     entrypoint: [node_exporter]
     command: [--path.rootfs=/host]
+    user: "65534" # not root, which could open the host's sockets below /host, even in a read-only mount
     volumes: ["/:/host:ro"]
     networks: [metrics]
     deploy:

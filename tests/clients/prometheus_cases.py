@@ -9,6 +9,11 @@ import urllib.request
 import pytest
 
 SERVICE = "found-by-prometheus"
+ROLES = ("services", "tasks", "nodes")
+MAIN = os.environ["DOCKER_HOST"]
+SOCKETS = {"main": MAIN}
+if MAIN.endswith("/pyswarm.sock"):
+    SOCKETS["discovery"] = MAIN.replace("/pyswarm.sock", "/discovery.sock")
 
 
 @pytest.fixture(scope="module")
@@ -21,22 +26,23 @@ def service():
 
 @pytest.fixture(scope="module")
 def targets(service, tmp_path_factory):
-    """Run Prometheus. Return a function that returns the labels of all targets with a given role."""
+    """Run Prometheus. Return a function that returns the labels of all targets with a given role and socket."""
     folder = tmp_path_factory.mktemp("prometheus")
-    roles = ("services", "tasks", "nodes")
     jobs = [
         {
-            "job_name": role,
-            "dockerswarm_sd_configs": [{"host": os.environ["DOCKER_HOST"], "role": role, "refresh_interval": "1s"}],
+            "job_name": f"{socket}-{role}",
+            "dockerswarm_sd_configs": [{"host": host, "role": role, "refresh_interval": "1s"}],
         }
-        for role in roles
+        for role in ROLES
+        for socket, host in SOCKETS.items()
     ]
     (folder / "prometheus.yml").write_text(json.dumps({"scrape_configs": jobs}))
     options = [f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}", "--web.listen-address=:19090"]
     with (folder / "log").open("wb") as log:
         process = subprocess.Popen(["prometheus", *options], stdout=log, stderr=log)
 
-    def ask(role):
+    def ask(role, socket="main"):
+        job = f"{socket}-{role}"
         end = time.monotonic() + 30
         while time.monotonic() < end:
             try:
@@ -44,10 +50,10 @@ def targets(service, tmp_path_factory):
                     active = json.load(answer)["data"]["activeTargets"]
             except OSError:
                 active = []
-            if found := [target["discoveredLabels"] for target in active if target["scrapePool"] == role]:
+            if found := [target["discoveredLabels"] for target in active if target["scrapePool"] == job]:
                 return found
             time.sleep(0.5)
-        raise AssertionError(f"no target of role {role}: " + (folder / "log").read_text()[-800:])
+        raise AssertionError(f"no target of the job {job}: " + (folder / "log").read_text()[-800:])
 
     yield ask
     process.terminate()
@@ -64,3 +70,12 @@ def test_tasks_are_found(targets, service):
 
 def test_nodes_are_found(targets):
     assert {labels["__meta_dockerswarm_node_role"] for labels in targets("nodes")} == {"manager"}
+
+
+@pytest.mark.skipif("discovery" not in SOCKETS, reason="Docker has no discovery socket")
+@pytest.mark.parametrize("role", ROLES)
+def test_discovery_socket_gives_the_same_labels(targets, role):
+    def found(socket):
+        return sorted(sorted((labels | {"job": ""}).items()) for labels in targets(role, socket))
+
+    assert found("discovery") == found("main")

@@ -6,16 +6,18 @@ Docker and pyswarm run on separate hosts with the same version of the Docker Eng
 .clients/. The run fails if a case passes on Docker but not on pyswarm, unless tests/clients/table.py gives a reason for
 the difference.
 
-Afterwards, pyswarm backs up a database to the S3 server SeaweedFS, which micromamba installs from conda-forge."""
+Afterwards, pyswarm runs Traefik as a service, and backs up a database to the S3 server SeaweedFS. micromamba installs
+both from conda-forge."""
 
 import argparse
 import shutil
 import subprocess
 import sys
 from pathlib import Path
+from typing import NamedTuple
 
 from pyswarm.dev import Host, LabError
-from tests.clients.catalogue import CLIENTS, Client
+from tests.clients.catalogue import CLIENTS, HERE, Client
 from tests.clients.table import Results, Row, read_junit, render
 from tests.support.lab import new_hosts
 
@@ -24,35 +26,47 @@ FOLDER = PROJECT / ".clients"
 SOCKETS = {"docker": "/run/docker.sock", "pyswarm": "/run/pyswarm/pyswarm.sock"}
 HOSTS = {"docker": "m1", "pyswarm": "m2"}
 IMAGES = ("busybox:latest", "alpine:latest", "alpine:3.10")
-S3_SERVER, _S3_VERSION = "SeaweedFS", "4.18"
+S3_SERVER, TRAEFIK = "SeaweedFS", "Traefik"
 _HOUR = 3600.0
 START, END = "<!-- results -->\n", "<!-- end of results -->\n"
+
+
+class CondaProgram(NamedTuple):
+    package: str
+    command: str
+    cases: str
+    """The file with the tests, which start their own hosts."""
+
+
+FROM_CONDA = {
+    TRAEFIK: CondaProgram("traefik=3.7.1", "traefik", "traefik_cases.py"),
+    S3_SERVER: CondaProgram("seaweedfs=4.18", "weed", "s3_cases.py"),
+}
 
 
 def main(arguments: list[str]) -> int:
     parser = argparse.ArgumentParser(prog="scripts/test --clients", description=__doc__.splitlines()[0])
     parser.add_argument(
-        "--only", action="append", choices=[*(client.name for client in CLIENTS), S3_SERVER], help="run this client"
+        "--only", action="append", choices=[*(client.name for client in CLIENTS), *FROM_CONDA], help="run this client"
     )
     parser.add_argument("--write", type=Path, metavar="FILE", help="replace the table of results in this file")
     options = parser.parse_args(arguments)
     clients = [client for client in CLIENTS if not options.only or client.name in options.only]
     codes = [_compare_all(clients, options.write)] if clients else []
-    if not options.only or S3_SERVER in options.only:
-        codes.append(_run_s3_cases())
+    codes += [_run_conda_cases(name) for name in FROM_CONDA if not options.only or name in options.only]
     return max(codes)
 
 
-def _run_s3_cases() -> int:
-    folder = FOLDER / S3_SERVER
-    if not (folder / "bin/weed").exists():
+def _run_conda_cases(name: str) -> int:
+    program, folder = FROM_CONDA[name], FOLDER / name
+    if not (folder / "bin" / program.command).exists():
         if shutil.which("micromamba") is None:
-            print(f"{S3_SERVER} comes from conda-forge: install micromamba, or select other clients with --only")
+            print(f"{name} comes from conda-forge: install micromamba, or select other clients with --only")
             return 1
-        print(f"installing {S3_SERVER} {_S3_VERSION}", flush=True)
-        package = ("--override-channels", "--channel", "conda-forge", f"seaweedfs={_S3_VERSION}")
+        print(f"installing {program.package}", flush=True)
+        package = ("--override-channels", "--channel", "conda-forge", program.package)
         subprocess.run(["micromamba", "create", "--yes", "--quiet", "--prefix", folder, *package], check=True)
-    return subprocess.run([sys.executable, "-m", "pytest", Path(__file__).with_name("s3_cases.py")]).returncode
+    return subprocess.run([sys.executable, "-m", "pytest", "-s", HERE / program.cases]).returncode
 
 
 def _compare_all(clients: list[Client], page: Path | None) -> int:

@@ -6,9 +6,21 @@ from dataclasses import replace
 from enum import Enum
 from functools import lru_cache
 
+from core.clock import SECOND
 from core.defaults import without_defaults
 from core.ids import IdSource
-from core.model import Availability, Node, NodeState, Placement, Service, Task, TaskSpec, TaskState, TaskStatus
+from core.model import (
+    Availability,
+    FailureStreak,
+    Node,
+    NodeState,
+    Placement,
+    Service,
+    Task,
+    TaskSpec,
+    TaskState,
+    TaskStatus,
+)
 from core.volumes import without_volume_settings
 from manager.scheduler.constraint import matches, parse_constraints
 from manager.scheduler.scheduler import NEVER_PLACED
@@ -18,6 +30,8 @@ _LATER = 2**63
 """Stands for the creation time of a task that is not stored yet."""
 UNMET_CONSTRAINTS = "assigned node no longer meets constraints"
 LOST_RESOURCES = "assigned node no longer has the reserved resources"
+_END_OF_STREAK = 600 * SECOND
+"""A task that fails after it has run for this time (ns) begins a new streak of failures."""
 _BY_ITSELF = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
@@ -44,6 +58,17 @@ def is_running(view: View, task: Task) -> bool:
 def ended_by_itself(task: Task) -> bool:
     """Return false if a manager stopped the task, or if its node was lost."""
     return task.status.state in _BY_ITSELF
+
+
+def run_time(status: TaskStatus) -> int:
+    """Return for how long (ns) an ended task was in the state RUNNING."""
+    return status.timestamp - status.started_at if status.started_at else 0
+
+
+def host_of(view: View, task: Task) -> str:
+    """Return the hostname of the task's node, or the node's id if the hostname is unknown."""
+    node = view.node(task.node_id)
+    return node.description.hostname if node is not None and node.description is not None else task.node_id
 
 
 def was_evicted(task: Task) -> bool:
@@ -222,7 +247,13 @@ def example_task(service: Service) -> Task:
 
 def successor(service: Service, task: Task, ids: IdSource, now: int) -> Task:
     """Return a new task that replaces `task`. The controller `Starter` starts the new task after the restart delay."""
-    return new_task(service, task.slot, "" if task.slot else task.node_id, ids, now, TaskState.READY)
+    new = new_task(service, task.slot, "" if task.slot else task.node_id, ids, now, TaskState.READY)
+    if not ended_by_itself(task) or task.spec != new.spec or task.job_iteration != new.job_iteration:
+        return new
+    earlier = task.failures
+    if earlier is None or run_time(task.status) >= _END_OF_STREAK:
+        earlier = FailureStreak(since=min(task.status.timestamp, now))
+    return replace(new, failures=replace(earlier, count=earlier.count + 1, last=task.status, node_id=task.node_id))
 
 
 def want(tx: Transaction, task: Task, desired: TaskState) -> None:

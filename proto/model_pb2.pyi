@@ -2076,6 +2076,35 @@ class TaskStatus(_message.Message):
 Global___TaskStatus: _TypeAlias = TaskStatus  # noqa: Y015
 
 @_typing.final
+class FailureStreak(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    COUNT_FIELD_NUMBER: _builtins.int
+    SINCE_FIELD_NUMBER: _builtins.int
+    LAST_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    count: _builtins.int
+    since: _builtins.int
+    node_id: _builtins.str
+    @_builtins.property
+    def last(self) -> Global___TaskStatus: ...
+    def __init__(
+        self,
+        *,
+        count: _builtins.int = ...,
+        since: _builtins.int = ...,
+        last: Global___TaskStatus | None = ...,
+        node_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["last", b"last"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "last", b"last", "node_id", b"node_id", "since", b"since"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FailureStreak: _TypeAlias = FailureStreak  # noqa: Y015
+
+@_typing.final
 class Task(_message.Message):
     """A task without its spec. TaskSet contains each spec only once."""
 
@@ -2096,6 +2125,7 @@ class Task(_message.Message):
     LOG_DRIVER_FIELD_NUMBER: _builtins.int
     ADDRESSES_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
+    FAILURES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     service_name: _builtins.str
@@ -2118,6 +2148,8 @@ class Task(_message.Message):
     def addresses(self) -> _containers.RepeatedCompositeFieldContainer[Global___NetworkAddress]: ...
     @_builtins.property
     def volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeClaim]: ...
+    @_builtins.property
+    def failures(self) -> Global___FailureStreak: ...
     def __init__(
         self,
         *,
@@ -2136,10 +2168,11 @@ class Task(_message.Message):
         log_driver: Global___LogDriver | None = ...,
         addresses: _abc.Iterable[Global___NetworkAddress] | None = ...,
         volumes: _abc.Iterable[Global___VolumeClaim] | None = ...,
+        failures: Global___FailureStreak | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "meta", b"meta", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "failures", b"failures", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "meta", b"meta", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "generic", b"generic", "id", b"id", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "meta", b"meta", "node_id", b"node_id", "ports", b"ports", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "meta", b"meta", "node_id", b"node_id", "ports", b"ports", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_iteration: _TypeAlias = _typing.Literal["job_iteration"]  # noqa: Y015
     _WhichOneofArgType__job_iteration: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration"]  # noqa: Y015

@@ -85,6 +85,7 @@ class StreamFrame(_message.Message):
     ANSWER_FIELD_NUMBER: _builtins.int
     SIZE_FIELD_NUMBER: _builtins.int
     EXIT_FIELD_NUMBER: _builtins.int
+    FACTS_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
     """at most 32 KiB"""
     @_builtins.property
@@ -107,6 +108,8 @@ class StreamFrame(_message.Message):
     def size(self) -> Global___TerminalSize: ...
     @_builtins.property
     def exit(self) -> Global___ExecExit: ...
+    @_builtins.property
+    def facts(self) -> Global___ContainerFacts: ...
     def __init__(
         self,
         *,
@@ -119,12 +122,13 @@ class StreamFrame(_message.Message):
         answer: Global___EngineAnswer | None = ...,
         size: Global___TerminalSize | None = ...,
         exit: Global___ExecExit | None = ...,
+        facts: Global___ContainerFacts | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "body", b"body", "data", b"data", "end", b"end", "error", b"error", "exit", b"exit", "request", b"request", "size", b"size", "ticket", b"ticket", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "body", b"body", "data", b"data", "end", b"end", "error", b"error", "exit", b"exit", "facts", b"facts", "request", b"request", "size", b"size", "ticket", b"ticket", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "body", b"body", "data", b"data", "end", b"end", "error", b"error", "exit", b"exit", "request", b"request", "size", b"size", "ticket", b"ticket", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "body", b"body", "data", b"data", "end", b"end", "error", b"error", "exit", b"exit", "facts", b"facts", "request", b"request", "size", b"size", "ticket", b"ticket", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["ticket", "request", "end", "error", "data", "usage", "answer", "size", "exit"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["ticket", "request", "end", "error", "data", "usage", "answer", "size", "exit", "facts"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -137,6 +141,7 @@ class StreamRequest(_message.Message):
     ENGINE_CALL_FIELD_NUMBER: _builtins.int
     PORT_CONNECTION_FIELD_NUMBER: _builtins.int
     USAGE_FIELD_NUMBER: _builtins.int
+    FACTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def engine_call(self) -> Global___EngineCall: ...
     @_builtins.property
@@ -145,18 +150,23 @@ class StreamRequest(_message.Message):
     def usage(self) -> _usage_pb2.UsageRequest:
         """answered with a `usage` frame in each interval"""
 
+    @_builtins.property
+    def facts(self) -> Global___FactsRequest:
+        """answered with one `facts` frame"""
+
     def __init__(
         self,
         *,
         engine_call: Global___EngineCall | None = ...,
         port_connection: Global___PortConnection | None = ...,
         usage: _usage_pb2.UsageRequest | None = ...,
+        facts: Global___FactsRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["engine_call", b"engine_call", "kind", b"kind", "port_connection", b"port_connection", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine_call", b"engine_call", "kind", b"kind", "port_connection", b"port_connection", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -371,3 +381,122 @@ class PortConnection(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PortConnection: _TypeAlias = PortConnection  # noqa: Y015
+
+@_typing.final
+class FactsRequest(_message.Message):
+    """What the node knows about the container of a task. Managers never store it, because output can contain secrets."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FactsRequest: _TypeAlias = FactsRequest  # noqa: Y015
+
+@_typing.final
+class ContainerFacts(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LACKS_IMAGE_FIELD_NUMBER: _builtins.int
+    IS_RUNNING_FIELD_NUMBER: _builtins.int
+    HEALTH_TEST_FIELD_NUMBER: _builtins.int
+    FAILED_CHECKS_FIELD_NUMBER: _builtins.int
+    LAST_CHECK_FIELD_NUMBER: _builtins.int
+    RUN_TIME_FIELD_NUMBER: _builtins.int
+    HAS_SOCKETS_FIELD_NUMBER: _builtins.int
+    SOCKETS_FIELD_NUMBER: _builtins.int
+    lacks_image: _builtins.bool
+    """neither the container nor its image exists"""
+    is_running: _builtins.bool
+    failed_checks: _builtins.int
+    """in a row; failures in the start period do not count"""
+    run_time: _builtins.int
+    """The fields below are set only for a running task with published ports.
+    nanoseconds
+    """
+    has_sockets: _builtins.bool
+    """the node could read `sockets`"""
+    @_builtins.property
+    def health_test(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """from the service or the image; empty without a health check"""
+
+    @_builtins.property
+    def last_check(self) -> Global___HealthResult: ...
+    @_builtins.property
+    def sockets(self) -> _containers.RepeatedCompositeFieldContainer[Global___ListeningSocket]: ...
+    def __init__(
+        self,
+        *,
+        lacks_image: _builtins.bool = ...,
+        is_running: _builtins.bool = ...,
+        health_test: _abc.Iterable[_builtins.str] | None = ...,
+        failed_checks: _builtins.int = ...,
+        last_check: Global___HealthResult | None = ...,
+        run_time: _builtins.int = ...,
+        has_sockets: _builtins.bool = ...,
+        sockets: _abc.Iterable[Global___ListeningSocket] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["last_check", b"last_check"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed_checks", b"failed_checks", "has_sockets", b"has_sockets", "health_test", b"health_test", "is_running", b"is_running", "lacks_image", b"lacks_image", "last_check", b"last_check", "run_time", b"run_time", "sockets", b"sockets"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ContainerFacts: _TypeAlias = ContainerFacts  # noqa: Y015
+
+@_typing.final
+class HealthResult(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    EXIT_CODE_FIELD_NUMBER: _builtins.int
+    OUTPUT_FIELD_NUMBER: _builtins.int
+    exit_code: _builtins.int
+    output: _builtins.str
+    def __init__(
+        self,
+        *,
+        exit_code: _builtins.int = ...,
+        output: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["exit_code", b"exit_code", "output", b"output"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HealthResult: _TypeAlias = HealthResult  # noqa: Y015
+
+@_typing.final
+class ListeningSocket(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROTOCOL_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    PORT_FIELD_NUMBER: _builtins.int
+    protocol: _builtins.int
+    address: _builtins.str
+    port: _builtins.int
+    def __init__(
+        self,
+        *,
+        protocol: _builtins.int = ...,
+        address: _builtins.str = ...,
+        port: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "port", b"port", "protocol", b"protocol"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListeningSocket: _TypeAlias = ListeningSocket  # noqa: Y015

@@ -113,6 +113,18 @@ class Service:
 
 
 @dataclass(frozen=True, slots=True)
+class FailureStreak:
+    """Tasks of one slot that have ended by themselves, one after the other. The tasks may be deleted by now."""
+
+    count: int = 0
+    since: int = 0
+    """When the first of them ended."""
+    last: TaskStatus = field(default_factory=TaskStatus)
+    node_id: str = ""
+    """The node of the last one."""
+
+
+@dataclass(frozen=True, slots=True)
 class Task:
     """One run of a service's container, on one node.
 
@@ -142,6 +154,8 @@ class Task:
     """Reserved until the task has ended."""
     volumes: tuple[VolumeClaim, ...] = ()
     """The bound volumes that the task uses."""
+    failures: FailureStreak | None = None
+    """The failures of the tasks that this task replaces; None if it replaces no failed task with its spec."""
 
     @property
     def shown_slot(self) -> int:

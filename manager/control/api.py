@@ -25,6 +25,7 @@ from core.model import (
 )
 from core.records import dataclass
 from manager.control.counts import TaskCounts
+from manager.control.findings import Finding
 from manager.store import Kind, View
 from manager.watch import Changes, Selector
 
@@ -206,6 +207,12 @@ class ControlApi(LeaderApi, Protocol):
     async def list_services(self, filters: Filters) -> list[tuple[Service, TaskCounts]]: ...
 
     async def get_service(self, ref: str) -> Service: ...
+
+    async def service_findings(self, ref: str) -> list[Finding]:
+        """Return what is wrong with the service, as far as the store shows it."""
+        ...
+
+    async def task_findings(self, ref: str) -> list[Finding]: ...
 
     async def list_objects(self, kind: type[K], filters: Filters) -> list[K]:
         """Return the stored objects that match, without confidential parts such as the data of secrets.

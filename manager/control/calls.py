@@ -53,6 +53,8 @@ class AllCalls(LeaderCalls):
     get_unlock_key = Call(Api.get_unlock_key, READ)
     list_services = Call(Api.list_services, READ)
     get_service = Call(Api.get_service, READ)
+    service_findings = Call(Api.service_findings, READ)
+    task_findings = Call(Api.task_findings, READ)
     read_state = Call(Api.read_state, READ)
     has_data = Call(Api.has_data, READ)
     list_tasks = Call(Api.list_tasks, READ)

@@ -36,6 +36,7 @@ from manager.control import dependencies, nodes, services
 from manager.control.api import NOTHING, Filters, K, Rotations, State
 from manager.control.counts import KnownCounts, TaskCounts
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
+from manager.control.findings import Finding, of_service, of_task
 from manager.control.kinds import CONTROLLED, select, writes_of
 from manager.control.lookup import find_newest_task, find_node, find_service
 from manager.control.names import name_for
@@ -195,6 +196,14 @@ class Control:
         await self._read_barrier()
         task = find_newest_task(self._store, ref)
         return await self._explain(lambda scratch: explain_task(scratch, task))
+
+    async def service_findings(self, ref: str) -> list[Finding]:
+        await self._read_barrier()
+        return of_service(self._store, find_service(self._store, ref), self._clock.now())
+
+    async def task_findings(self, ref: str) -> list[Finding]:
+        await self._read_barrier()
+        return of_task(self._store, find_newest_task(self._store, ref), self._clock.now())
 
     async def invite_node(self, node_id: str, stream_id: str, ticket: bytes, addr: str) -> None:
         self._invite(node_id, streams_pb2.StreamInvitation(id=stream_id, ticket=ticket, addr=addr))

@@ -10,34 +10,31 @@ from dataclasses import replace
 from core.ids import IdSource
 from core.model import (
     Explanation,
-    NodeState,
     NodeVerdict,
     Service,
     ServiceSpec,
     Task,
-    TaskState,
 )
 from core.records import dataclass
-from core.words import agreeing
 from manager.control import services
+from manager.control.findings import Finding, Kind, Severity, of_service
+from manager.control.findings.placement import blocking_task, is_on_down_node, is_waiting, summary
 from manager.control.remedies import (
     describe,
     has_failed,
     missing_networks,
-    not_restarted,
     reason_of,
     recent_failures,
     remedy,
     unserved_ports,
 )
 from manager.controllers import new_controllers
-from manager.orchestrator.ordered import ORDERED, waits_for_slot
-from manager.scheduler.verdicts import could_replace, verdicts
+from manager.orchestrator.ordered import ORDERED
+from manager.scheduler.verdicts import verdicts
 from manager.store import Transaction
-from manager.tasks import example_task, is_dead, is_live, neighbours
+from manager.tasks import example_task, host_of, is_dead, is_live
 from manager.turns import Turns
 from manager.volumes import problems
-from manager.volumes.placement import WAITS
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,40 +50,28 @@ class Scratch:
 def explain_service(scratch: Scratch, service: Service) -> Explanation:
     """Return why the service's tasks wait or fail, and whether each node can run one more task."""
     tasks = [task for task in scratch.tx.tasks_of_service(service.id) if is_live(task)]
-    waiting = [task for task in tasks if _is_waiting(task)]
-    stranded = [task for task in tasks if task.volumes and _node_is_down(scratch, task)]
+    waiting = [task for task in tasks if is_waiting(task)]
+    found = of_service(scratch.tx, service, scratch.now)
     failed = recent_failures(scratch.tx, service, scratch.now)
+    is_partial = sum(task.failures.count for task in tasks if task.failures) > len(failed)
     unserved = unserved_ports(scratch.tx, service)
     unconnected = missing_networks(scratch.tx, service)
-    message = "; ".join(
-        part
-        for part in (
-            _summary(service, waiting, len(tasks)) if waiting or not stranded else "",
-            _stranded(service, len(stranded), len(tasks)),
-            _failing_dependencies(scratch, service),
-            _blocking_task(scratch, waiting),
-            describe(failed, scratch.now) if failed else "",
-            not_restarted(scratch.tx, service, scratch.now),
-            _unserved(service, len(unserved)),
-            *problems.progress_in(scratch.tx, service),
-        )
-        if part
-    )
     return Explanation(
         service_id=service.id,
         service_name=service.spec.name,
         waiting=len(waiting),
-        message=message,
+        message=_message(service, waiting, len(tasks), found),
         nodes=tuple(
             _with_failures(
                 verdict,
                 failed,
+                is_partial,
                 (unserved.get(verdict.node_id, ""), unconnected.get(verdict.node_id, "")),
                 scratch.now,
             )
             for verdict in _verdicts(scratch, waiting[0] if waiting else example_task(service))
         ),
-        volumes=tuple(problems.of_service(scratch.tx, service, scratch.now)),
+        volumes=tuple(item.message for item in found if item.kind is Kind.VOLUME),
     )
 
 
@@ -95,27 +80,27 @@ def explain_task(scratch: Scratch, task: Task) -> Explanation:
 
     For a waiting task, also return whether each node can run it. A task of a global service has only one possible node.
     """
-    is_waiting = is_live(task) and _is_waiting(task)
-    if is_waiting:
+    waits = is_live(task) and is_waiting(task)
+    if waits:
         message = task.status.err or task.status.message
-        if blocking := _blocking_task(scratch, [task]):
+        if blocking := blocking_task(scratch.tx, [task]):
             message += f"; {blocking}"
     elif task.node_id:
         message = f"the task has a node; the task's state is {task.status.state.name.lower()}"
-        if _node_is_down(scratch, task) and not is_dead(task):
-            message += f", but its node {_host_of(scratch, task)} is down"
+        if is_on_down_node(scratch.tx, task) and not is_dead(task):
+            message += f", but its node {host_of(scratch.tx, task)} is down"
         message += f": {reason}" if (reason := reason_of(task)) else ""
         if has_failed(task):
-            message += f": {remedy(task, _host_of(scratch, task))}"
+            message += f": {remedy(task, host_of(scratch.tx, task))}"
     else:
         message = "the task was stopped before it had a node"
-    found = _verdicts(scratch, task) if is_waiting else ()
+    found = _verdicts(scratch, task) if waits else ()
     return Explanation(
         service_id=task.service_id,
         service_name=task.service_name,
         task_id=task.id,
         node_id=task.node_id,
-        waiting=int(is_waiting),
+        waiting=int(waits),
         message=message,
         nodes=tuple(verdict for verdict in found if task.node_id in ("", verdict.node_id)),
         volumes=tuple(problems.of_task(scratch.tx, task, scratch.now)) if is_live(task) else (),
@@ -138,13 +123,13 @@ def dry_run(scratch: Scratch, service_id: str, spec: ServiceSpec, ids: IdSource)
     service = tx.service(service_id)
     assert service is not None, "the controllers do not remove services"
     tasks = list(tx.tasks_of_service(service_id))
-    waiting = [task for task in tasks if _is_waiting(task)]
-    planned = Counter(task.node_id for task in tasks if not _is_waiting(task))
+    waiting = [task for task in tasks if is_waiting(task)]
+    planned = Counter(task.node_id for task in tasks if not is_waiting(task))
     found = _verdicts(scratch, waiting[0] if waiting else example_task(service))
     return Explanation(
         service_name=spec.name,
         waiting=len(waiting),
-        message=_summary(service, waiting, len(tasks), planned=True),
+        message=summary(service, waiting, len(tasks), planned=True),
         nodes=tuple(
             # The new service has no real tasks yet, so `tasks` is 0.
             replace(verdict, tasks=0, planned=number, objections=verdict.objections if waiting or not number else ())
@@ -152,40 +137,6 @@ def dry_run(scratch: Scratch, service_id: str, spec: ServiceSpec, ids: IdSource)
             for number in (planned[verdict.node_id],)
         ),
     )
-
-
-def _blocking_task(scratch: Scratch, waiting: Iterable[Task]) -> str:
-    """If a new task waits until the old task in its slot stops, return a message that says how to solve this.
-
-    Otherwise, return an empty string.
-
-    In a start-first update, a new task waits for the old task if no other node can run the new task.
-    """
-    pairs = (
-        (task, old)
-        for task in waiting
-        if task.status.err
-        for old in neighbours(scratch.tx, task)
-        if is_live(old) and not _is_waiting(old)
-    )
-    task, old = next(pairs, (None, None))
-    if task is None or old is None or not could_replace(scratch.tx, task, old, scratch.suspects):
-        return ""
-    return (
-        f"the old task {old.name} has to stop before the new one can start on {_host_of(scratch, old)}: "
-        f"to stop the old task first, run `pyswarm service update --update-order stop-first {task.service_name}`"
-    )
-
-
-def _host_of(scratch: Scratch, task: Task) -> str:
-    """Return the hostname of the task's node, or the node's id if the hostname is unknown."""
-    node = scratch.tx.node(task.node_id)
-    return node.description.hostname if node is not None and node.description is not None else task.node_id
-
-
-def _node_is_down(scratch: Scratch, task: Task) -> bool:
-    node = scratch.tx.node(task.node_id)
-    return node is not None and node.status.state is NodeState.DOWN
 
 
 def _verdicts(scratch: Scratch, task: Task) -> tuple[NodeVerdict, ...]:
@@ -198,56 +149,25 @@ def _verdicts(scratch: Scratch, task: Task) -> tuple[NodeVerdict, ...]:
     )
 
 
-def _with_failures(verdict: NodeVerdict, failed: Sequence[Task], problems: Iterable[str], now: int) -> NodeVerdict:
+def _with_failures(
+    verdict: NodeVerdict, failed: Sequence[Task], is_partial: bool, problems: Iterable[str], now: int
+) -> NodeVerdict:
+    """`is_partial` is true if more tasks have failed than `failed`."""
     here = [task for task in failed if task.node_id == verdict.node_id]
-    failures = f"{describe(here, now)}: {remedy(here[-1], verdict.hostname)}" if here else ""
+    prefix = "at least " if is_partial else ""
+    failures = f"{prefix}{describe(here, now)}: {remedy(here[-1], verdict.hostname)}" if here else ""
     return replace(verdict, failures="; ".join(filter(None, (failures, *problems))))
 
 
-def _failing_dependencies(scratch: Scratch, service: Service) -> str:
-    """If the service waits for its dependencies, return their recent failures, such as `db: 2 tasks failed ...`."""
-    names = [dependency.service for dependency in service.spec.depends_on] if service.wait_reason else []
-    found = [(name, scratch.tx.service_by_name(name)) for name in names]
-    failures = [(name, recent_failures(scratch.tx, other, scratch.now)) for name, other in found if other is not None]
-    return "; ".join(f"{name}: {describe(failed, scratch.now)}" for name, failed in failures if failed)
-
-
-def _stranded(service: Service, number: int, total: int) -> str:
-    if not number:
-        return ""
-    tasks = f"{number} of {total} {agreeing(total, 'task')} of {service.spec.name}"
-    return f"{tasks} cannot be replaced, because the node with the data is down"
-
-
-def _unserved(service: Service, nodes: int) -> str:
-    if not nodes:
-        return ""
-    return f"{nodes} {agreeing(nodes, 'node')} cannot serve a published port of {service.spec.name}"
-
-
-def _is_waiting(task: Task) -> bool:
-    return task.status.state < TaskState.ASSIGNED
-
-
-def _summary(service: Service, waiting: Collection[Task], total: int, planned: bool = False) -> str:
-    name = service.spec.name
-    if service.error:
-        return f"no task of {name} can be placed: {service.error}"
-    if service.wait_reason:
-        return f"no task of {name} starts yet: {name} {service.wait_reason}"
-    if planned and not total:
-        return f"{name} would have no tasks"
-    if held := [task for task in waiting if waits_for_slot(task)]:
-        first = min(held, key=lambda task: task.slot)
-        others = [task for task in waiting if not waits_for_slot(task)]
-        order = f"{name}.{first.slot} {first.status.err}, because {name} has the label {ORDERED}"
-        return f"{_summary(service, others, total)}; {order}" if others else order
-    if not waiting:
-        return f"every task of {name} would get a node" if planned else f"no task of {name} waits for a node"
-    reason = _main_reason(waiting).removeprefix(WAITS)
-    wait = "would wait" if planned else "waits" if len(waiting) == 1 else "wait"
-    return f"{len(waiting)} of {total} {agreeing(total, 'task')} of {name} {wait} for a node: {reason}"
-
-
-def _main_reason(waiting: Iterable[Task]) -> str:
-    return Counter(task.status.err or task.status.message for task in waiting).most_common(1)[0][0]
+def _message(service: Service, waiting: Collection[Task], total: int, found: Iterable[Finding]) -> str:
+    """Return one text that says whether tasks wait for a node, and what is wrong."""
+    first = summary(service, waiting, total)
+    parts = [first]
+    for item in found:
+        if item.message == first:
+            parts.append(item.remedy)
+        elif item.severity is not Severity.PROGRESS and item.kind not in (Kind.RUNNING, Kind.VOLUME):
+            parts.append(item.message)
+        if item.kind is Kind.NODE and item.severity is Severity.ERROR and not waiting:
+            parts.remove(first)
+    return "; ".join(filter(None, parts))

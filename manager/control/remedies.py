@@ -17,13 +17,12 @@ from core.model import (
 )
 from core.units import format_duration
 from core.words import agreeing
-from manager.control.services import ingress_ports
-from manager.orchestrator.restart import is_filled
+from manager.control.services import ingress_bindings
 from manager.outdated import NEEDS_UPDATE
 from manager.scheduler.failures import FAILURE_WINDOW
 from manager.scheduler.requirements import OVERLAY
 from manager.store import View
-from manager.tasks import ended_by_itself, is_dirty, is_wanted, may_have, newest
+from manager.tasks import is_dirty, was_evicted
 
 _FAILURES = {
     TaskState.COMPLETE: "ended with exit code 0",
@@ -54,11 +53,22 @@ _CORRECT_THE_FILE = (
     "if its registry needs a login, deploy with --with-registry-auth"
 )
 _SOLVE = f"solve this problem, or {_KEEP_AWAY}"
+_POWER_LOSS = "its host lost power or was restarted"
+_REMOVED = "was removed, but not by pyswarm"
+_EXIT_CODES = {
+    "(126)": "that a command is not executable",
+    "(127)": "that a command or library was not found",
+    "(132)": "the signal SIGILL: the program needs another CPU",
+    "(134)": "the signal SIGABRT: the program has aborted",
+    "(135)": "the signal SIGBUS: the program has crashed",
+    "(137)": "the signal SIGKILL",
+    "(139)": "the signal SIGSEGV: the program has crashed",
+    "(143)": "the signal SIGTERM",
+}
+_CORRECT_THE_COMMAND = "correct the service's command or entrypoint: it must be an executable file in the image"
 _REMEDIES = {
-    "its host lost power or was restarted": "the service needs no change; to see why {host} stopped, run "
-    "`journalctl --boot=-1 --pager-end` there",
-    "was removed, but not by pyswarm": "the service needs no change; on {host}, do not remove pyswarm's containers and "
-    "networks with `docker`",
+    _POWER_LOSS: "the service needs no change; to see why {host} stopped, run `journalctl --boot=-1 --pager-end` there",
+    _REMOVED: "the service needs no change; on {host}, do not remove pyswarm's containers and networks with `docker`",
     "this node cannot set up network": _SOLVE,
     "tasks on this node cannot use networks": _SOLVE,
     _MISSING_IMAGE: "to correct the image's name: pyswarm service update --image NAME {service}; "
@@ -66,8 +76,19 @@ _REMEDIES = {
     "bind source path does not exist": "create the path on {host}, or " + _KEEP_AWAY,
     "port is already allocated": _ANOTHER_PORT,
     "address already in use": _ANOTHER_PORT,
+    "cannot assign requested address": "{host} does not have the port's host address: add a constraint for the nodes "
+    "that have it, or publish the port without mode=host",
     "protocol not supported": "run `modprobe sctp` on {host}, or publish the port without mode=host: the engine can "
     "publish SCTP ports only if the kernel has SCTP sockets",
+    "(OOM)": "raise the service's memory limit, if it has one: pyswarm service update --limit-memory SIZE {service}",
+    "unhealthy container": "correct the health check or the program; if the program starts slowly: "
+    "pyswarm service update --health-start-period DURATION {service}",
+    "unable to start container process: exec:": _CORRECT_THE_COMMAND,
+    "starting container process caused: exec:": _CORRECT_THE_COMMAND,
+    "unable to find user": "use a user that the image has, or a numeric id: pyswarm service update --user ID {service}",
+    "error mounting": "correct the target of the mount, secret or config",
+    "remove it from the service too": "use `pyswarm service update` with --secret-rm or --config-rm",
+    "invalid template": "correct the template in the service, secret or config",
 }
 """The keys are parts of error messages of agents and the Docker Engine."""
 
@@ -85,18 +106,21 @@ def recent_failures(view: View, service: Service, now: int) -> list[Task]:
     failed = [
         task
         for task in view.tasks_of_service(service.id)
-        if has_failed(task) and now - _failed_at(task) < FAILURE_WINDOW and not is_dirty(view, task, service)
+        if has_failed(task) and now - failed_at(task) < FAILURE_WINDOW and not is_dirty(view, task, service)
     ]
-    return sorted(failed, key=lambda task: (_failed_at(task), task.id))
+    return sorted(failed, key=lambda task: (failed_at(task), task.id))
 
 
-def describe(failed: Sequence[Task], now: int) -> str:
-    """Return a text such as `2 tasks failed in the last 5s: REASON`."""
-    status = failed[-1].status
-    seconds = max(1, -(-(now - _failed_at(failed[0])) // SECOND))
+def describe(failed: Sequence[Task], now: int, number: int = 0, since: int = 0) -> str:
+    """Return a text such as `2 tasks failed in the last 5s: REASON`, with the reason of the last task in `failed`.
+
+    If more tasks have failed, `number` is their number, and `since` the time (ns) of the first failure.
+    """
+    number = number or len(failed)
+    seconds = max(1, -(-(now - (since or failed_at(failed[0]))) // SECOND))
     ends = " or ".join(sorted({_FAILURES[task.status.state] for task in failed}))
-    count = f"{len(failed)} {agreeing(len(failed), 'task')} {ends}"
-    return f"{count} in the last {format_duration(seconds * SECOND)}: {reason_of(failed[-1]) or status.message}"
+    reason = reason_of(failed[-1]) or failed[-1].status.message
+    return f"{number} {agreeing(number, 'task')} {ends} in the last {format_duration(seconds * SECOND)}: {reason}"
 
 
 def reason_of(task: Task) -> str:
@@ -104,32 +128,21 @@ def reason_of(task: Task) -> str:
         return task.status.message
     if task.status.state is TaskState.COMPLETE and has_failed(task):
         return task.status.err or _ENDING_COMMAND
-    return task.status.err
+    meaning = _EXIT_CODES.get(task.status.err.removeprefix("task: non-zero exit "))
+    return f"{task.status.err}, which usually means {meaning}" if meaning else task.status.err
 
 
-def not_restarted(view: View, service: Service, now: int) -> str:
-    """Return a message about ended tasks that the restart policy does not restart; empty for jobs."""
-    if service.spec.mode.is_job:
-        return ""
-    ended = sum(
-        _ended_by_itself(tasks) and is_filled(view, service, tasks, now)
-        for slot, tasks in view.slots(service.id).items()
-        if isinstance(slot, int) or may_have(view.node(slot), service)
-    )
-    if not ended:
-        return ""
-    return (
-        f"{ended} {agreeing(ended, 'task')} ended and will not be restarted, because of the restart policy; "
-        f"to start new ones: pyswarm service update --force {service.spec.name}"
-    )
+def is_fault_of_the_host(task: Task) -> bool:
+    """Return whether the task's failure says nothing about the next task."""
+    return was_evicted(task) or any(part in task.status.err for part in (_POWER_LOSS, _REMOVED))
 
 
 def unserved_ports(view: View, service: Service) -> dict[str, str]:
     """Return a reason and a remedy for each node that cannot serve the service's ports. The keys are node ids."""
-    own = ingress_ports(service)
+    own = ingress_bindings(service)
     found: dict[str, str] = {}
     for node in view.nodes():
-        errors = [error for error in node.port_errors if (error.protocol, error.published_port) in own]
+        errors = [error for error in node.port_errors if error.binding in own]
         if errors and node.status.state is not NodeState.DOWN:
             host = node.description.hostname if node.description else node.id
             messages = "; ".join(error.message for error in errors)
@@ -143,23 +156,34 @@ def _advice_for_ports(errors: Iterable[PortError]) -> str:
     return _ANOTHER_NODE if all(error.protocol is Protocol.SCTP for error in errors) else _ANOTHER_PORT
 
 
-def missing_networks(view: View, service: Service) -> dict[str, str]:
-    """Return a reason for each node that cannot set up the service's networks. The keys are node ids.
+def network_errors(view: View, service: Service) -> dict[str, str]:
+    """Return the errors of each node that cannot set up the service's networks. The keys are node ids.
 
     A service that publishes ports on every node also uses the ingress network.
     """
-    own = {reference.network_id for reference in service.spec.task.networks}
-    ingress = {network.id for network in view.networks() if network.spec.ingress} if ingress_ports(service) else set()
-    found = {}
-    for node in view.nodes():
-        reasons = [error.message for error in node.network_errors if error.network_id in own | ingress]
+    used = {reference.network_id for reference in service.spec.task.networks} | _ingress_of(view, service)
+    return {
+        node.id: reasons
+        for node in view.nodes()
+        if node.status.state is not NodeState.DOWN
+        and (reasons := "; ".join(error.message for error in node.network_errors if error.network_id in used))
+    }
+
+
+def missing_networks(view: View, service: Service) -> dict[str, str]:
+    """Return `network_errors`, and a reason for each node that publishes ports without the ingress network."""
+    found = network_errors(view, service)
+    for node in view.nodes() if _ingress_of(view, service) else ():
         description = node.description or NodeDescription()
-        if ingress and OVERLAY not in description.network_features:
+        if OVERLAY not in description.network_features and node.status.state is not NodeState.DOWN:
             problem = "; ".join(description.network_problems) or _UPDATE.format(host=description.hostname or node.id)
-            reasons.append(f"tasks do not see the addresses of clients that connect to this node: {problem}")
-        if reasons and node.status.state is not NodeState.DOWN:
-            found[node.id] = "; ".join(reasons)
+            reason = f"tasks do not see the addresses of clients that connect to this node: {problem}"
+            found[node.id] = "; ".join(filter(None, (found.get(node.id), reason)))
     return found
+
+
+def _ingress_of(view: View, service: Service) -> set[str]:
+    return {network.id for network in view.networks() if network.spec.ingress} if ingress_bindings(service) else set()
 
 
 def remedy(task: Task, host: str) -> str:
@@ -171,8 +195,8 @@ def remedy(task: Task, host: str) -> str:
             return _REACH_THE_REGISTRY.format(host=host)
         if STACK in task.spec.container.labels:
             return _CORRECT_THE_FILE
-    rejected = task.status.state is TaskState.REJECTED
-    usual = f"change the service's spec, or {_KEEP_AWAY}" if rejected else _READ_LOGS
+    has_no_output = task.status.state is TaskState.REJECTED or task.status.err.startswith("starting container failed")
+    usual = f"change the service's spec, or {_KEEP_AWAY}" if has_no_output else _READ_LOGS
     advice = next((advice for part, advice in _REMEDIES.items() if part in task.status.err), usual)
     if _is_bound_to_a_host(task):
         advice = advice.removesuffix(f", or {_KEEP_AWAY}")
@@ -184,12 +208,7 @@ def _is_bound_to_a_host(task: Task) -> bool:
     return any(constraint.replace(" ", "").startswith("node.hostname==") for constraint in constraints)
 
 
-def _ended_by_itself(tasks: Iterable[Task]) -> bool:
-    """Return whether the slot's newest task has ended by itself, and the leader has processed the task's end."""
-    last = newest(tasks)
-    return last is not None and not is_wanted(last) and ended_by_itself(last)
-
-
-def _failed_at(task: Task) -> int:
+def failed_at(task: Task) -> int:
+    """Return the time (ns) of the task's failure."""
     # `timestamp` is from the node's clock, which can be ahead of this manager's clock.
     return min(task.status.timestamp, task.meta.updated_at)

@@ -125,12 +125,6 @@ def remove_service(tx: Transaction, ref: str, by: str = "") -> None:
     tx.delete(Service, service.id)
 
 
-def ingress_ports(service: Service) -> set[tuple[Protocol, int]]:
-    """Return the protocols and numbers of the ports that the service publishes on every node."""
-    ports = service.endpoint.ports
-    return {(port.protocol, port.published_port) for port in ports if port.publish_mode is PublishMode.INGRESS}
-
-
 def ingress_bindings(service: Service) -> set[Binding]:
     """Return the ports that the service publishes on every node."""
     return {port.binding for port in service.endpoint.ports if port.publish_mode is PublishMode.INGRESS}

@@ -25,6 +25,7 @@ from manager.tasks import (
     is_wanted,
     must_leave,
     newest,
+    run_time,
     want,
     was_placed,
 )
@@ -233,11 +234,10 @@ class Rollout:
         if slot in self._failed:
             return
         for task in tasks:
-            if task.spec_version == self.version and ended_by_itself(task):
-                ran = task.status.timestamp - task.status.started_at if task.status.started_at else 0
-                if ran <= monitor:
-                    self._failed[slot] = f"due to failure or early termination of task {task.id}"
-                    return
+            if task.spec_version == self.version and ended_by_itself(task) and run_time(task.status) <= monitor:
+                cause = task.status.err or ("exit code 0" if task.status.state is TaskState.COMPLETE else "")
+                self._failed[slot] = f"due to failure or early termination of task {task.id}: {cause}".rstrip(": ")
+                return
 
     def _check_placement(self, tx: Transaction, service: Service, slot: Slot, tasks: Sequence[Task], now: int) -> None:
         """Record a new task that no node can take.

@@ -12,7 +12,7 @@ from core.model import (
     TaskState,
 )
 from manager.store import View
-from manager.tasks import ended_by_itself, is_dirty, is_live, is_wanted, iteration_of, newest, replicas_of
+from manager.tasks import ended_by_itself, is_dirty, is_live, is_running, is_wanted, iteration_of, newest, replicas_of
 
 _GOALS = {
     DependencyCondition.SERVICE_STARTED: "to start",
@@ -52,15 +52,15 @@ def _is_fulfilled(view: View, service: Service, condition: DependencyCondition) 
     if condition is DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY:
         return _has_completed(view, service)
     may_be_unhealthy = condition is DependencyCondition.SERVICE_STARTED
-    return any(_runs(task, may_be_unhealthy) for task in view.tasks_of_service(service.id))
+    return any(_runs(view, task, may_be_unhealthy) for task in view.tasks_of_service(service.id))
 
 
-def _runs(task: Task, may_be_unhealthy: bool) -> bool:
+def _runs(view: View, task: Task, may_be_unhealthy: bool) -> bool:
     """Return whether the task runs and is healthy. A health check delays the state RUNNING until the task is healthy.
 
     If `may_be_unhealthy` is true, also accept a completed task, and a task that is not healthy yet.
     """
-    if is_live(task) and task.status.state is TaskState.RUNNING:
+    if is_live(task) and is_running(view, task):
         return True
     if not may_be_unhealthy:
         return False

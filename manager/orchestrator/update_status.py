@@ -1,5 +1,6 @@
-"""Reads and writes `Service.update_status`, the state of a rolling update. Docker has the same states and messages."""
+"""Reads and writes `Service.update_status`, the state of a rolling update. The messages begin like Docker's."""
 
+import re
 from dataclasses import replace
 
 from core.model import FailureAction, Service, ServiceSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus
@@ -10,7 +11,8 @@ from manager.volumes.binding import exclusive_volumes
 
 ROLLING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 HALTED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
-_WAITING = ": task "
+_WAITING = re.compile(r": task \S+ waits: .*", re.DOTALL)
+_FAILURE = re.compile(r"(?:due to failure or early termination of|because) task ([^\s:;]+):? ?(.*)", re.DOTALL)
 _ROLLBACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED)
 
 
@@ -47,8 +49,8 @@ def begin(tx: Transaction, service: Service, now: int) -> Service:
 
 def wait_for(tx: Transaction, service: Service, reason: str) -> Service:
     """Store the reason why the update waits, or remove the stored reason if `reason` is empty. Return the service."""
-    before = _status(service).message.partition(_WAITING)[0]
-    message = f"{before}{_WAITING}{reason}" if reason else before
+    before = _WAITING.sub("", _status(service).message)
+    message = f"{before}: task {reason}" if reason else before
     if _status(service).message == message:
         return service
     return _write(tx, service, replace(_status(service), message=message))
@@ -58,13 +60,16 @@ def finish(tx: Transaction, service: Service, now: int) -> None:
     rolled_back = state_of(service) in _ROLLBACK
     state = UpdateState.ROLLBACK_COMPLETED if rolled_back else UpdateState.COMPLETED
     message = "rollback completed" if rolled_back else "update completed"
+    if rolled_back and failure_of(_status(service))[0]:
+        message += f": {_WAITING.sub('', _status(service).message)}"
     _write(tx, service, replace(_status(service), state=state, completed_at=now, message=message))
 
 
 def fail(tx: Transaction, service: Service, failure: str, now: int) -> None:
-    """Pause the update, or roll it back if configured, after too many tasks have failed. The status message contains
-    `failure`, such as
-    `due to failure or early termination of task ID`."""
+    """Pause the update, or roll it back if configured, after too many tasks have failed.
+
+    The status message ends with `failure`, such as `due to failure or early termination of task ID: CAUSE`.
+    """
     if state_of(service) in _ROLLBACK:
         _pause(tx, service, UpdateState.ROLLBACK_PAUSED, f"rollback paused {failure}")
     elif config_of(tx, service).failure_action is FailureAction.ROLLBACK and service.previous_spec is not None:
@@ -83,6 +88,12 @@ def fail(tx: Transaction, service: Service, failure: str, now: int) -> None:
         _write(tx, former, UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message=message))
     else:
         _pause(tx, service, UpdateState.PAUSED, f"update paused {failure}")
+
+
+def failure_of(status: UpdateStatus) -> tuple[str, str]:
+    """Return the id of the task that made the update fail, and the cause. Both are empty if no task did."""
+    match = _FAILURE.search(_WAITING.sub("", status.message))
+    return (match[1], match[2].removeprefix("; ")) if match else ("", "")
 
 
 def _missing_dependencies(view: View, spec: ServiceSpec) -> str:

@@ -18,7 +18,9 @@ def on_readiness(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
     state, availability = node.node.status.state, node.node.spec.availability
     if state is not NodeState.READY:
         message = node.node.status.message
-        yield f"is {state.name.lower()}{f' ({message})' if message else ''}: start or reconnect it"
+        is_own_fault = message.startswith("pyswarm cannot")
+        remedy = "see `pyswarm info` and the daemon's log there" if is_own_fault else "start or reconnect it"
+        yield f"is {state.name.lower()}{f' ({message})' if message else ''}: {remedy}"
     elif node.suspect:
         yield "its connection broke a moment ago: wait until the node reconnects or is marked as down"
     if availability is not Availability.ACTIVE:

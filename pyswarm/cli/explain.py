@@ -1,4 +1,4 @@
-"""`service explain`, `task explain` and the output of `service create --dry-run`: which nodes can run a task."""
+"""`service explain`, `task explain` and `service create --dry-run`: what is wrong, and where tasks can run."""
 
 from collections.abc import Iterator
 
@@ -6,6 +6,7 @@ import click
 
 from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import Group, command
+from pyswarm.cli.findings import NOTE, findings_of, indented, labelled
 from pyswarm.cli.options import Choice
 from pyswarm.cli.output import aligned, print_text
 from pyswarm.cli.service.flags import service_argument
@@ -18,12 +19,12 @@ explain_format_option = click.option(
 
 task = Group(
     "task",
-    {"explain": ("pyswarm.cli.explain", "explain_task", "Show why a task has no node, and how to fix it")},
-    help="Show why tasks are pending.",
+    {"explain": ("pyswarm.cli.explain", "explain_task", "Show why a task waits or has failed, and how to fix it")},
+    help="Show why tasks wait or have failed.",
 )
 
 
-@command("explain", "Show which nodes can run another task of a service, or why the tasks are pending.")
+@command("explain", "Show what is wrong with a service and how to fix it, and which nodes can run another task.")
 @service_argument
 @explain_format_option
 @click.pass_obj
@@ -31,7 +32,7 @@ def explain_service(client: Client, service: str, shown_as: str) -> None:
     print_explanation(client.get(path_to("/pyswarm/services", service) + "/explain"), shown_as)
 
 
-@command("explain", "Show why a task has no node, and how to fix it.")
+@command("explain", "Show why a task waits or has failed, and how to fix it.")
 @click.argument("task")
 @explain_format_option
 @click.pass_obj
@@ -47,13 +48,26 @@ def print_explanation(found: Json, shown_as: str = "table", planned: bool = Fals
     if shown_as == "json":
         click.echo(dump_json(found, indent=4))
         return
-    print_text(found["Message"])
-    for problem in () if planned else without_repeats(found.get("Volumes") or (), shown=found["Message"]):
-        print_text(f"WARNING: {problem}")
+    for line in [found["Message"]] if planned else _summary(found):
+        print_text(line)
     if found["Nodes"]:
         click.echo()
         for line in aligned([("NODE", "TASKS", "VERDICT"), *_rows(found["Nodes"], planned)]):
             print_text(line)
+
+
+def _summary(found: Json) -> Iterator[str]:
+    """Yield the lines above the table of nodes."""
+    findings, message = findings_of(found), found["Message"]
+    if "TaskID" in found or not findings:
+        yield message
+        for finding in findings:
+            yield from indented(finding.get("Details", ())) if finding["Message"] in message else labelled([finding])
+        yield from (f"WARNING: {text}" for text in without_repeats(found.get("Volumes") or (), shown=message))
+        return
+    if findings[0]["Severity"] == NOTE:
+        yield message.partition("; ")[0]
+    yield from labelled(findings)
 
 
 def _rows(nodes: Json, planned: bool) -> Iterator[tuple[str, str, str]]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import TYPE_CHECKING, Any
@@ -35,6 +36,7 @@ from pyswarm.node.role import ManagerRole
 from pyswarm.node.state import Membership, StateDir
 from pyswarm.node.volumes import VolumeServices
 from pyswarm.remote.cleanup import Cleanup
+from pyswarm.remote.facts import serve_facts
 from pyswarm.remote.serving import EngineCalls
 from worker.agent import Agent
 from worker.connections import Connections
@@ -158,6 +160,7 @@ class Member:
         calls = EngineCalls(engine, lambda: self._agent.tasks, lambda: self.networks, self._cleanup)
         kinds: dict[str, Serve] = {
             "engine_call": calls.serve,
+            "facts": partial(serve_facts, engine, lambda: self._agent.tasks),
             "port_connection": self._connect_port,
             "usage": UsageServer(self.meter).serve,
         }

@@ -95,8 +95,9 @@ async def test_explain_shows_repeated_task_failures(pyswarm: PyswarmCli, cluster
     await cluster.write(reject)
     trouble = "1 task rejected in the last 5s: image busybox cannot be pulled"
     advice = "to correct the image's name: pyswarm service update --image NAME web; if its registry needs a login: "
-    summary, _, _, willing, reason, *_ = (await pyswarm("service", "explain", "web")).stdout.splitlines()
-    assert summary == f"no task of web waits for a node; {trouble}"
+    summary, remedy, _, _, willing, reason, *_ = (await pyswarm("service", "explain", "web")).stdout.splitlines()
+    assert summary == f"ERROR: {trouble}; the new task has run for 1s"
+    assert remedy.startswith(f"    {advice}")
     assert willing.split(maxsplit=2)[2] == "can run another task"
     assert reason.strip().startswith(f"{trouble}: {advice}")
     found = json.loads((await pyswarm("service", "explain", "--format", "json", service.id)).stdout)

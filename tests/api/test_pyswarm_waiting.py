@@ -100,7 +100,7 @@ async def test_service_and_node_commands_show_a_port_error(pyswarm, cluster):
     created = await pyswarm("service", "create", "--name", "web", "--publish", "8080:80", "busybox")
     warning = f"node vm2: {error.message}"
     assert f"warning: {warning}" in created.lines
-    assert "converged" in created.lines[-1]
+    assert created.lines[-1].endswith("is up to date, but it needs attention")
     assert (await pyswarm("service", "ps", "web")).stderr == f"web: {warning}\n"
     assert warning in (await pyswarm("node", "ls")).stderr.splitlines()
     await pyswarm("service", "create", "-d", "--name", "other", "--publish", "8081:80", "busybox")

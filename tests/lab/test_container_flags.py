@@ -236,7 +236,7 @@ async def test_task_fails_and_is_stopped_if_it_never_becomes_healthy(engine, nod
     task = make_task(*SLEEP, health_check=health("CMD-SHELL", "echo no answer; exit 3"))
     status = await node.run(task)
     assert status.state is TaskState.FAILED
-    assert status.err == "unhealthy container: its health check ended with exit code 3: no answer"
+    assert status.err == "unhealthy container: its health check ended with exit code 3"
     assert inspect(engine, task)["State"]["Running"] is False
 
 

@@ -135,7 +135,8 @@ class FakeNode:
         return self.cluster.store if self.cluster is not None else None
 
     def streams(self) -> Streams:
-        return Streams(self.control().invite_node, "")
+        """Return streams that fail at once, because no node accepts invitations."""
+        return Streams(self.control().invite_node, "", open_seconds=0)
 
     def attachments(self) -> Attachments | None:
         if self.cluster is None:

@@ -21,6 +21,7 @@ PURE_MODULES = {
     "manager/attachments": "changes",
     "manager/control": "address_warnings dependencies explain filters kinds lookup networks nodes objects overlaps"
     " port_errors proxied_ports references remedies services",
+    "manager/control/findings": "*",
     "manager/control/validation": "*",
     "manager/dispatcher": "assignments change_log inbox info ingress_state network_entries network_log network_state"
     " nodes reports volumes",

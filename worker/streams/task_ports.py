@@ -6,14 +6,13 @@ import struct
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
 
 from core.errors import FailedPrecondition, NotFound, Unavailable
 from core.exchange import run_together
 from core.streams import MAX_DATA, Stream
 from proto.streams_pb2 import PortConnection, StreamFrame
 from worker.executor import Controller
-from worker.listeners import Listener, addresses_for, listeners
+from worker.listeners import addresses_for, listeners_of
 from worker.network.namespace import call_inside
 
 _LOOPBACK = "127.0.0.1"
@@ -72,7 +71,7 @@ def _connect(pid: int, port: int) -> socket.socket:
     """Connect to `port` in the network of the process `pid`."""
     if (sock := _try(pid, _LOOPBACK, port)) is not None:
         return sock
-    found = _listeners(pid)  # slow if the task has thousands of connections
+    found = listeners_of(pid) or []
     for address in addresses_for(port, found):
         if (sock := _try(pid, address, port)) is not None:
             return sock
@@ -88,13 +87,3 @@ def _try(pid: int, address: str, port: int) -> socket.socket | None:
         return call_inside(pid, partial(socket.create_connection, (address, port), _CONNECT_SECONDS))
     except OSError:
         return None
-
-
-def _listeners(pid: int) -> list[Listener]:
-    found: list[Listener] = []
-    for table in ("tcp", "tcp6"):
-        try:
-            found += listeners(Path(f"/proc/{pid}/net/{table}").read_text())
-        except FileNotFoundError:  # the kernel has no IPv6, or the process has ended
-            continue
-    return found

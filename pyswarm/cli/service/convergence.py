@@ -4,6 +4,7 @@ A service has converged when its update has ended and the desired number of task
 """
 
 import math
+import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -31,14 +32,22 @@ _SECOND = 1e9
 _WITHOUT_RESTART = ("none", "on-failure")
 """Restart policies that do not restart a task after exit code 0."""
 _IN_PROGRESS = ("updating", "rollback_started")
+_ROLLED_BACK = "update rolled back"
 PAUSED = {"paused": "service update paused", "rollback_paused": "service rollback paused"}
 
 
 @dataclass
 class Convergence:
-    """`reference` is the service's name or id, as the user typed it."""
+    """`reference` is the service's name or id, as the user typed it.
+
+    `before` is the service before the change, or None for a new service.
+    """
 
     reference: str
+    before: Json = None
+    _rollback_cause: str = field(default="", init=False)
+    _task_error: str = field(default="", init=False)
+    """The last error of a task with the spec of the change."""
     _converged_at: float | None = field(default=None, init=False)
     _failed: bool = field(default=False, init=False)
     _idle_polls: int = field(default=0, init=False)
@@ -53,7 +62,9 @@ class Convergence:
         update = service.get("UpdateStatus") or {}
         state, message = update.get("State", ""), update.get("Message", "")
         if state in PAUSED:
-            return Report(error=": ".join(filter(None, (PAUSED[state], message, _last_error(tasks)))))
+            return Report(error=_with_cause(f"{PAUSED[state]}: {message}", _last_error(tasks)))
+        if error := self._rolled_back(update, tasks):
+            return Report([Line("rollback", "rollback completed")], error=error)
         slots = _slots(service, tasks, nodes)
         desired = _desired_count(service, slots)
         running = sum(slot.running for slot in slots)
@@ -74,8 +85,19 @@ class Convergence:
             wait = f"Waiting {max(math.ceil(remaining), 1)} seconds to verify that tasks are stable..."
             return Report([*lines, Line(VERIFY, wait)])
         end = [Line(VERIFY, f"Service {self.reference} converged")]
-        end += [Line("rollback", message)] if state == "rollback_completed" else []
+        end += [Line("rollback", "rollback completed")] if state == "rollback_completed" else []
         return Report([*lines, *end], done=True)
+
+    def _rolled_back(self, update: Json, tasks: Sequence[Json]) -> str:
+        """Return why the managers have rolled back the change, once the rollback has ended; else an empty string."""
+        _, found, cause = update.get("Message", "").partition(_ROLLED_BACK)
+        earlier = (self.before or {}).get("UpdateStatus") or {}
+        if found and update.get("StartedAt") != earlier.get("StartedAt"):
+            self._rollback_cause = found + cause
+        elif not self._rollback_cause:
+            self._task_error = _last_error(tasks) or self._task_error
+        has_ended = self._rollback_cause and update.get("State") == "rollback_completed"
+        return _with_cause(self._rollback_cause, self._task_error) if has_ended else ""
 
     def _final_failure(self, slots: Sequence["_Slot"], desired: int) -> str:
         ended = [slot for slot in slots if slot.is_abandoned]
@@ -122,6 +144,11 @@ def _slots(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> list[
         _slot(short_id(key) if is_global else f"{number}/{desired}", by_slot[key], may_end)
         for number, key in enumerate(sorted(by_slot, key=natural_sort_key), 1)
     ]
+
+
+def _with_cause(message: str, cause: str) -> str:
+    """Append `cause` unless `message` names one. A leader of an earlier version names only the failed task."""
+    return f"{message}: {cause}" if cause and not re.search(r" task \S+[: ]", message) else message
 
 
 def _is_drained(node: Json) -> bool:

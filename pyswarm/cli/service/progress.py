@@ -11,13 +11,17 @@ import click
 
 from core.text import printable
 from pyswarm.cli.client import Client, Json, path_to
-from pyswarm.cli.output import print_text, print_warnings
+from pyswarm.cli.errors import unless_not_found
+from pyswarm.cli.findings import VOLUME, attention, findings_of, labelled
+from pyswarm.cli.output import print_text
 from pyswarm.cli.retry import INTERVAL, ask_again
-from pyswarm.cli.service.report import VERIFY, VOLUMES_NEED_ATTENTION, WARNING, Line, Report
-from pyswarm.cli.volume.notes import print_problems_of, problems_of
-from pyswarm.cli.volume.words import without_repeats
+from pyswarm.cli.service.report import VERIFY, WARNING, Line, Report
+from pyswarm.cli.service.verification import Verification
+from pyswarm.cli.volume.notes import print_problems_of
 
 _BAR = 50
+_PATIENCE = 300.0
+"""Seconds after which a command stops waiting for a service whose tasks keep failing."""
 _UP, _CLEAR_DOWN = "\x1b[{}A", "\x1b[J"
 
 
@@ -92,56 +96,73 @@ def follow_change(client: Client, service: Json, reference: str, detach: bool, q
     if detach:
         print_problems_of(client, [service])
     else:
-        wait_until_converged(client, reference, quiet)
+        _wait_until_converged(client, service, reference, quiet)
 
 
-def wait_until_converged(client: Client, reference: str, quiet: bool = False) -> None:
+def _wait_until_converged(client: Client, before: Json, reference: str, quiet: bool) -> None:
     """Wait until all tasks have the current spec and run stably. For a job, wait until it is done.
 
-    An interrupt stops the wait, not the update. Raises click.ClickException if the update is paused or the job fails.
+    `before` is the service before the change. An interrupt stops the wait, not the update. Raises click.ClickException
+    if the update is paused or rolled back, the job fails, or the managers find an error.
     """
     # These imports take a while, and commands that do not wait need neither.
     from pyswarm.cli.service.convergence import Convergence
     from pyswarm.cli.service.job import JobProgress
 
-    wait_until_done(
-        client, reference, lambda service: JobProgress() if "JobStatus" in service else Convergence(reference), quiet
-    )
+    def begin(service: Json) -> Wait:
+        return JobProgress() if "JobStatus" in service else Convergence(reference, before)
+
+    wait_until_done(client, reference, begin, quiet, verifies=True)
 
 
-def wait_until_done(client: Client, reference: str, begin: Callable[[Json], Wait], quiet: bool = False) -> None:
+def wait_until_done(
+    client: Client, reference: str, begin: Callable[[Json], Wait], quiet: bool = False, verifies: bool = False
+) -> None:
     """Show the progress of a service until its report is `done`. `begin` creates the object that makes the reports.
 
-    Raises click.ClickException for a report with an error, or if the daemon or the leader stays unavailable.
+    Unless `verifies` is set, only findings about volumes count. Raises click.ClickException for a report with an error,
+    or if the daemon or the leader stays unavailable.
     """
     display = display_for(quiet)
     wait: Wait | None = None
     hint = f"The change was accepted and continues in the cluster. Check it with `pyswarm service ps {reference}`."
+
+    def read() -> list[Json]:
+        found = ask_again(lambda: read_findings(client, reference), hint)
+        return [item for item in found if verifies or item["Kind"] == VOLUME]
+
+    verification = Verification(read, _PATIENCE)
     try:
         while True:
-            service, tasks, nodes, problems = ask_again(lambda: _read_state(client, reference), hint)
+            service, tasks, nodes = ask_again(lambda: _read_state(client, reference), hint)
             wait = wait or begin(service)
-            report = wait.report(service, tasks, nodes, time.monotonic())
+            now = time.monotonic()
+            report = verification.checked(wait.report(service, tasks, nodes, now), now)
             has_ended = report.done or bool(report.error)
-            lines = [line for line in report.lines if not (problems and report.done and line.label == VERIFY)]
-            lines += [Line(WARNING, problem) for problem in problems if not (has_ended or wait.converged)]
-            click.echo(display.text_of([*_warnings(service), *lines]), nl=False)
+            shown = () if has_ended else verification.shown(is_up=wait.converged)
+            click.echo(display.text_of([*_warnings(service), *report.lines, *shown]), nl=False)
             if has_ended:
-                return _conclude(reference, report, problems, quiet)
+                return _conclude(reference, report, verification, quiet)
             time.sleep(INTERVAL)
     except KeyboardInterrupt:
-        if not (quiet or (wait is not None and wait.converged)):
+        if not (quiet or (wait is not None and wait.converged and not verification.problems)):
             click.echo("Operation continuing in background.")
             click.echo(f"Use `pyswarm service ps {reference}` to check progress.")
 
 
-def _conclude(reference: str, report: Report, problems: Sequence[str], quiet: bool) -> None:
-    """Print the problems of the service's volumes, and raise click.ClickException for the report's error."""
-    print_warnings(problems)
+def read_findings(client: Client, service: str) -> list[Json]:
+    """Return the findings about a service; none if it was removed, or if the daemon has an earlier version."""
+    return findings_of(unless_not_found(client.get, path_to("/pyswarm/services", service) + "/findings") or {})
+
+
+def _conclude(reference: str, report: Report, verification: Verification, quiet: bool) -> None:
+    """Print the findings to standard error, and raise click.ClickException for the report's error."""
+    for line in labelled(verification.causes if report.error else verification.remarks):
+        print_text(line, err=True)
     if report.error:
         raise click.ClickException(report.error)
-    if problems and not quiet:
-        print_text(f"{VERIFY}: Service {reference} is up to date, {VOLUMES_NEED_ATTENTION}")
+    if verification.problems and not quiet:
+        print_text(f"{VERIFY}: Service {reference} is up to date, {attention(verification.problems)}")
 
 
 def _warnings(service: Json) -> list[Line]:
@@ -149,12 +170,11 @@ def _warnings(service: Json) -> list[Line]:
     return [Line(WARNING, service["Error"])] if service.get("Error") else []
 
 
-def _read_state(client: Client, reference: str) -> tuple[Json, Sequence[Json], Sequence[Json], Sequence[str]]:
-    """Return the service, its tasks with the current spec, the nodes, and the problems of its volumes."""
+def _read_state(client: Client, reference: str) -> tuple[Json, Sequence[Json], Sequence[Json]]:
+    """Return the service, its tasks with the current spec, and the nodes."""
     service = client.get(path_to("/services", reference), {"insertDefaults": False})
     filters = {"service": {service["ID"]: True}, "_up-to-date": {"true": True}}
-    tasks, nodes = client.get("/tasks", {"filters": filters}), client.get("/nodes")
-    return service, tasks, nodes, without_repeats(problems_of(client, service))
+    return service, client.get("/tasks", {"filters": filters}), client.get("/nodes")
 
 
 def display_for(quiet: bool) -> Display:

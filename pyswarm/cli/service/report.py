@@ -19,7 +19,6 @@ OVERALL, JOB = "overall progress", "job progress"
 VERIFY = "verify"
 WARNING = "warning"
 """The label of a line that is never cut, because it may end with the commands that help."""
-VOLUMES_NEED_ATTENTION = "but its volumes need attention"
 _ERROR_WIDTH = 75
 
 

@@ -1,24 +1,23 @@
 """`stack explain`, and the reasons why services of a stack do not run as specified."""
 
-import time
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from typing import TYPE_CHECKING
 
 import click
 
-from core.errors import PyswarmError
 from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command
+from pyswarm.cli.errors import unless_not_found
+from pyswarm.cli.findings import NOTE, VOLUME, attention, findings_of, indented, problems_in
 from pyswarm.cli.output import print_text
-from pyswarm.cli.service.logs import last_lines
-from pyswarm.cli.service.report import VOLUMES_NEED_ATTENTION
-from pyswarm.cli.stack.progress import ServiceProgress, report_of
 from pyswarm.cli.stack.reasons import reasons
-from pyswarm.cli.stack.wanted import filters_for, objects_of, services_of, stack_argument
-from pyswarm.cli.volume.words import without_repeats
+from pyswarm.cli.stack.wanted import services_of, stack_argument
 from pyswarm.cli.words import natural_sort_key
 
-_OUTPUT_LINES = 5
+if TYPE_CHECKING:
+    from pyswarm.cli.stack.progress import ServiceProgress
+
+_UNCHECKED = "no-health-check"
 
 
 @command("explain", "Show why services of the stack do not run as specified, and how to fix it.")
@@ -26,51 +25,50 @@ _OUTPUT_LINES = 5
 @click.pass_obj
 def explain(client: Client, stack: str) -> None:
     names = sorted((service["Spec"]["Name"] for service in services_of(client, stack)), key=natural_sort_key)
-    lines = list(troubles(client, stack, [ServiceProgress(name, is_rollback=True) for name in names]))
-    for line in lines or [f"all services of {stack} run as specified"]:
-        print_text(line)
+    notes, is_fine = [], True
+    for name in names:
+        explanation = _explanation(client, name)
+        if "Findings" not in explanation:  # the daemon has an earlier version
+            is_fine = False
+            print_text(f"{name}: {explanation['Message']}")
+        findings = findings_of(explanation)
+        notes += [(name, item) for item in findings if item["Severity"] == NOTE and item["Kind"] != "running"]
+        if lines := _lines(findings, explanation):
+            is_fine = False
+            print_text(f"{name}: " + "\n".join(lines))
+    if is_fine:
+        print_text(f"all services of {stack} run as specified")
+    else:
+        notes = [(name, item) for name, item in notes if item["Kind"] not in (_UNCHECKED, "not-inspected")]
+    for line in _notes(notes):
+        print_text(f"note: {line}", err=True)
 
 
-def troubles(
-    client: Client, stack: str, watched: Sequence[ServiceProgress], with_output: bool = False
-) -> Iterator[str]:
-    """Yield lines with the reason and the remedy for each service that does not run as specified.
-
-    `with_output` adds the last output of a failed task.
-    """
-    services, tasks, nodes = read_state(client, stack)
-    lines = report_of(watched, services, tasks, nodes, time.monotonic()).lines
-    for progress, line in zip(watched, lines, strict=True):
-        name = progress.name
-        if name not in services:
-            yield f"{name}: {line.text}"
-            continue
-        own = [task for task in tasks if task["ServiceID"] == services[name]["ID"]]
-        explanation = client.get(path_to("/pyswarm/services", services[name]["ID"]) + "/explain")
-        reason, *hints = reasons(
-            name, progress.error, explanation, {task["Status"].get("Err", "") for task in own}
-        ) or [""]
-        problems = explanation.get("Volumes") or ()
-        if reason or hints or problems or not progress.is_up:
-            state = f"its tasks run, {VOLUMES_NEED_ATTENTION}" if problems and progress.is_up else line.text
-            yield f"{name}: {reason or state}"
-            yield from (f"    {problem}" for problem in without_repeats(problems, shown=reason))
-            yield from hints
-            if with_output and progress.failed_task:
-                yield from (f"    | {text}" for text in _last_output(client, progress.failed_task))
+def _notes(notes: Sequence[tuple[str, Json]]) -> Iterator[str]:
+    """Yield lines for pairs of a service's name and a note. Services without a health check share a line."""
+    unchecked = [name for name, item in notes if item["Kind"] == _UNCHECKED]
+    yield from (f"{name}: {item['Message']}" for name, item in notes if item["Kind"] != _UNCHECKED)
+    if unchecked:
+        yield f"without a health check, pyswarm cannot tell whether these services work: {', '.join(unchecked)}"
 
 
-def _last_output(client: Client, task: Json) -> Iterator[str]:
-    """Yield the last lines that the task has written. Yield none if they cannot be read."""
-    with suppress(PyswarmError):
-        yield from last_lines(client, task, _OUTPUT_LINES)
+def troubles(client: Client, watched: "Sequence[ServiceProgress]") -> Iterator[str]:
+    """Yield the reasons and remedies for services that have not come up."""
+    for progress in watched:
+        explanation = unless_not_found(_explanation, client, progress.name) or {}
+        findings = findings_of(explanation)
+        lines = _lines(findings, explanation) if problems_in(findings) or not progress.error else []
+        if lines or not progress.is_up:
+            yield f"{progress.name}: " + "\n".join(lines or [progress.error or progress.text])
 
 
-def read_state(client: Client, stack: str) -> tuple[dict[str, Json], Sequence[Json], Sequence[Json]]:
-    """Return the stack's services by name, its up-to-date tasks, and all nodes.
+def _lines(findings: Sequence[Json], explanation: Json) -> list[str]:
+    """Return the lines for all findings but the notes."""
+    shown = [item for item in findings if item["Severity"] != NOTE]
+    if shown and all(item["Kind"] == VOLUME for item in shown) and any(item["Kind"] == "running" for item in findings):
+        return [f"its tasks run, {attention(shown)}", *indented(item["Message"] for item in shown)]
+    return reasons(shown, explanation)
 
-    A task is up to date if it uses the current spec of its service.
-    """
-    services = {service["Spec"]["Name"]: service for service in objects_of(client, "services", stack)}
-    tasks = client.get("/tasks", {"filters": {**filters_for(stack), "_up-to-date": {"true": True}}})
-    return services, tasks, client.get("/nodes")
+
+def _explanation(client: Client, name: str) -> Json:
+    return client.get(path_to("/pyswarm/services", name) + "/explain")

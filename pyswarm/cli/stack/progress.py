@@ -7,13 +7,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from pyswarm.cli.client import Json
+from pyswarm.cli.findings import attention
 from pyswarm.cli.service.convergence import Convergence
 from pyswarm.cli.service.job import JobProgress
-from pyswarm.cli.service.report import MAX_IDLE_POLLS, VOLUMES_NEED_ATTENTION, WARNING, Line, Report
-from pyswarm.cli.volume.words import without_repeats
-from pyswarm.cli.words import seconds_of
+from pyswarm.cli.service.report import MAX_IDLE_POLLS, Line, Report
+from pyswarm.cli.service.verification import Verification
 
-_ROLLBACK = "rollback_started"
 _ROLLED_BACK = "rollback_completed"
 
 
@@ -29,13 +28,11 @@ class ServiceProgress:
     is_rollback: bool = False
     done: bool = field(default=False, init=False)
     error: str = field(default="", init=False)
-    failed_task: Json | None = field(default=None, init=False)
-    """The newest task that has failed."""
-    volume_problems: Sequence[str] = field(default=(), init=False)
-    """The caller sets them before each poll."""
+    text: str = field(default="", init=False)
+    """The text of the last line."""
+    verification: Verification = field(default_factory=lambda: Verification(list), init=False)
+    """The caller replaces it with one that reads the service's findings."""
     _wait: Convergence | JobProgress | None = field(default=None, init=False)
-    _cause: str = field(default="", init=False)
-    """Why the service is being rolled back."""
     _blocked_polls: int = field(default=0, init=False)
     """The number of successive polls with an obstacle. The service fails only at MAX_IDLE_POLLS, because an obstacle
     may go away."""
@@ -48,22 +45,21 @@ class ServiceProgress:
     def line(self, service: Json, tasks: Sequence[Json], nodes: Sequence[Json], now: float) -> Line:
         """Update the progress, and return the line to show. `now` is in seconds of a monotonic clock."""
         if self._wait is None:
-            self._wait = JobProgress() if "JobStatus" in service else Convergence(self.name)
-        failed = [task for task in tasks if task["Status"]["State"] in ("failed", "rejected")]
-        self.failed_task = max(failed, key=lambda task: seconds_of(task["CreatedAt"]), default=self.failed_task)
-        report = self._wait.report(service, tasks, nodes, now)
+            self._wait = JobProgress() if "JobStatus" in service else Convergence(self.name, self.before)
+        report = self.verification.checked(self._wait.report(service, tasks, nodes, now), now)
         obstacle = service.get("Blocked", "") or (self._new_error(service) if report.done else "")
         self._blocked_polls = self._blocked_polls + 1 if obstacle else 0
         is_final = self._blocked_polls >= MAX_IDLE_POLLS
         self.error = report.error or self._rolled_back(service) or (obstacle if is_final else "")
         self.done = report.done and not self.error and not obstacle
-        return Line(self.name, self._text(report, obstacle, _waits_for_health_check(service, tasks)))
+        self.text = self._text(report, obstacle, _waits_for_health_check(service, tasks))
+        return Line(self.name, self.text)
 
     def _text(self, report: Report, obstacle: str, waits_for_health_check: bool) -> str:
         if self.error:
             return "failed"
-        if self.done and self.volume_problems:
-            return f"up to date, {VOLUMES_NEED_ATTENTION}"
+        if self.done and self.verification.problems:
+            return f"up to date, {attention(self.verification.problems)}"
         if self.done:
             return "complete" if isinstance(self._wait, JobProgress) else "converged"
         if obstacle:
@@ -78,17 +74,11 @@ class ServiceProgress:
         return "" if error == (self.before or {}).get("Error") else error
 
     def _rolled_back(self, service: Json) -> str:
-        """Return why the managers have rolled back the update; empty if they have not."""
+        """Return an error if the update was rolled back, for example by another user; else an empty string."""
         status = service.get("UpdateStatus") or {}
         known = ((self.before or {}).get("UpdateStatus") or {}).get("StartedAt")
-        if self.is_rollback or status.get("StartedAt") == known:
-            return ""
-        if status.get("State") == _ROLLBACK:
-            self._cause = status.get("Message", "")
-        if status.get("State") != _ROLLED_BACK:
-            return ""
-        task_error = self.failed_task["Status"].get("Err", "") if self.failed_task else ""
-        return ": ".join(filter(None, (self._cause or "the update was rolled back", task_error)))
+        is_new = status.get("State") == _ROLLED_BACK and status.get("StartedAt") != known
+        return "the update was rolled back" if is_new and not self.is_rollback else ""
 
 
 def _waits_for_health_check(service: Json, tasks: Sequence[Json]) -> bool:
@@ -123,7 +113,10 @@ def report_of(
     return Report(lines, done=all(progress.done for progress in services), error="\n".join(errors))
 
 
-def waiting_for_volumes(services: Sequence[ServiceProgress]) -> list[Line]:
-    """Return lines with the volume problems of the services whose tasks do not all run."""
-    problems = (problem for progress in services if not progress.is_up for problem in progress.volume_problems)
-    return [Line(WARNING, problem) for problem in without_repeats(problems)]
+def warnings_of(services: Sequence[ServiceProgress]) -> list[Line]:
+    """Return lines with the problems for which the services wait. Services that share a volume share its lines."""
+    lines: list[Line] = []
+    for progress in services:
+        own = progress.verification.shown(progress.is_up, prefix=f"{progress.name}: ")
+        lines += [line for line in own if line not in lines or line.text.startswith(" ")]
+    return lines

@@ -1,46 +1,38 @@
 """Explains why a service does not run as specified, and how to repair it. The module does no I/O."""
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Sequence
 
 from pyswarm.cli.client import Json
+from pyswarm.cli.findings import indented, lines_of
 
 _MAX_HINTS = 5
 _MAX_HOSTS = 3
-_NOT_RESTARTED = "will not be restarted"
 
 
-def reasons(name: str, error: str, explanation: Json, task_errors: Collection[str]) -> list[str]:
-    """Return one line with the reason, then lines with remedies. Return an empty list if nothing is wrong.
+def reasons(findings: Sequence[Json], explanation: Json) -> list[str]:
+    """Return the first finding's message, and then indented lines with all else about the findings.
 
-    `error` is the reason for a permanent failure of the service, or empty. `explanation` is the API's answer to
-    `explain`. `task_errors` are the errors of the service's tasks. The remedies do not repeat these errors.
+    `explanation` is the API's response to `explain`. Return an empty list if there are no findings.
     """
-    message = explanation["Message"].removeprefix(f"no task of {name} waits for a node").removeprefix("; ")
-    has_remedy = _NOT_RESTARTED in error and _NOT_RESTARTED in message
-    if error and error not in message and not has_remedy:
-        message = error
-    hints = _hints(explanation, task_errors)
-    lines = [f"    {_hosts(hosts)}: {text}" for text, hosts in hints.items()]
-    if len(lines) > _MAX_HINTS:
-        lines[_MAX_HINTS:] = [f"    {len(lines) - _MAX_HINTS} more: pyswarm service explain {name}"]
-    return [message, *lines] if message or lines else []
+    lines: list[str] = []
+    for finding in findings:
+        own = lines_of(finding)
+        if finding["Kind"] == "placement":
+            own += indented(objections(explanation))
+        lines += indented(own) if lines else own
+    return lines
 
 
-def _hints(explanation: Json, task_errors: Collection[str]) -> Mapping[str, list[str]]:
-    """Return the remedies, each with the names of the nodes that it is for."""
+def objections(explanation: Json) -> list[str]:
+    """Return why nodes cannot run a task, each reason with its nodes. Nodes with the fewest objections come first."""
     found: dict[str, list[str]] = {}
-    for node in explanation["Nodes"]:
-        for text in _texts(node, explanation["Waiting"], task_errors):
-            found.setdefault(text, []).append(node["Hostname"])
-    return found
-
-
-def _texts(node: Json, is_waiting: int, task_errors: Collection[str]) -> Iterator[str]:
-    if is_waiting:
-        yield from (reason for item in node["Objections"] for reason in item["Reasons"])
-    if failures := node.get("Failures"):
-        remedies = (failures.partition(f"{error}: ")[2] for error in task_errors if error)
-        yield next(filter(None, remedies), failures)
+    for node in sorted(explanation.get("Nodes", ()), key=lambda node: len(node["Objections"])):
+        for reason in (reason for item in node["Objections"] for reason in item["Reasons"]):
+            found.setdefault(reason, []).append(node["Hostname"])
+    lines = [f"{_hosts(hosts)}: {text}" for text, hosts in found.items()]
+    if len(lines) > _MAX_HINTS:
+        lines[_MAX_HINTS:] = [f"{len(lines) - _MAX_HINTS} more: pyswarm service explain {explanation['ServiceName']}"]
+    return lines
 
 
 def _hosts(names: Collection[str]) -> str:

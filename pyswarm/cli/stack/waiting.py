@@ -2,20 +2,23 @@
 
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
 from core.clock import SECOND
 from core.units import format_duration
-from pyswarm.cli.client import Client
+from pyswarm.cli.client import Client, Json
+from pyswarm.cli.findings import VOLUME, attention, labelled
 from pyswarm.cli.options import POSITIVE_DURATION
-from pyswarm.cli.output import print_text, print_warnings
+from pyswarm.cli.output import print_text
 from pyswarm.cli.retry import INTERVAL, ask_again
 from pyswarm.cli.service.flags import quiet_progress_option
-from pyswarm.cli.service.progress import display_for
-from pyswarm.cli.service.report import VOLUMES_NEED_ATTENTION, Report
-from pyswarm.cli.volume.notes import problems_of
+from pyswarm.cli.service.progress import display_for, read_findings
+from pyswarm.cli.service.report import Report
+from pyswarm.cli.service.verification import Verification
+from pyswarm.cli.stack.wanted import filters_for, objects_of
 
 if TYPE_CHECKING:
     from pyswarm.cli.stack.progress import ServiceProgress
@@ -46,37 +49,55 @@ def wait_for_services(
     there is no limit. If `timeout` is None, the limit is DEFAULT_TIMEOUT.
     """
     # These imports take a while, and commands that do not wait need none of them.
-    from pyswarm.cli.stack.explain import read_state, troubles
-    from pyswarm.cli.stack.progress import report_of, waiting_for_volumes
+    from pyswarm.cli.stack.explain import troubles
+    from pyswarm.cli.stack.progress import report_of, warnings_of
 
     limit = DEFAULT_TIMEOUT if timeout is None else timeout
     display, begin = display_for(quiet), time.monotonic()
     hint = f"The change was accepted and continues in the cluster. Check it with `pyswarm stack ps {stack}`."
 
+    for service in services:
+        service.verification = Verification(partial(read_findings, client, service.name))
+
     def poll() -> Report:
-        found, tasks, nodes = read_state(client, stack)
-        for service in services:
-            service.volume_problems = problems_of(client, found[service.name]) if service.name in found else ()
-        return report_of(services, found, tasks, nodes, time.monotonic())
+        return report_of(services, *_read_state(client, stack), time.monotonic())
 
     try:
         while True:
             report = ask_again(poll, hint)
-            click.echo(display.text_of([*report.lines, *waiting_for_volumes(services)]), nl=False)
+            click.echo(display.text_of([*report.lines, *warnings_of(services)]), nl=False)
             if report.done:
-                problems = [problem for service in services for problem in service.volume_problems]
-                print_warnings(problems)
-                if problems and not quiet:
-                    print_text(f"Stack {stack} is up to date, {VOLUMES_NEED_ATTENTION}")
+                _conclude(stack, services, quiet)
                 return True
             is_late = limit and time.monotonic() - begin > limit / SECOND
             if report.error or is_late:
                 period = "" if report.error else f" within {format_duration(limit)}"
                 unfinished = [service for service in services if not service.done]
-                lines = troubles(client, stack, unfinished, with_output=True)
+                lines = troubles(client, unfinished)
                 raise click.ClickException("\n".join([f"{stack} did not come up{period}:", *lines]))
             time.sleep(INTERVAL)
     except KeyboardInterrupt:
         click.echo("Operation continuing in background.")
         click.echo(f"Use `pyswarm stack ps {stack}` to check progress.")
         return False
+
+
+def _conclude(stack: str, services: "Sequence[ServiceProgress]", quiet: bool) -> None:
+    """Print the findings about services that have come up to standard error."""
+    remarks = {
+        message: {**item, "Message": message}
+        for service in services
+        for item in service.verification.remarks
+        for message in [item["Message"] if item["Kind"] == VOLUME else f"{service.name}: {item['Message']}"]
+    }
+    for line in labelled(remarks.values()):
+        print_text(line, err=True)
+    if not quiet and (problems := [item for service in services for item in service.verification.problems]):
+        print_text(f"Stack {stack} is up to date, {attention(problems)}")
+
+
+def _read_state(client: Client, stack: str) -> tuple[dict[str, Json], Sequence[Json], Sequence[Json]]:
+    """Return the stack's services by name, its tasks that have their service's current spec, and all nodes."""
+    services = {service["Spec"]["Name"]: service for service in objects_of(client, "services", stack)}
+    tasks = client.get("/tasks", {"filters": {**filters_for(stack), "_up-to-date": {"true": True}}})
+    return services, tasks, client.get("/nodes")

@@ -88,7 +88,7 @@ function troubles({ items, more }) {
   );
 }
 
-function trouble({ key, title, text, spans, at, reasons, logs }) {
+function trouble({ key, title, text, spans, at, reasons, details, logs }) {
   const since = at ? time(at) : null;
   // On the page of the object itself, the title is left out.
   return h(
@@ -101,6 +101,7 @@ function trouble({ key, title, text, spans, at, reasons, logs }) {
       { class: "reasons" },
       h("p", {}, title ? cell({ text, spans }) : [cell({ text, spans, tone: "bad" }), " ", since]),
       reasons.length > 0 && h("ul", {}, reasons.map((reason) => h("li", {}, cell(reason)))),
+      details ? h("pre", {}, details) : null,
     ),
   );
 }

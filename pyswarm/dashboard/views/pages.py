@@ -14,7 +14,7 @@ from pyswarm.dashboard.views.services import pinned_image
 from pyswarm.dashboard.views.stacks import stack_page, stack_reads, stacks_page
 from pyswarm.dashboard.views.task import task_page, task_reads
 from pyswarm.dashboard.views.tasks import counts_of, node_name
-from pyswarm.dashboard.views.trouble import explanation_of, services_in_trouble
+from pyswarm.dashboard.views.trouble import trouble_reads
 from pyswarm.dashboard.views.volumes import volume_page, volumes_page
 
 _LISTS: Mapping[str, Callable[[Context], Json]] = {
@@ -34,8 +34,6 @@ _OBJECTS: Mapping[str, Callable[[Context], Json]] = {
 }
 """The pages of single objects. The second part of their path is the object's name or ID."""
 _READS = {"service": service_reads, "task": task_reads, "stack": stack_reads}
-_EXPLAINED = 10
-"""The maximum number of services whose trouble a page explains. Each explanation costs the manager some work."""
 
 _USAGE = ("cpu", "memory")
 _USAGE_SECONDS = 2
@@ -56,8 +54,7 @@ def read_page(address: str) -> Page:
 def reads_for(page: Page, cluster: Cluster, now: float) -> list[str]:
     """Return the paths of API calls whose answers the page needs, besides the state that all pages share."""
     own = _READS.get(page.path[0]) if page.path else home_reads
-    troubled = [] if page.path[:1] in (("task",), ("nodes",)) else services_in_trouble(cluster, now)
-    return [*(own(cluster, page) if own else []), *map(explanation_of, troubled[:_EXPLAINED])]
+    return [*(own(cluster, page) if own else []), *trouble_reads(cluster, page, now)]
 
 
 def image_to_look_up(page: Page, cluster: Cluster) -> str:

@@ -3,8 +3,10 @@
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
+from core.labels import STACK
 from core.volumes import Policy
-from pyswarm.cli.stack.reasons import reasons
+from pyswarm.cli.findings import WARNING, findings_of, problems_in
+from pyswarm.cli.stack.reasons import objections
 from pyswarm.cli.words import natural_sort_key, seconds_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.parts import Page, Tone, cell, link
@@ -27,6 +29,10 @@ _RECENT_SECONDS = 300.0
 """Tasks that failed longer ago do not count."""
 _STABLE_SECONDS = 60.0
 """If tasks have failed repeatedly, their successors must run for this time before the trouble counts as over."""
+_EXPLAINED = 10
+"""The maximum number of services whose trouble a page explains. Each explanation costs the manager some work."""
+_CHECKED = 20
+"""The maximum number of other services whose findings a page reads. Each costs a request to a node."""
 _PAUSED = {"paused": "the update is paused", "rollback_paused": "the rollback is paused"}
 
 
@@ -41,7 +47,9 @@ class Trouble:
     since: float = 0.0
     """In seconds since 1970; 0 if it is unknown."""
     reasons: Sequence[str] = ()
-    """Why some nodes cannot run the tasks. Most reasons end with a command that helps."""
+    """Remedies and further problems. Most end with a command that helps."""
+    details: Sequence[str] = ()
+    """Lines with the output of a task or of its health check."""
     service_id: str = ""
 
     def show(self, page: Page) -> Json:
@@ -53,6 +61,7 @@ class Trouble:
             **with_commands(self.text),
             "at": self.since,
             "reasons": [split_reason(reason) for reason in self.reasons],
+            "details": "\n".join(self.details),
             "logs": link("service", self.name, "logs") if is_named and self.service_id else "",
         }
 
@@ -62,13 +71,20 @@ def explanation_of(service_id: str) -> str:
     return f"/pyswarm/services/{service_id}/explain"
 
 
-def services_in_trouble(cluster: Cluster, now: float) -> list[str]:
-    """Return the IDs of services whose tasks fail or do not run, sorted by the services' names.
-
-    A service whose tasks are only starting is left out.
-    """
-    found = [service for service in cluster.services.values() if _trouble_since(cluster, service, now) is not None]
-    return [service["ID"] for service in sorted(found, key=lambda item: natural_sort_key(item["Spec"]["Name"]))]
+def trouble_reads(cluster: Cluster, page: Page, now: float) -> list[str]:
+    """Return the paths of the API's calls that tell what is wrong with the services on the page."""
+    services = sorted(cluster.services.values(), key=lambda item: natural_sort_key(item["Spec"]["Name"]))
+    kind, name = (*page.path, "", "")[:2]
+    if kind == "service":
+        services = [item for item in services if name in (item["ID"], item["Spec"]["Name"])]
+    elif kind == "stack":
+        services = [item for item in services if (item["Spec"].get("Labels") or {}).get(STACK) == name]
+    elif kind:
+        return []
+    suspects = dict.fromkeys(item["ID"] for item in services if _is_suspect(cluster, item, now))
+    services.sort(key=lambda item: not _may_hide_trouble(cluster, item))
+    others = [item["ID"] for item in services if item["ID"] not in suspects]
+    return [*map(explanation_of, list(suspects)[:_EXPLAINED]), *map(_findings_of, others[:_CHECKED])]
 
 
 def troubles(cluster: Cluster, now: float) -> list[Trouble]:
@@ -115,32 +131,66 @@ def _of_nodes(cluster: Cluster) -> Iterator[Trouble]:
 
 def _of_services(cluster: Cluster, now: float) -> Iterator[Trouble]:
     for service in sorted(cluster.services.values(), key=lambda item: natural_sort_key(item["Spec"]["Name"])):
-        name, service_id = service["Spec"]["Name"], service["ID"]
-        place = (f"service {service_id}", name, link("service", name))
-        update = service.get("UpdateStatus") or {}
-        since, problems = _trouble_since(cluster, service, now), volume_problems(cluster, service)
-        if paused := _PAUSED.get(update.get("State", "")):
-            text = ": ".join(filter(None, (paused, update.get("Message", ""))))
-            yield Trouble(*place, text, since=since or 0, service_id=service_id)
-        elif error := service.get("Blocked") or service.get("Error"):
-            yield Trouble(*place, error, since=since or 0, service_id=service_id)
-        elif since is not None:
-            counts = counts_of(cluster, service)
-            lines = _explained(cluster, service) or [f"{counts.running} of {counts.desired} tasks run"]
-            text, *more = without_repeats(cluster, service, [*lines, *problems])
-            yield Trouble(*place, text, since=since, reasons=more, service_id=service_id)
-        elif own := problems and without_repeats(cluster, service, problems):
-            yield Trouble(*place, own[0], reasons=own[1:], service_id=service_id)
+        name, since = service["Spec"]["Name"], _trouble_since(cluster, service, now)
+        paths = (explanation_of(service["ID"]), _findings_of(service["ID"]))
+        response = cluster.answers.get(paths[0] if _is_suspect(cluster, service, now) else paths[1])
+        problems = problems_in(findings_of(response)) if response else []
+        if response is None or "Findings" not in response:
+            lines = _unexplained(cluster, service, since)
+        else:
+            lines = [line for item in problems for line in _lines(item, response)]
+        if lines := without_repeats(cluster, service, [*lines, *volume_problems(cluster, service)]):
+            yield Trouble(
+                f"service {service['ID']}",
+                name,
+                link("service", name),
+                lines[0],
+                tone="busy" if problems and problems[0]["Severity"] == WARNING else "bad",
+                since=since or 0,
+                reasons=lines[1:],
+                details=[line for item in problems for line in item.get("Details", ())],
+                service_id=service["ID"],
+            )
 
 
-def _explained(cluster: Cluster, service: Json) -> list[str]:
-    explanation = cluster.answers.get(explanation_of(service["ID"]))
-    if explanation is None:
+def _lines(finding: Json, explanation: Json) -> list[str]:
+    of_nodes = objections(explanation) if finding["Kind"] == "placement" else []
+    return [finding["Message"], *filter(None, [finding.get("Remedy")]), *of_nodes]
+
+
+def _unexplained(cluster: Cluster, service: Json, since: float | None) -> list[str]:
+    """Return what is wrong with a service whose findings were not read."""
+    update, counts = service.get("UpdateStatus") or {}, counts_of(cluster, service)
+    if paused := _PAUSED.get(update.get("State", "")):
+        return [": ".join(filter(None, (paused, update.get("Message", ""))))]
+    if error := service.get("Blocked") or service.get("Error"):
+        return [error]
+    if since is None:
         return []
-    errors = {task["Status"].get("Err", "") for task in cluster.tasks_of.get(service["ID"], {}).values()}
-    # Nodes with the fewest objections come first.
-    nodes = sorted(explanation["Nodes"], key=lambda node: len(node["Objections"]))
-    return [line.strip() for line in reasons(service["Spec"]["Name"], "", {**explanation, "Nodes": nodes}, errors)]
+    is_short = counts.running < counts.desired
+    return [f"{counts.running} of {counts.desired} tasks run" if is_short else "its tasks keep failing"]
+
+
+def _is_suspect(cluster: Cluster, service: Json, now: float) -> bool:
+    """Return whether the state that all pages share shows a problem of the service."""
+    is_paused = (service.get("UpdateStatus") or {}).get("State") in _PAUSED
+    has_error = bool(service.get("Blocked") or service.get("Error"))
+    return is_paused or has_error or _trouble_since(cluster, service, now) is not None
+
+
+def _may_hide_trouble(cluster: Cluster, service: Json) -> bool:
+    """Return whether the service should be checked before others, although no task is missing."""
+    tasks = cluster.tasks_of.get(service["ID"], {}).values()
+    return (
+        bool((service.get("Endpoint") or {}).get("Ports"))
+        or (service.get("UpdateStatus") or {}).get("State") == "rollback_completed"
+        or not tasks
+        or any(task["Status"]["State"] in (*FAILED, "complete") for task in tasks)
+    )
+
+
+def _findings_of(service_id: str) -> str:
+    return f"/pyswarm/services/{service_id}/findings"
 
 
 def _trouble_since(cluster: Cluster, service: Json, now: float) -> float | None:

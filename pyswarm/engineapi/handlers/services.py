@@ -1,4 +1,4 @@
-"""Services: Docker's calls, and pyswarm's own calls to explain, dry-run and rebalance services."""
+"""Services: Docker's calls, and pyswarm's own calls to check, dry-run and rebalance services."""
 
 from dataclasses import replace
 from functools import lru_cache
@@ -124,10 +124,6 @@ async def rebalance(request: web.Request) -> web.Response:
     service = await ask(cluster.rebalance_service(request.match_info["ref"], max_unavailable, order))
     assert service.rebalance is not None, "a successful call sets `rebalance`"
     return answer(show_rebalance(service.rebalance))
-
-
-async def explain(request: web.Request) -> web.Response:
-    return answer(show_explanation(await ask(control(request).explain_service(request.match_info["ref"]))))
 
 
 async def check(request: web.Request) -> web.Response:

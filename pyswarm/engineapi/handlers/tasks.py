@@ -9,7 +9,6 @@ from pyswarm.engineapi.answer import answer, answer_list, as_json, merge
 from pyswarm.engineapi.errors import ask
 from pyswarm.engineapi.listed_nodes import remember_nodes
 from pyswarm.engineapi.request import JSON_CACHE, control, filters
-from pyswarm.engineapi.wire.explanation import show_explanation
 from pyswarm.engineapi.wire.task import show_spec, show_without_spec
 
 
@@ -23,11 +22,6 @@ async def list_tasks(request: web.Request) -> web.StreamResponse:
 async def inspect(request: web.Request) -> web.Response:
     task = await ask(control(request).get_object(Task, request.match_info["ref"]))
     return answer((await _shower(request, [task]))(task))
-
-
-async def explain(request: web.Request) -> web.Response:
-    """Return why the task runs on its node, or why it waits."""
-    return answer(show_explanation(await ask(control(request).explain_task(request.match_info["ref"]))))
 
 
 async def _shower(request: web.Request, tasks: Iterable[Task]) -> Callable[[Task], bytes]:

@@ -1,6 +1,9 @@
-"""Explanations of the scheduler's decisions. Docker's API does not have them."""
+"""Explanations of the scheduler's decisions, and findings about services. Docker's API does not have them."""
+
+from collections.abc import Iterable
 
 from core.model import Explanation, NodeVerdict
+from manager.control.findings import Finding
 from pyswarm.engineapi.wire.json_types import Json, omit_zero
 
 
@@ -16,6 +19,24 @@ def show_explanation(explanation: Explanation) -> Json:
         "Message": explanation.message,
         "Nodes": [_show_verdict(verdict) for verdict in explanation.nodes],
         **omit_zero(Volumes=list(explanation.volumes)),
+    }
+
+
+def show_findings(findings: Iterable[Finding]) -> Json:
+    return {"Findings": [_show_finding(finding) for finding in findings]}
+
+
+def _show_finding(finding: Finding) -> Json:
+    return {
+        "Kind": finding.kind.value,
+        "Severity": finding.severity.name.lower(),
+        "Message": finding.message,
+        **omit_zero(
+            Remedy=finding.remedy,
+            TaskID=finding.task.id if finding.task is not None else "",
+            Undecided=finding.is_undecided,
+            Details=list(finding.details),
+        ),
     }
 
 

@@ -72,7 +72,7 @@ BOTH = [task("web", 1), task("web", 2)]
     ("fields", "tasks", "text"),
     [
         ({}, [task("web", 1), PENDING], "1 of 2 tasks run"),
-        ({}, [*BOTH, failed("web", 1), failed("web", 2)], "2 of 2 tasks run"),
+        ({}, [*BOTH, failed("web", 1), failed("web", 2)], "its tasks keep failing"),
         ({}, [task("web", 1), failed("web", 2, "2026-12-20T03:00:00Z")], "1 of 2 tasks run"),
         ({"Error": "port 80 is in use"}, BOTH, "port 80 is in use"),
         (PAUSED, BOTH, "the update is paused: update paused due to failure"),

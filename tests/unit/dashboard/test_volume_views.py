@@ -86,7 +86,7 @@ def test_task_on_a_node_that_is_down_does_not_count_as_running():
 def test_running_service_with_other_driver_options_needs_attention(address: str, name: str):
     found = shop()
     assert troubles(view(found, address)) == {}
-    (path,) = reads_for(read_page(address), found, NOW)
+    (path,) = (path for path in reads_for(read_page(address), found, NOW) if path.endswith("/volumes"))
     found.answers[path] = {"Problems": ["volume data has other driver_opts"]}
     assert troubles(view(found, address))[name]["text"] == "volume data has other driver_opts"
 

@@ -183,7 +183,9 @@ def test_health_and_error_of_an_inspected_container():
     }
     assert health_of_state(unhealthy) is Health.UNHEALTHY
     assert health_of_state(unhealthy, {"Retries": 4}) is Health.STARTING
-    assert why_unhealthy(unhealthy) == "unhealthy container: its health check ended with exit code 2: no answer"
+    assert why_unhealthy(unhealthy) == "unhealthy container: its health check ended with exit code 2"
+    slow = {"Health": {"Log": [{"ExitCode": -1, "Output": "Health check exceeded timeout (1s): password"}]}}
+    assert why_unhealthy(slow) == "unhealthy container: its health check timed out"
     assert why_unhealthy({"Health": {"Log": []}}) == "unhealthy container"
 
 

@@ -10,7 +10,8 @@ from core.model import HealthCheck
 from worker.executor import TaskError
 
 _START_INTERVAL_API = (1, 44)
-_LONGEST_OUTPUT = 200
+_TIMED_OUT = "Health check exceeded timeout"
+"""The beginning of the output that the engine records for a check that it has stopped."""
 _DEFAULT_RETRIES = 3
 
 
@@ -82,10 +83,14 @@ def health_named(name: str) -> Health:
 
 
 def why_unhealthy(state: Mapping[str, Any]) -> str:
-    """Return an error message with the exit code and output of the last check."""
+    """Return an error message with the result of the last check.
+
+    The check's output is left out, because it can contain secrets, and the managers store this message.
+    """
     log = (state.get("Health") or {}).get("Log") or []
     if not log:
         return "unhealthy container"
-    output = " ".join(log[-1]["Output"].split())[:_LONGEST_OUTPUT]
-    reason = f"unhealthy container: its health check ended with exit code {log[-1]['ExitCode']}"
-    return f"{reason}: {output}" if output else reason
+    if log[-1]["ExitCode"] < 0:
+        result = "timed out" if log[-1]["Output"].startswith(_TIMED_OUT) else "could not be started"
+        return f"unhealthy container: its health check {result}"
+    return f"unhealthy container: its health check ended with exit code {log[-1]['ExitCode']}"

@@ -284,7 +284,8 @@ def test_UPD_07_rollback_restores_the_previous_spec(cluster: SmallCluster) -> No
         f"update rolled back due to failure or early termination of task {failed.id}",
     )
     run(cluster, service, lambda task: False)
-    assert status(cluster, service) == (UpdateState.ROLLBACK_COMPLETED, "rollback completed")
+    cause = f"update rolled back due to failure or early termination of task {failed.id}"
+    assert status(cluster, service) == (UpdateState.ROLLBACK_COMPLETED, f"rollback completed: {cause}")
     now = cluster.service(service.id)
     assert (now.spec, now.changed_by) == (former, "the cluster")
     assert now.previous_spec is None

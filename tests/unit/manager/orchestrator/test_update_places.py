@@ -313,7 +313,10 @@ def test_update_rolls_back_if_a_task_finds_no_node_in_time(cluster: SmallCluster
     assert status(cluster, service)[0] is UpdateState.ROLLBACK_STARTED
     cluster.run_agents()
     cluster.wait(5)
-    assert status(cluster, service) == (UpdateState.ROLLBACK_COMPLETED, "rollback completed")
+    state, message = status(cluster, service)
+    assert state is UpdateState.ROLLBACK_COMPLETED
+    assert message.startswith("rollback completed: update rolled back because task ")
+    assert "has found no node for 10m0s: no suitable node" in message
     assert len(cluster.running(service.id)) == 2
 
 

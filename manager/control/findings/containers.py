@@ -1,0 +1,122 @@
+"""Completes findings with what a node reports about a task's container: its health check and its sockets."""
+
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from ipaddress import ip_address
+
+from core.clock import SECOND
+from core.model import PortConfig, Protocol, Task, TaskState
+from core.words import agreeing, shortened
+from manager.control.findings.finding import Finding, Kind, Severity
+from proto.streams_pb2 import ContainerFacts, ListeningSocket
+
+MAX_LINES = 5
+"""The number of lines of output that a finding shows."""
+_MAX_LINE = 300
+"""In bytes."""
+_START_TIME = 30
+"""Seconds in which a program without a health check may still open its ports."""
+_CHECK_THE_CHECK = "correct the health check or the program; if the program starts slowly, set --health-start-period"
+
+
+def quoted(title: str, text: str) -> tuple[str, ...]:
+    """Return `title` and the last lines of `text`, marked as output. Return nothing for an empty text."""
+    lines = [f"| {shortened(line.rstrip(), _MAX_LINE)}" for line in text.splitlines() if line.strip()]
+    return (f"{title}:", *lines[-MAX_LINES:]) if lines else ()
+
+
+def with_facts(finding: Finding, facts: ContainerFacts) -> list[Finding]:
+    """Return the findings that replace `finding`, given the facts about the container of its task."""
+    task = finding.task
+    assert task is not None, "facts are requested only for findings with a task"
+    if finding.kind is Kind.RUNNING:
+        return [finding, *_not_listening(task, facts), *_health_of_running(task, facts)]
+    if finding.kind is Kind.STARTING:
+        return [_why_starting(finding, task, facts)]
+    if facts.failed_checks:
+        return [replace(finding, details=(*_last_check(facts), *finding.details))]
+    return [finding]
+
+
+def _why_starting(finding: Finding, task: Task, facts: ContainerFacts) -> Finding:
+    if facts.lacks_image:
+        image = task.spec.container.image.partition("@")[0]
+        advice = f"if this takes too long, run `docker pull {image}` on the node to see the progress"
+        return replace(finding, message=f"{finding.message}: the node has not pulled its image yet", remedy=advice)
+    if not (task.status.state is TaskState.STARTING and facts.is_running and facts.health_test):
+        return finding
+    has_failed = facts.HasField("last_check") and facts.last_check.exit_code != 0
+    reason = "its health check fails" if has_failed else "it waits for its first health check"
+    remedy = _CHECK_THE_CHECK if has_failed else ""
+    return replace(finding, message=f"{finding.message}: {reason}", remedy=remedy, details=_last_check(facts))
+
+
+def _health_of_running(task: Task, facts: ContainerFacts) -> Iterator[Finding]:
+    if not facts.health_test:
+        message = f"{task.service_name} has no health check, so pyswarm cannot tell whether its program works"
+        yield Finding(Kind.NO_HEALTH_CHECK, Severity.NOTE, message)
+    elif count := facts.failed_checks:
+        message = f"task {task.name} still runs, but has failed its last {count} {agreeing(count, 'health check')}"
+        yield Finding(Kind.HEALTH, Severity.WARNING, message, task=task, details=_last_check(facts))
+
+
+def _last_check(facts: ContainerFacts) -> tuple[str, ...]:
+    kind, *words = facts.health_test or [""]
+    command = f"health check: {shortened(' '.join(words) if kind == 'CMD-SHELL' else shlex.join(words), _MAX_LINE)}"
+    if not facts.HasField("last_check"):
+        return (command,)
+    result = f"its last run ended with exit code {facts.last_check.exit_code}"
+    return (command, *(quoted(result, facts.last_check.output) or (f"{result}, without output",)))
+
+
+def _not_listening(task: Task, facts: ContainerFacts) -> Iterator[Finding]:
+    """Yield a finding for each target port that clients cannot reach.
+
+    Many services publish a port that they do not use, such as 443. So an unused port beside a used one is a note.
+    Without a health check, the program may still be starting, so the finding is at most a warning.
+    """
+    if not facts.has_sockets:
+        return
+    targets = {(port.protocol, port.target_port): port for port in task.ports if port.protocol is not Protocol.SCTP}
+    closed = [port for port in targets.values() if all(map(_is_loopback, _on_port(port, facts.sockets)))]
+    is_unreachable = len(closed) == len(targets)
+    is_undecided = is_unreachable and facts.run_time < _START_TIME * SECOND
+    for port in closed:
+        local = _on_port(port, facts.sockets)
+        if is_unreachable and facts.health_test and facts.sockets:
+            severity = Severity.ERROR
+        else:
+            severity = Severity.WARNING if is_unreachable or local else Severity.NOTE
+        message, remedy = _on_loopback(port, local[0]) if local else _on_other_ports(port, facts.sockets)
+        yield Finding(Kind.NOT_LISTENING, severity, message, remedy, task, is_undecided)
+
+
+def _on_loopback(port: PortConfig, socket: ListeningSocket) -> tuple[str, str]:
+    return (
+        f"{_published(port)} leads to port {port.target_port}, on which the task listens only at {socket.address}",
+        "let the program listen on 0.0.0.0",
+    )
+
+
+def _on_other_ports(port: PortConfig, sockets: Sequence[ListeningSocket]) -> tuple[str, str]:
+    message = f"{_published(port)} leads to port {port.target_port}, on which nothing in the task listens"
+    others = sorted({socket.port for socket in sockets if socket.protocol == port.protocol})
+    if not others:
+        return message, "check that the program has started, and opens this port"
+    listed = shortened(", ".join(map(str, others)), _MAX_LINE)
+    return f"{message}; it listens on {listed}", "correct the target port, or let the program listen on it"
+
+
+def _published(port: PortConfig) -> str:
+    name = port.protocol.name.lower()
+    return f"the published port {port.published_port}/{name}" if port.published_port else f"a published {name} port"
+
+
+def _on_port(port: PortConfig, sockets: Sequence[ListeningSocket]) -> list[ListeningSocket]:
+    return [socket for socket in sockets if (socket.protocol, socket.port) == (port.protocol, port.target_port)]
+
+
+def _is_loopback(socket: ListeningSocket) -> bool:
+    address = ip_address(socket.address)
+    return (getattr(address, "ipv4_mapped", None) or address).is_loopback

@@ -1,0 +1,43 @@
+"""Findings about the nodes of a service: ports that they cannot serve, networks, and errors of their daemons."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from core.model import NodeState, Service, Task
+from core.words import agreeing
+from manager.control.findings.finding import Finding, Kind, Severity
+from manager.control.overlaps import with_overlaps
+from manager.control.remedies import network_errors, unserved_ports
+from manager.store import View
+from manager.volumes.homes import hostname_of
+
+
+def on_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:
+    """Yield one finding for each kind of problem, with the reason of one node. `live` are the service's live tasks."""
+    name = service.spec.name
+    if unserved := unserved_ports(view, service):
+        is_served = any(node.id not in unserved and node.status.state is not NodeState.DOWN for node in view.nodes())
+        severity = Severity.WARNING if is_served else Severity.ERROR
+        yield _finding(view, Kind.PORT, severity, f"cannot serve a published port of {name}", unserved)
+    if errors := network_errors(view, service):
+        yield _finding(view, Kind.NETWORK, Severity.WARNING, f"cannot set up a network of {name}", errors)
+    nodes = filter(None, map(view.node, {task.node_id for task in live}))
+    networks = list(filter(None, (view.network(item.network_id) for item in service.spec.task.networks)))
+    prefixes = tuple(f"network {network.spec.name}:" for network in networks)
+    conflicts, faults = {}, {}
+    for node in with_overlaps(nodes, networks):
+        if node.description is None or node.status.state is NodeState.DOWN:
+            continue
+        if found := [text for text in node.description.network_problems if text.startswith(prefixes)]:
+            conflicts[node.id] = "; ".join(found)
+        if found := list(node.description.daemon_errors):
+            faults[node.id] = f"{'; '.join(found)}: see `journalctl -u pyswarm` there"
+    if conflicts:
+        yield _finding(view, Kind.NETWORK, Severity.WARNING, f"may lose packets of a network of {name}", conflicts)
+    if faults:
+        yield _finding(view, Kind.DAEMON, Severity.WARNING, f"with tasks of {name} reported errors of pyswarm", faults)
+
+
+def _finding(view: View, kind: Kind, severity: Severity, predicate: str, reasons: Mapping[str, str]) -> Finding:
+    """`reasons` has node ids as keys."""
+    first = min((hostname_of(node), text) for key, text in reasons.items() if (node := view.node(key)) is not None)
+    return Finding(kind, severity, f"{len(reasons)} {agreeing(len(reasons), 'node')} {predicate}", ": ".join(first))

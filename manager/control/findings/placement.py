@@ -1,0 +1,110 @@
+"""Finds tasks that wait for a node, and services that lack a node."""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
+
+from core.model import NodeState, Service, ServiceMode, Task, TaskState
+from core.words import agreeing, shortened
+from manager.control.findings.finding import Finding, Kind, Severity, severity_of_wait
+from manager.orchestrator.ordered import ORDERED, waits_for_slot
+from manager.orchestrator.start_conditions import is_blocked
+from manager.scheduler.verdicts import could_replace
+from manager.store import View
+from manager.tasks import host_of, is_live, may_have, neighbours, satisfies
+from manager.volumes.homes import hostname_of
+from manager.volumes.placement import WAITS
+
+_LONGEST_LIST = 200
+"""The maximum length of a list of nodes, in bytes."""
+
+
+def is_waiting(task: Task) -> bool:
+    return task.status.state < TaskState.ASSIGNED
+
+
+def is_on_down_node(view: View, task: Task) -> bool:
+    node = view.node(task.node_id)
+    return node is not None and node.status.state is NodeState.DOWN
+
+
+def unplaced(view: View, service: Service, live: Sequence[Task], now: int) -> Iterator[Finding]:
+    """Yield why tasks have no node. `live` are the service's live tasks."""
+    waiting = [task for task in live if is_waiting(task)]
+    if not (waiting or service.error or service.wait_reason):
+        return
+    is_refused = any(task.status.err and not waits_for_slot(task) for task in waiting)
+    if service.error or (is_blocked(service.wait_reason) if service.wait_reason else is_refused):
+        severity = Severity.ERROR
+    else:
+        since = min((task.meta.created_at for task in waiting), default=service.meta.updated_at)
+        severity = severity_of_wait(now - since)
+    kind = Kind.DEPENDENCY if service.wait_reason and not service.error else Kind.PLACEMENT
+    yield Finding(kind, severity, summary(service, waiting, len(live)), blocking_task(view, waiting))
+
+
+def lost_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:
+    """Yield findings about nodes that are down, and about a global service for which no node is eligible."""
+    name = service.spec.name
+    if stranded := sum(bool(task.volumes) and is_on_down_node(view, task) for task in live):
+        tasks = f"{stranded} of {len(live)} {agreeing(len(live), 'task')} of {name}"
+        yield Finding(Kind.NODE, Severity.ERROR, f"{tasks} cannot be replaced, because the node with the data is down")
+    if service.spec.mode not in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB):
+        return
+    nodes = list(view.nodes())
+    has_run = service.spec.mode.is_job and bool(view.tasks_of_service(service.id))
+    if not (live or has_run or any(may_have(node, service) for node in nodes)):
+        message = f"{name} has no task, because no node is ready, active and meets its constraints"
+        yield Finding(Kind.PLACEMENT, Severity.ERROR, message)
+    down = sorted(
+        hostname_of(node) + (f" ({node.status.message})" if node.status.message else "")
+        for node in nodes
+        if node.status.state is NodeState.DOWN and satisfies(node, service.spec.task)
+    )
+    if down and not has_run:
+        listed = shortened(", ".join(down), _LONGEST_LIST)
+        yield Finding(Kind.NODE, Severity.NOTE, f"{name} has no task on nodes that are down: {listed}")
+
+
+def blocking_task(view: View, waiting: Iterable[Task]) -> str:
+    """If a new task waits until the old task in its slot stops, return a message that says how to solve this.
+
+    Otherwise, return an empty string.
+
+    In a start-first update, a new task waits for the old task if no other node can run the new task.
+    """
+    pairs = (
+        (task, old)
+        for task in waiting
+        if task.status.err
+        for old in neighbours(view, task)
+        if is_live(old) and not is_waiting(old)
+    )
+    task, old = next(pairs, (None, None))
+    if task is None or old is None or not could_replace(view, task, old):
+        return ""
+    return (
+        f"the old task {old.name} has to stop before the new one can start on {host_of(view, old)}: "
+        f"to stop the old task first, run `pyswarm service update --update-order stop-first {task.service_name}`"
+    )
+
+
+def summary(service: Service, waiting: Collection[Task], total: int, planned: bool = False) -> str:
+    """Return how many of `total` tasks wait for a node, and why. `planned` selects the words for a dry run."""
+    name = service.spec.name
+    if service.error:
+        return f"no task of {name} can be placed: {service.error}"
+    if service.wait_reason:
+        return f"no task of {name} starts yet: {name} {service.wait_reason}"
+    if planned and not total:
+        return f"{name} would have no tasks"
+    if held := [task for task in waiting if waits_for_slot(task)]:
+        first = min(held, key=lambda task: task.slot)
+        others = [task for task in waiting if not waits_for_slot(task)]
+        order = f"{name}.{first.slot} {first.status.err}, because {name} has the label {ORDERED}"
+        return f"{summary(service, others, total)}; {order}" if others else order
+    if not waiting:
+        return f"every task of {name} would get a node" if planned else f"no task of {name} waits for a node"
+    reasons = Counter(task.status.err or task.status.message for task in waiting)
+    reason = reasons.most_common(1)[0][0].removeprefix(WAITS)
+    wait = "would wait" if planned else "waits" if len(waiting) == 1 else "wait"
+    return f"{len(waiting)} of {total} {agreeing(total, 'task')} of {name} {wait} for a node: {reason}"

@@ -1,0 +1,102 @@
+"""Collects the findings about a service."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from core.clock import SECOND
+from core.model import Service, ServiceMode, Task, UpdateState
+from core.words import agreeing
+from manager.control import ambiguous_names
+from manager.control.findings.failures import failures, not_restarted
+from manager.control.findings.finding import Finding, Kind, Severity, in_order, whole_seconds
+from manager.control.findings.nodes import on_nodes
+from manager.control.findings.placement import lost_nodes, unplaced
+from manager.control.findings.tasks import assigned
+from manager.orchestrator.update_status import HALTED, ROLLING, failure_of, state_of
+from manager.store import View
+from manager.tasks import host_of, is_dirty, is_live, is_running, replicas_of
+from manager.volumes import problems
+
+_ROLLBACK_WARNING = 3600 * SECOND
+"""How long (ns) an automatic rollback needs attention."""
+
+
+def of_service(view: View, service: Service, now: int) -> list[Finding]:
+    """Return the findings about the service, the most severe first."""
+    live = [task for task in view.tasks_of_service(service.id) if is_live(task)]
+    found = [
+        *_update(view, service, now),
+        *unplaced(view, service, live, now),
+        *lost_nodes(view, service, live),
+        *_failing_dependencies(view, service, now),
+        *failures(view, service, now),
+        *not_restarted(view, service, now),
+        *assigned(view, [task for task in live if not is_dirty(view, task, service)], now),
+        *on_nodes(view, service, live),
+        *(Finding(Kind.NAME, Severity.WARNING, text) for text in ambiguous_names.of_service(view, service)),
+        *(Finding(Kind.VOLUME, Severity.WARNING, text) for text in problems.of_service(view, service, now)),
+        *(Finding(Kind.VOLUME_TRANSFER, Severity.NOTE, text) for text in problems.progress_in(view, service)),
+    ]
+    found += _replicas(view, service, live, found)
+    if any(item.severity is Severity.ERROR for item in found):
+        # The next task of a crash loop is always about to start, or has just started.
+        found = [item for item in found if item.severity is not Severity.PROGRESS and item.kind is not Kind.RUNNING]
+    return in_order(found)
+
+
+def _update(view: View, service: Service, now: int) -> Iterator[Finding]:
+    status, state, name = service.update_status, state_of(service), service.spec.name
+    if status is None:
+        return
+    task_id, cause = failure_of(status)
+    task = view.task(task_id)
+    if state in ROLLING:
+        yield Finding(Kind.UPDATE, Severity.PROGRESS, status.message)
+    elif state in HALTED:
+        noun = "update" if state is UpdateState.PAUSED else "rollback"
+        ways = "correct the service and update it again"
+        if state is UpdateState.PAUSED and service.previous_spec is not None:
+            ways += f", or return to the previous spec: pyswarm service rollback {name}"
+        message = f"the {noun} is paused, because {_failure(view, task, cause)}" if task_id else status.message
+        yield Finding(Kind.UPDATE, Severity.ERROR, message, ways)
+    elif state is UpdateState.ROLLBACK_COMPLETED and task_id:
+        age = now - status.completed_at
+        yield Finding(
+            Kind.ROLLED_BACK,
+            Severity.WARNING if age < _ROLLBACK_WARNING else Severity.NOTE,
+            f"the last update was rolled back {whole_seconds(age)} ago, because {_failure(view, task, cause)}",
+            f"{name} runs with its previous spec; to see what the update changed: pyswarm service history {name}",
+            task,
+        )
+
+
+def _failure(view: View, task: Task | None, cause: str) -> str:
+    """`task` is None if the failed task was deleted. `cause` is empty if an earlier version has paused the update."""
+    place = f" on {host_of(view, task)}" if task is not None and task.node_id else ""
+    cause = cause or (task.status.err if task is not None else "")
+    return f"a new task failed{place}" + (f": {cause}" if cause else "")
+
+
+def _failing_dependencies(view: View, service: Service, now: int) -> Iterator[Finding]:
+    """If the service waits for its dependencies, yield their failures, such as `db: 2 tasks failed ...`."""
+    for dependency in service.spec.depends_on if service.wait_reason else ():
+        other = view.service_by_name(dependency.service)
+        for found in failures(view, other, now) if other is not None else ():
+            if found.severity is not Severity.NOTE:
+                message = f"{dependency.service}: {found.message}"
+                yield replace(found, kind=Kind.DEPENDENCY, severity=Severity.WARNING, message=message, task=None)
+
+
+def _replicas(view: View, service: Service, live: Sequence[Task], found: Sequence[Finding]) -> list[Finding]:
+    """Return a finding if the service has 0 replicas, or if tasks are missing and `found` does not say why."""
+    name, mode = service.spec.name, service.spec.mode
+    if mode is ServiceMode.REPLICATED and not replicas_of(service):
+        start = f"to start a task: pyswarm service scale {name}=1"
+        return [Finding(Kind.REPLICAS, Severity.NOTE, f"{name} has 0 replicas", start)]
+    if mode.is_job or any(item.severity is not Severity.NOTE or item.kind is Kind.NOT_RESTARTED for item in found):
+        return []
+    running = sum(is_running(view, task) and not is_dirty(view, task, service) for task in live)
+    desired = replicas_of(service) if mode is ServiceMode.REPLICATED else max(1, len(live))
+    if running >= desired:
+        return []
+    return [Finding(Kind.REPLICAS, Severity.PROGRESS, f"{running} of {desired} {agreeing(desired, 'task')} run so far")]

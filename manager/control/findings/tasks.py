@@ -1,0 +1,59 @@
+"""Findings about tasks that have a node."""
+
+from collections.abc import Iterator, Sequence
+
+from core.model import Task, TaskState
+from core.words import agreeing
+from manager.control.findings.finding import Finding, Kind, Severity, severity_of_wait, whole_seconds
+from manager.control.findings.placement import is_on_down_node, is_waiting
+from manager.control.remedies import has_failed, reason_of, remedy
+from manager.store import View
+from manager.tasks import host_of, is_live
+
+
+def of_task(view: View, task: Task, now: int) -> list[Finding]:
+    """Return the findings about one task; none if it waits for a node or was stopped."""
+    if has_failed(task):
+        return [Finding(Kind.FAILURES, Severity.ERROR, reason_of(task), remedy(task, host_of(view, task)), task)]
+    return list(assigned(view, [task], now)) if is_live(task) else []
+
+
+def assigned(view: View, live: Sequence[Task], now: int) -> Iterator[Finding]:
+    """Yield a finding about the tasks that are starting or unhealthy, and one about the running tasks.
+
+    Each names the task that has had its state for the longest time.
+    """
+    tasks = [task for task in live if not is_waiting(task) and not is_on_down_node(view, task)]
+    tasks.sort(key=lambda task: (task.meta.updated_at, task.slot))
+    if starting := [task for task in tasks if task.status.state < TaskState.RUNNING]:
+        yield _starting(view, starting, now)
+    running = [task for task in tasks if task.status.state is TaskState.RUNNING]
+    # An agent reports an error for a running task shortly before it stops the task as unhealthy.
+    if unhealthy := next((task for task in running if task.status.err), None):
+        message = f"{label_of(view, unhealthy)} is being stopped: {unhealthy.status.err}"
+        yield Finding(Kind.HEALTH, Severity.ERROR, message, task=unhealthy, is_undecided=True)
+    elif running:
+        count = f"{len(running)} {agreeing(len(running), 'task')} {'runs' if len(running) == 1 else 'run'}"
+        yield Finding(Kind.RUNNING, Severity.NOTE, count, task=running[0])
+
+
+def label_of(view: View, task: Task) -> str:
+    """Return a name such as `web.3 on w1`."""
+    slot = f".{task.shown_slot}" if task.shown_slot else ""
+    return f"{task.service_name}{slot} on {host_of(view, task)}"
+
+
+def _starting(view: View, tasks: Sequence[Task], now: int) -> Finding:
+    task = tasks[0]
+    age = now - task.meta.updated_at
+    message = f"{label_of(view, task)} has been in the state {task.status.state.name.lower()} for {whole_seconds(age)}"
+    if len(tasks) > 1:
+        message = f"{len(tasks)} tasks do not run yet; {message}"
+    if task.status.err:
+        return Finding(Kind.STARTING, severity_of_wait(age), f"{message}: {task.status.err}")
+    if task.status.state is TaskState.READY:
+        if task.desired_state is TaskState.READY:
+            return Finding(Kind.STARTING, Severity.PROGRESS, f"{message}: it waits for a restart delay or an old task")
+        if task.addresses:
+            message += ": it waits until the nodes of its networks know its addresses"
+    return Finding(Kind.STARTING, severity_of_wait(age), message, task=task)

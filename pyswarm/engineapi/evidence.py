@@ -1,0 +1,61 @@
+"""Completes findings with what only the nodes know: output of tasks and health checks, and open ports.
+
+Output can contain secrets. So it goes only into the response, as logs do.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import aclosing, suppress
+from dataclasses import replace
+
+from core.errors import PyswarmError, Unavailable
+from core.model import LogOptions, Task
+from manager.control import ControlApi
+from manager.control.findings import Finding, Kind, Severity, in_order
+from manager.control.findings.containers import MAX_LINES, quoted, with_facts
+from manager.streams import Streams
+from manager.tasks import is_dead
+from proto.streams_pb2 import ContainerFacts, FactsRequest, StreamRequest
+
+_TIMEOUT = 3.0
+"""Seconds in which a node must answer."""
+
+
+async def with_evidence(findings: Sequence[Finding], control: ControlApi, streams: Streams) -> list[Finding]:
+    """Return the completed findings. If a node does not answer, its findings stay as they are."""
+    parts = await asyncio.gather(*(_completed(finding, control, streams) for finding in findings))
+    return in_order(finding for part in parts for finding in part)
+
+
+async def _completed(finding: Finding, control: ControlApi, streams: Streams) -> list[Finding]:
+    task = finding.task
+    if task is None or not (task.id and task.node_id):
+        return [finding]
+    if is_dead(task) and task.status.container is not None:
+        finding = replace(finding, details=quoted("last output of the task", await _output(control, task)))
+    try:
+        return with_facts(finding, await _facts(streams, task))
+    except PyswarmError as error:
+        if finding.kind is not Kind.RUNNING:
+            return [finding]
+        message = f"its health check and its ports were not inspected: {error.message}"
+        return [finding, Finding(Kind.NOT_INSPECTED, Severity.NOTE, message)]
+
+
+async def _output(control: ControlApi, task: Task) -> str:
+    """Return the last lines that the task has written, as far as they can be read."""
+    data = b""
+    with suppress(PyswarmError, TimeoutError):
+        async with asyncio.timeout(_TIMEOUT), aclosing(control.logs((), (task.id,), LogOptions(tail=MAX_LINES))) as log:
+            async for lines in log:
+                data += b"".join(line.data for line in lines)
+    return data.decode(errors="replace")
+
+
+async def _facts(streams: Streams, task: Task) -> ContainerFacts:
+    request = StreamRequest(facts=FactsRequest(task_id=task.id))
+    try:
+        async with asyncio.timeout(_TIMEOUT), streams.open(task.node_id, request) as stream:
+            return (await stream.receive()).facts
+    except TimeoutError:
+        raise Unavailable(f"the task's node has not answered within {_TIMEOUT:g} s") from None

@@ -21,6 +21,8 @@ _ERROR, _DONE = 2, 3
 """The types of the messages that end an answer."""
 _ORIGINAL, _REPLY, _MARK, _ID, _ZONE, _MARK_MASK = 1, 2, 8, 12, 18, 21
 """Attributes of a connection. The first two have the addresses and ports of its packets in each direction."""
+_STATE, _TRANSLATED = 3, 0x30
+"""The attribute CTA_STATUS, and its bits for a translated source and destination."""
 _ADDRESSES, _SENDERS = 1, (1, 3)
 """`_ADDRESSES` is the attribute that holds the addresses of one direction. `_SENDERS` are the attributes inside it that
 hold the sender's address (IPv4, IPv6)."""
@@ -85,6 +87,19 @@ class Connections:
         with self._opened() as netlink:
             flows = ((item, _flow(item, ports)) for item in _find(netlink, socket.AF_INET))
             _delete_each(netlink, socket.AF_INET, [item for item, flow in flows if flow and is_selected(flow)])
+
+    def delete_untranslated(self, is_selected: Callable[[bytes, bytes], bool]) -> None:
+        """Delete connections whose addresses are not translated. `is_selected` gets the packed addresses of the
+        client and the server."""
+        for family in (socket.AF_INET, socket.AF_INET6):
+            with self._opened() as netlink:
+                found = [
+                    item
+                    for item in _find(netlink, family)
+                    if not _NUMBER.unpack(_value(item[_STATE]))[0] & _TRANSLATED
+                    and is_selected(_sender(item[_ORIGINAL]), _sender(item[_REPLY]))
+                ]
+                _delete_each(netlink, family, found)
 
     def close(self) -> None:
         if self._netlink is not None:

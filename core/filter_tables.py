@@ -1,10 +1,12 @@
 """Changes tables of the kernel's packet filter."""
 
+import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
 from core.errors import FailedPrecondition
+from core.host_changes import HostChanges
 from core.logs import logger
 from core.nftables import Nftables
 
@@ -72,45 +74,75 @@ def _changes(old: Table, new: Table) -> Iterator[str]:
 
 
 class FilterTables:
-    """Tables that are always changed together."""
+    """Tables that are always changed together. Several threads can use this object."""
 
     def __init__(self, nftables: Nftables) -> None:
         self._nftables = nftables
-        self._current: tuple[Table, ...] = ()
-        """The tables in the kernel; empty if unknown."""
+        self._lock = threading.Lock()
+        self._applied: tuple[Table, ...] = ()
+        """The last tables that the kernel has accepted; empty if they were removed."""
+        self._is_current = False
+        """Whether the kernel is known to have `_applied`."""
         self._listing = ""
         """The kernel's listing of all tables, made right after they were replaced. Empty if `apply` has changed them
         since."""
 
     def apply(self, wanted: Sequence[Table]) -> None:
         """Raises FailedPrecondition if the kernel refuses the change."""
-        if self._current:
-            # The kernel can refuse the change if another program has changed a table. Then replace all tables.
-            with suppress(FailedPrecondition):
-                pairs = zip(self._current, wanted, strict=True)
-                if commands := "\n".join(filter(None, (changes(old, new) for old, new in pairs))):
-                    self._nftables.run(commands)
-                    self._listing = ""
-                self._current = tuple(wanted)
-                return
-        self._current = ()
-        self._nftables.run("\n".join(map(replacement, wanted)))
-        self._current = tuple(wanted)
-        self._listing = self._list()
+        with self._lock:
+            if self._is_current:
+                # The kernel can refuse the change if another program has changed a table. Then replace all tables.
+                with suppress(FailedPrecondition):
+                    pairs = zip(self._applied, wanted, strict=True)
+                    if commands := "\n".join(filter(None, (changes(old, new) for old, new in pairs))):
+                        self._nftables.run(commands)
+                        self._listing = ""
+                    self._applied = tuple(wanted)
+                    return
+            self._replace(wanted)
 
     def check(self) -> None:
         """If another program may have changed the tables, make the next call of `apply` replace them."""
-        with suppress(FailedPrecondition):  # a table does not exist
-            if self._listing and self._list() == self._listing:
-                return
-        self._current = ()
+        with self._lock:
+            if not self._listing or self._list() != self._listing:
+                self._is_current = False
+
+    def repair(self, found: HostChanges) -> bool:
+        """Replace the tables if another program may have changed them. Return whether it certainly has.
+
+        Raises FailedPrecondition and OSError if the kernel refuses.
+        """
+        with self._lock:
+            names = {table.name for table in self._applied}
+            # The kernel itself (0) removes the chains of removed links.
+            senders = {change.sender for change in found.tables if change.table in names} - {0}
+            if senders and senders != {self._nftables.sender}:
+                self._replace(self._applied)
+                return True
+            if not names or not found.is_incomplete:
+                return False
+            expected, listing = self._listing, self._list()
+            if not listing or listing != expected:
+                self._replace(self._applied)
+            return not listing or expected not in ("", listing)
 
     def remove(self, names: Iterable[str]) -> None:
-        self._current = ()
-        remove_tables(self._nftables, names)
+        with self._lock:
+            self._applied, self._is_current = (), False
+            remove_tables(self._nftables, names)
+
+    def _replace(self, wanted: Sequence[Table]) -> None:
+        self._is_current = False
+        self._nftables.run("\n".join(map(replacement, wanted)))
+        self._applied, self._is_current = tuple(wanted), True
+        self._listing = self._list()
 
     def _list(self) -> str:
-        return "\n".join(self._nftables.run(f"list table {table.name}") for table in self._current)
+        """Return the kernel's listing of the tables; empty if one of them does not exist."""
+        try:
+            return "\n".join(self._nftables.run(f"list table {table.name}") for table in self._applied)
+        except FailedPrecondition:
+            return ""
 
 
 class OptionalTable:
@@ -136,6 +168,12 @@ class OptionalTable:
     def check(self) -> None:
         """If another program may have changed the table, make the next call of `apply` replace it."""
         self._tables.check()
+
+    def repair(self, found: HostChanges) -> bool:
+        """Replace the table if another program may have changed it. Return whether it certainly has."""
+        with suppress(FailedPrecondition):  # a link was removed; the next call of `apply` replaces the table
+            return self._tables.repair(found)
+        return False
 
     def remove(self) -> None:
         with suppress(FailedPrecondition):  # the kernel does not support the table

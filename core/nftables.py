@@ -2,8 +2,11 @@
 
 import ctypes
 import threading
+from contextlib import closing
+from functools import cached_property
 
 from core.errors import FailedPrecondition, Unavailable
+from core.filter_events import FilterEvents
 
 _LIBRARY = "libnftables.so.1"
 
@@ -51,6 +54,18 @@ class Nftables:
         if failed:
             raise FailedPrecondition(f"nftables: {error or 'unknown error'}")
         return output
+
+    @cached_property
+    def sender(self) -> int:
+        """The sender of this object's changes in the kernel's events. Raises FailedPrecondition and OSError."""
+        # libnftables does not expose its socket, so make a change and read its event.
+        table = f"inet pyswarm_probe_{id(self):x}"
+        with closing(FilterEvents()) as events:
+            self.run(f"add table {table}\ndelete table {table}")
+            for change in events.changes():
+                if change.table == table:
+                    return change.sender
+        raise FailedPrecondition("nftables has sent no event for a change")
 
     def close(self) -> None:
         with self._lock:

@@ -117,6 +117,7 @@ class RelayPorts:
         self._planned.set()
         await self._connected.wait()
         async with self._lock:
+            await self.kernel.protect(self._state.ports)
             version = await self._send_plan()
         await self._forward()
         return IngressAck(version, self.unserved)

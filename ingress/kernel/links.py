@@ -1,7 +1,6 @@
 """Routes the answers of tasks back to the entry node, to which the client has connected. All functions block."""
 
 import json
-import re
 import subprocess
 from pathlib import Path
 
@@ -15,10 +14,6 @@ TABLE = 7077
 _NEXT_HOP = "169.254.77.1"
 """A placeholder for the entry node. The packet filter inserts the entry node's MAC address."""
 _SETTINGS = Path("/proc/sys/net/ipv4/conf")
-_ENGINE_CHAIN = "DOCKER-USER"
-"""The Docker Engine calls this chain before its own rules, which would drop packets of published ports."""
-
-_OWN_RULE = re.compile(rf"-A {_ENGINE_CHAIN} (-i psw\+ )?(-o psw\S+|-i psw\S+ -m conntrack --ctdir REPLY) -j ACCEPT")
 
 
 def prepare(network: IngressNetwork, node_id: str) -> None:
@@ -28,8 +23,6 @@ def prepare(network: IngressNetwork, node_id: str) -> None:
     if bridge["address"] != mac:
         (_SETTINGS / network.bridge / "arp_notify").write_text("1")  # running containers learn the new address
         _run("ip", "link", "set", "dev", network.bridge, "address", mac)
-    for setting in _SETTINGS.glob("psw*/rp_filter"):
-        setting.write_text("2")  # a task may answer through another of its networks
     others = sorted(network.nodes.keys() - {node_id})
     if others:
         # The placeholder gets the MAC address of another node. So packets to the placeholder leave the bridge through
@@ -39,10 +32,12 @@ def prepare(network: IngressNetwork, node_id: str) -> None:
         route = ("default", "via", _NEXT_HOP, "dev", network.bridge, "onlink", "table", str(TABLE))
         _run("ip", "route", "replace", *route)
     _route_answers()
-    if _try("iptables", "-w", "-n", "-L", _ENGINE_CHAIN):
-        for rule in _engine_rules(network.bridge):
-            if not _try("iptables", "-w", "-C", *rule):
-                _run("iptables", "-w", "-I", *rule)
+
+
+def is_prepared(network: IngressNetwork, node_id: str) -> bool:
+    """Return whether the routing rule and the route still exist. Raises FailedPrecondition and OSError."""
+    has_route = not network.nodes.keys() - {node_id} or bool(_try("ip", "route", "show", "table", str(TABLE)))
+    return has_route and bool(_run("ip", "rule", "show", "priority", str(TABLE)))
 
 
 def _route_answers() -> None:
@@ -58,31 +53,14 @@ def _route_answers() -> None:
 def clean() -> None:
     _try("ip", "rule", "delete", "priority", str(TABLE))
     _try("ip", "route", "flush", "table", str(TABLE))
-    if _try("iptables", "-w", "-n", "-L", _ENGINE_CHAIN):
-        for rule in _run("iptables", "-w", "-S", _ENGINE_CHAIN).splitlines():
-            if _OWN_RULE.fullmatch(rule):
-                _try("iptables", "-w", "-D", *rule.split()[1:])
 
 
-def _engine_rules(bridge: str) -> tuple[tuple[str, ...], ...]:
-    """Return the rules that accept packets to the ingress network, their answers, and packets between containers.
-
-    pyswarm's packet filter has checked these packets. For all other packets, the users' own rules in this chain apply.
-    """
-    return (
-        (_ENGINE_CHAIN, "-i", bridge, "-m", "conntrack", "--ctdir", "REPLY", "-j", "ACCEPT"),
-        (_ENGINE_CHAIN, "-o", bridge, "-j", "ACCEPT"),
-        (_ENGINE_CHAIN, "-i", "psw+", "-o", "psw+", "-j", "ACCEPT"),
-    )
-
-
-def _try(*command: str) -> bool:
-    """Return whether the command is installed and succeeds."""
+def _try(*command: str) -> str:
+    """Return the command's output; empty if it fails or is not installed."""
     try:
-        _run(*command)
+        return _run(*command)
     except (FailedPrecondition, FileNotFoundError):
-        return False
-    return True
+        return ""
 
 
 def _run(*command: str) -> str:

@@ -3,19 +3,21 @@
 import asyncio
 import socket
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 
 from core.conntrack import Connections
 from core.errors import PyswarmError
 from core.filter_tables import FilterTables, OptionalTable, remove_tables
+from core.host_changes import HostChanges, Part
 from core.logs import logger
-from core.model import Binding, IngressNetwork
+from core.model import Binding, IngressNetwork, PublishedPort
 from core.nftables import Nftables
 from ingress.kernel.addresses import ipv4_addresses
 from ingress.kernel.flows import is_outdated
-from ingress.kernel.links import clean, prepare
+from ingress.kernel.links import clean, is_prepared, prepare
 from ingress.kernel.rules import SHORTCUTS, TABLES, Bridge, forwarded_udp_ports, marks_of_task, shortcuts, tables
+from ingress.kernel.user_rules import UserRules
 from ingress.plan import Targets
 
 CHECK_PERIOD = 60.0
@@ -40,6 +42,9 @@ class KernelPorts:
         self._prepared: object = None
         """The network's links and nodes at the last call of `prepare`; None if `prepare` must be called again."""
         self._checked = 0.0
+        self._wanted: tuple[Targets, IngressNetwork, Collection[str]] | None = None
+        """The arguments of the last call of `change`; None without a network."""
+        self._user_rules = UserRules()
         self._served: frozenset[str] = frozenset()
         """The addresses of the tasks that get new connections."""
         self._tasks: frozenset[str] = frozenset()
@@ -47,6 +52,42 @@ class KernelPorts:
         self._bridge = Bridge(0, ())
         self._udp_ports: frozenset[Binding] = frozenset()
         """The UDP ports whose flows follow the current rules."""
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The reasons why rules of the administrator do not close a published port."""
+        return self._user_rules.problems
+
+    async def protect(self, ports: Sequence[PublishedPort]) -> None:
+        """Apply the administrator's rules in DOCKER-USER to these ports. Call this before the relay opens them."""
+        self._user_rules.ports = ports
+        if self._user_rules.exist:
+            async with self._lock:
+                await asyncio.to_thread(self._user_rules.apply)
+
+    async def repair(self, changes: HostChanges) -> set[Part]:
+        """Undo other programs' changes, and return the restored parts. Raises PyswarmError and OSError."""
+        async with self._lock:
+            return await asyncio.to_thread(self.restore, changes)
+
+    def restore(self, changes: HostChanges) -> set[Part]:
+        """Do the same as `repair`, but synchronously."""
+        restored = set()
+        for found in (self._tables, self._shortcuts):
+            if found is not None and found.repair(changes):
+                restored.add(Part.NFTABLES)
+        if restored:
+            self._udp_ports = frozenset()  # the relay has accepted the flows that began in the meantime
+        if (restored or changes.links) and self._wanted is not None:
+            network = self._wanted[1]
+            if {network.bridge, network.device} <= {name for _, name in socket.if_nameindex()}:
+                if changes.links and not is_prepared(network, self._node_id):
+                    self._prepared = None
+                    restored.add(Part.ROUTES)
+                self.change(*self._wanted)
+        if changes.firewall and self._user_rules.repair():
+            restored.add(Part.IPTABLES)
+        return restored
 
     async def apply(
         self, targets: Targets, network: IngressNetwork | None, starting: Collection[str] = frozenset()
@@ -73,6 +114,7 @@ class KernelPorts:
 
     def change(self, targets: Targets, network: IngressNetwork | None, starting: Collection[str] = frozenset()) -> None:
         """Do the same as `apply`, but synchronously. Raises PyswarmError or OSError if the kernel refuses."""
+        self._wanted = (targets, network, starting) if network is not None else None
         if network is None:
             self._prepared, self._udp_ports = None, frozenset()
             if self._tables is not None and self._shortcuts is not None:
@@ -123,6 +165,7 @@ class KernelPorts:
 def remove_from_kernel() -> None:
     """Remove all rules and routes for published ports from the kernel. Raises PyswarmError."""
     clean()
+    UserRules().remove()
     nftables = Nftables()
     try:
         OptionalTable(nftables, SHORTCUTS).remove()

@@ -7,6 +7,7 @@ import sys
 from typing import Any
 
 from core.model import IngressAck
+from ingress.kernel.ports import KernelPorts
 from pyswarm.cli.main import main
 from pyswarm.node import member
 from worker.executor.fake import FakeExecutor
@@ -17,6 +18,7 @@ class NoRelay:
 
     unserved: tuple[Any, ...] = ()
     names = use_network = None
+    kernel = KernelPorts("")
 
     def __init__(self, *_: object, **__: object) -> None: ...
 
@@ -37,7 +39,7 @@ class NoNetworks:
 
     async def nothing(self, *_: object) -> None: ...
 
-    run = remove = close = nothing
+    run = repair = remove = close = nothing
 
     async def attachments(self, task: object) -> tuple[Any, ...]:
         return ()

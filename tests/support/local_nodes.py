@@ -11,6 +11,7 @@ import pytest
 
 from core.model import IngressAck, IngressState, PortError
 from identity.credentials import Credentials
+from ingress.kernel.ports import KernelPorts
 from pyswarm.engineapi.ports import InitRequest, JoinRequest
 from pyswarm.node import leaving, member
 from pyswarm.node.config import DaemonConfig
@@ -26,6 +27,7 @@ class NoRelay:
 
     unserved: tuple[PortError, ...] = ()
     names = use_network = None
+    kernel = KernelPorts("")
 
     def __init__(self, *_: object, **__: object) -> None: ...
 

@@ -8,18 +8,22 @@ from contextlib import suppress
 from core.conntrack import Connections
 from core.errors import FailedPrecondition, PyswarmError
 from core.filter_tables import FilterTables, OptionalTable
+from core.host_changes import HostChanges, Part
 from core.logs import logger
 from core.names_link import NAMES_LINK
 from core.nftables import Nftables
+from worker.network import bridges
 from worker.network.attempts import ATTEMPTS
+from worker.network.engine_firewall import EngineFirewall
 from worker.network.links import Links, adapt_ports
-from worker.network.plan import DEFAULT_LINK, EMPTY, NodeLink, plan, short
+from worker.network.plan import BRIDGE_PREFIX, DEFAULT_LINK, EMPTY, NodeLink, bridge_name, plan, short
 from worker.network.probe import prepare, problems
 from worker.network.queries import QUERIES, queries
 from worker.network.routes import diverted
 from worker.network.rules import MARK, TABLE, backends, rules
 from worker.network.shortcuts import SHORTCUTS, shortcuts
 from worker.network.state import Networks
+from worker.network.strays import strays
 from worker.network.uplink import link_with
 
 _OWNER = "\0pyswarm-networks"
@@ -49,7 +53,14 @@ class Kernel:
         except PyswarmError:
             self._owner.close()
             raise
+        self._changing = threading.Lock()
+        """Held while the links or the connections change, because `apply` and `repair` can overlap."""
         self._links = Links()
+        self._bridges: Mapping[str, int | None] = {}
+        """For each network id: the interface number of its bridge when the bridge was configured."""
+        self._restored: set[Part] = set()
+        """The restored parts that `repair` has not returned yet."""
+        self._engine_firewall = EngineFirewall(self._nftables)
         self._own_links: dict[str, NodeLink] = {}
         """A cache of `link_with` for this node's address. `link_with` takes long on hosts with many links."""
         self._filter = FilterTables(self._nftables)
@@ -80,11 +91,16 @@ class Kernel:
 
     def apply(self, networks: Networks) -> dict[str, str]:
         """Set up exactly `networks`. Their bridges must exist already. The result maps network ids to errors."""
+        with self._changing:
+            return self._apply(networks)
+
+    def _apply(self, networks: Networks) -> dict[str, str]:
         try:
             address = own_address(networks, self._node_id)
             if not self._own_links.get(address, DEFAULT_LINK).address:
                 self._own_links = {address: own_link(networks, self._node_id)}
-            failures = self._links.apply(plan(networks, self._node_id, self._own_links[address]))
+            failures = self._set_up_bridges(networks)
+            failures |= self._links.apply(plan(networks, self._node_id, self._own_links[address]))
             self._filter.apply([rules(networks, self._node_id)])
             self._limit_attempts()
             self._shorten(networks)
@@ -98,6 +114,49 @@ class Kernel:
             for network_id in networks
             if short(network_id) in command or "route" in command
         }
+
+    def _set_up_bridges(self, networks: Networks) -> dict[str, str]:
+        """Configure the bridges that are new. Return the commands that failed."""
+        numbers = _link_numbers()
+        current = {key: numbers.get(bridge_name(key)) for key in networks}
+        new = {key: networks[key] for key, number in current.items() if self._bridges.get(key) != number}
+        failures = bridges.set_up(new)
+        self._bridges = {} if failures else current
+        if any(network.settings.ingress for network in new.values()):  # `repair` follows all other networks in time
+            self._restored |= self._open_engine_firewall(networks)
+        return failures
+
+    def _open_engine_firewall(self, networks: Networks) -> set[Part]:
+        ingress = next((bridge_name(key) for key, network in networks.items() if network.settings.ingress), "")
+        return self._engine_firewall.apply([name for name in interfaces() if name.startswith(BRIDGE_PREFIX)], ingress)
+
+    def repair(self, changes: HostChanges) -> set[Part]:
+        """Undo other programs' changes, and return the restored parts. Raises PyswarmError and OSError."""
+        restored = set()
+        if self._filter.repair(changes):
+            restored.add(Part.NFTABLES)
+            with self._changing:
+                self._connections.delete_untranslated(strays(self._networks))
+        for found in (self._queries, self._attempts, self._shortcuts):
+            if found is not None and found.repair(changes):
+                restored.add(Part.NFTABLES)
+        with self._changing:
+            if changes.links and self._check_links():
+                self._apply(self._networks)
+            restored, self._restored = restored | self._restored, set()
+        if changes.firewall or changes.links:
+            restored |= self._open_engine_firewall(self._networks)
+        return restored
+
+    def _check_links(self) -> bool:
+        """Repair the bridges. Return whether `apply` has to repair other links, addresses or routes."""
+        is_damaged = self._links.is_damaged()
+        if bridges.repair({key: self._networks[key] for key in self._bridges if key in self._networks}) or is_damaged:
+            self._restored.add(Part.LINKS)
+        if is_damaged:
+            with self._shortened:
+                self._ports = None
+        return is_damaged
 
     def connect_names(self, networks: Networks) -> dict[str, str]:
         """Send the DNS queries in `networks` to the relay. The result maps network ids to errors.
@@ -157,7 +216,8 @@ class Kernel:
         self._backends = current
 
     def problems(self, networks: Networks) -> tuple[str, ...]:
-        return (*problems(own_link(networks, self._node_id), self._nftables), *diverted(networks))
+        found = problems(own_link(networks, self._node_id), self._nftables)
+        return (*found, *diverted(networks), *self._engine_firewall.problems)
 
     def has_addresses(self) -> bool:
         """Return whether the host still has all IPv6 addresses of the networks."""
@@ -165,8 +225,9 @@ class Kernel:
 
     def check(self) -> None:
         """Let the next call of `apply` check the kernel's state."""
-        self._links.forget()
-        self._own_links = {}
+        with self._changing:
+            self._own_links = {}
+            self._check_links()
         self._filter.check()
         self._queries.check()
         with self._shortened:
@@ -180,6 +241,7 @@ class Kernel:
         self._links.apply(EMPTY)
         self._filter.remove([TABLE, ATTEMPTS.name])
         self._shortcuts.remove()
+        self._engine_firewall.remove()
         with suppress(FailedPrecondition):  # the kernel does not support the table
             self._queries.remove([QUERIES])
 

@@ -51,6 +51,17 @@ class Links:
         """Make the next call of `apply` read the kernel's state."""
         self._current = None
 
+    def is_damaged(self) -> bool:
+        """Read the kernel's state for the next call of `apply`. Return whether another program has changed it."""
+        expected, self._current = self._current, None
+        if expected is None:
+            return False
+        self._current = read()
+        # A bridge that is gone belongs to a removed network, or is reported as its error.
+        existing = {name for _, name in socket.if_nameindex()}
+        has_bridges = all(device.bridge in existing for device in expected.devices.values())
+        return has_bridges and any(commands(self._current, expected))
+
     def has_addresses(self) -> bool:
         """Return whether the bridges still have all virtual IPv6 addresses. An engine may remove some at its start."""
         wanted = self._current.virtual_ips if self._current is not None else ()
@@ -59,20 +70,20 @@ class Links:
 
 def read() -> Plan:
     """Return the kernel's state, with this program's devices and routes only."""
-    links = _query("ip", "-details", "link", "show", "type", "vxlan")
+    links = query("ip", "-details", "link", "show", "type", "vxlan")
     devices = {link["ifname"]: _device(link) for link in links if link["ifname"].startswith(DEVICE_PREFIX)}
     nodes, ports, neighbours = {}, set(), {}
     if devices:
-        for entry in _query("bridge", "fdb", "show"):
+        for entry in query("bridge", "fdb", "show"):
             key = entry["ifname"], entry["mac"]
             if entry["ifname"] in devices and "dst" in entry:
                 nodes[key] = entry["dst"]
             elif entry["ifname"] in devices and "master" in entry and entry["state"] == "static":
                 ports.add(key)
-        for entry in _query("ip", "neigh", "show", "nud", "permanent"):
+        for entry in query("ip", "neigh", "show", "nud", "permanent"):
             if entry["dev"] in devices:
                 neighbours[entry["dev"], entry["dst"]] = entry["lladdr"]
-    routes = _query("ip", "route", "show", "table", "local", "proto", ROUTE_PROTOCOL)
+    routes = query("ip", "route", "show", "table", "local", "proto", ROUTE_PROTOCOL)
     virtual_ips = {(LOOPBACK, route["dst"]) for route in routes} | _ipv6_addresses()
     return Plan(devices, nodes, frozenset(ports), neighbours, frozenset(virtual_ips))
 
@@ -83,7 +94,7 @@ def adapt_ports() -> Mapping[str, str]:
     In hairpin mode, a bridge can send a packet out of the port at which it arrived. So a container that connects
     to its own service can be connected to itself.
     """
-    slaves = _query("ip", "-details", "link", "show", "type", "bridge_slave")
+    slaves = query("ip", "-details", "link", "show", "type", "bridge_slave")
     ports = {slave["ifname"]: slave for slave in slaves if slave.get("master", "").startswith(BRIDGE_PREFIX)}
     lines = []
     for name, port in ports.items():
@@ -94,7 +105,7 @@ def adapt_ports() -> Mapping[str, str]:
             # Without packets, a bridge forgets a container's port. Most packets skip the bridge (see shortcuts.py).
             lines.append(f"link set dev {port['master']} type bridge ageing_time {_AGEING_TIME}")
             lines.append(f"link set dev {name} type bridge_slave hairpin on")
-    _batch("ip", lines)  # failures are ignored: a container may have ended in the meantime
+    run_batch("ip", lines)  # failures are ignored: a container may have ended in the meantime
     return {name: port["master"] for name, port in ports.items()}
 
 
@@ -118,7 +129,7 @@ def processor_mask(count: int) -> str:
 def remove_bridges(kept: Container[str]) -> None:
     """Delete this program's bridges that are not in `kept`. Such bridges remain if the engine's data is deleted."""
     names = [name for _, name in socket.if_nameindex() if name.startswith(BRIDGE_PREFIX)]
-    _batch("ip", [f"link delete {name}" for name in names if name not in kept])
+    run_batch("ip", [f"link delete {name}" for name in names if name not in kept])
 
 
 def _ipv6_addresses() -> set[tuple[str, str]]:
@@ -144,11 +155,11 @@ def _device(link: dict[str, Any]) -> Device:
 
 def _run(old: Plan, new: Plan) -> Failures:
     links, forwarding, addresses = commands(old, new)
-    failures = _batch("ip", links)
-    return failures | _batch("bridge", change_entries(forwarding)) | _batch("ip", change_entries(addresses))
+    failures = run_batch("ip", links)
+    return failures | run_batch("bridge", change_entries(forwarding)) | run_batch("ip", change_entries(addresses))
 
 
-def _batch(program: str, lines: Sequence[str]) -> Failures:
+def run_batch(program: str, lines: Sequence[str]) -> Failures:
     """Run all `lines`, even if some fail."""
     if not lines:
         return {}
@@ -166,7 +177,7 @@ def _batch(program: str, lines: Sequence[str]) -> Failures:
     return failures
 
 
-def _query(program: str, *arguments: str) -> list[dict[str, Any]]:
+def query(program: str, *arguments: str) -> list[dict[str, Any]]:
     done = subprocess.run([program, "-json", *arguments], capture_output=True, text=True)
     if done.returncode:
         raise FailedPrecondition(f"`{program} {' '.join(arguments)}` failed: {done.stderr.strip()}")

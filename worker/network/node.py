@@ -4,12 +4,14 @@ The state is stored, so that a restarted daemon can repair the networks even if 
 """
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Container, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 from core.errors import PyswarmError
 from core.faults import describe
+from core.host_changes import HostChanges, Part
 from core.logs import logger
 from core.model import DNSConfig, Names, NetworkAck, NetworkError, NetworkUpdate, Task
 from core.model.ingress import IngressNetwork
@@ -18,6 +20,7 @@ from worker.database import Database
 from worker.executor import TaskError, TemporaryError
 from worker.network import Attachment, Standalone
 from worker.network.engine import EngineNetworks, engine_name
+from worker.network.engine_firewall import GRACE
 from worker.network.events import LinkEvents
 from worker.network.kernel import Kernel, interfaces, own_link
 from worker.network.links import remove_bridges
@@ -81,6 +84,8 @@ class NodeNetworks:
         self._networks = load(database)
         kernel.restore(self._networks)
         self.problems = self._find_problems()
+        self._problems_due = math.inf
+        """When to look for `problems` again, by the event loop's clock."""
         self._created: set[str] = set()
         """Ids of the networks that the engine has."""
         self._ready: set[str] = set()
@@ -136,8 +141,19 @@ class NodeNetworks:
                     except Exception:
                         log.exception("the networks are not checked; retrying")
                     checked = loop.time()
+                if loop.time() > self._problems_due:
+                    self._problems_due = math.inf
+                    await self._update_problems()
         finally:
             events.close()
+
+    async def repair(self, changes: HostChanges) -> set[Part]:
+        """Undo other programs' changes in the kernel, and return the restored parts. Raises PyswarmError, OSError."""
+        try:
+            return await asyncio.to_thread(self._kernel.repair, changes)
+        finally:
+            if changes.firewall or changes.links:
+                self._problems_due = asyncio.get_running_loop().time() + GRACE
 
     async def apply(self, update: NetworkUpdate) -> NetworkAck:
         async with self._changed:
@@ -149,7 +165,7 @@ class NodeNetworks:
             self._ack = await self._set_up(update.version)
             if not self._updated.is_set():
                 # Some problems concern the link to the other nodes. The first update shows which link this is.
-                self.problems = await asyncio.to_thread(self._find_problems)
+                await self._update_problems()
                 self._updated.set()
             return self._ack
 
@@ -237,6 +253,12 @@ class NodeNetworks:
         known = self._networks.get(network_id)
         return known.settings.name if known is not None else network_id
 
+    async def _update_problems(self) -> None:
+        before, self.problems = self.problems, await asyncio.to_thread(self._find_problems)
+        for problem in self.problems:
+            if problem not in before:
+                log.warning("the host disturbs networks", reason=problem)
+
     async def _repair(self) -> None:
         """Compare the networks with the host's state, and set up what is missing."""
         async with self._changed:
@@ -244,7 +266,7 @@ class NodeNetworks:
             self._created.clear()
             before = self._ack
             self._ack = await self._set_up(before.version)
-            self.problems = await asyncio.to_thread(self._find_problems)
+            await self._update_problems()
             self._host_features = await asyncio.to_thread(features)
         if self._ack != before:
             self._on_errors(self._ack.errors)
@@ -348,6 +370,9 @@ class UnsupportedNetworks:
         self.problems = (problem,) if problem else ()
 
     async def run(self) -> None: ...
+
+    async def repair(self, changes: HostChanges) -> set[Part]:
+        return set()
 
     async def apply(self, update: NetworkUpdate) -> NetworkAck:
         ids = dict.fromkeys(change.network_id for change in update.changes)

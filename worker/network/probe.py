@@ -1,5 +1,6 @@
 """Finds this host's features for networks, missing kernel modules, and settings that can disturb networks."""
 
+import os
 import re
 import subprocess
 from collections.abc import Iterator
@@ -15,7 +16,8 @@ PUBLISHED_PORTS = "published-ports"
 """The feature of a node whose kernel forwards published ports, so that tasks see the clients' addresses."""
 
 _SYSCTL = Path("/proc/sys/net")
-_BRIDGE_FILTER, _BRIDGE_FILTER_IPV6 = "bridge/bridge-nf-call-iptables", "bridge/bridge-nf-call-ip6tables"
+_BRIDGE_FILTERS = tuple(f"bridge/bridge-nf-call-{name}" for name in ("iptables", "ip6tables", "arptables"))
+_BRIDGE_FILTER = _BRIDGE_FILTERS[0]
 _IPV6_OFF = "ipv6/conf/all/disable_ipv6"
 _FORWARDING = "ipv4/ip_forward"
 _FULL_MTU = 1500
@@ -31,12 +33,15 @@ def prepare() -> str:
     if not (_SYSCTL / _BRIDGE_FILTER).exists():
         with suppress(FileNotFoundError):  # minimal systems have no modprobe
             subprocess.run(["modprobe", "br_netfilter"], capture_output=True)
-    try:
-        (_SYSCTL / _BRIDGE_FILTER).write_text("1")
-    except FileNotFoundError:
+        # Loading the module makes the packets of all bridges pass the host's firewall, which can cut off virtual
+        # machines. pyswarm's bridges have their own setting.
+        for setting in _BRIDGE_FILTERS:
+            if os.access(_SYSCTL / setting, os.W_OK):
+                (_SYSCTL / setting).write_text("0")
+    if not (_SYSCTL / _BRIDGE_FILTER).exists():
         return _NO_BRIDGE_FILTER
-    except OSError as error:
-        return f"cannot turn on {_BRIDGE_FILTER.replace('/', '.')} ({error.strerror}): run the daemon as root"
+    if not os.access(_SYSCTL / _BRIDGE_FILTER, os.W_OK):
+        return "cannot change the kernel's network settings: run the daemon as root"
     return _vxlan_problem(f"{DEVICE_PREFIX}probe")
 
 
@@ -75,10 +80,6 @@ def _vxlan_problem(name: str) -> str:
 
 def features() -> tuple[str, ...]:
     """Return the features that networks can have on this host. Call this only after `prepare` has succeeded."""
-    try:
-        (_SYSCTL / _BRIDGE_FILTER_IPV6).write_text("1")
-    except OSError:
-        return (OVERLAY,)
     return (OVERLAY, IPV6) if _read(_IPV6_OFF) == "0" else (OVERLAY,)
 
 

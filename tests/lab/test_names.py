@@ -1,5 +1,6 @@
 """What containers can look up, compared with Docker Swarm. Also all ways out of internal networks."""
 
+import json
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -22,7 +23,7 @@ DOCKER = ("docker", "--host", "unix:///run/pyswarm/pyswarm.sock")
 SLEEP = ("busybox", "sleep", "100000")
 HERE, THERE = ("--constraint", "node.hostname==m1"), ("--constraint", "node.hostname==w1")
 QUERIES = "/run/queries"
-"""The file on w2 with all names that the outside server was asked for."""
+"""The file on each host with the names that its DNS server was asked for."""
 
 COMPARED = {
     "web": ("--network", "name=back,alias=store", "--replicas", "2", "--hostname", "web-{{.Task.Slot}}"),
@@ -336,13 +337,14 @@ def test_dns_server_in_the_own_network_is_asked(hosts: Cluster) -> None:
     create(hosts, "asks-too", "--network", "inside", "--network", "back", "--dns", address, *outside, *HERE, *SLEEP)
     clients = [attached(hosts, "c3", "--network", "inside", "--dns", address)]
     clients += [running(hosts, "asks"), running(hosts, "asks-too")]
-    with name_server(server.python(SERVE, address, "/run/queries")):
+    with name_server(server.python(SERVE, address, QUERIES)):
         for client in clients:
             found = ask(client, Question("www.example"), Question("www.example", tcp=True), Question("resolver"))
             assert [reply.values for reply in found] == [[address], [address], [virtual_ip]]
 
 
-def test_attached_container_keeps_its_dns_server_when_the_daemon_restarts(hosts: Cluster) -> None:
+def test_chosen_dns_servers_are_asked_after_the_daemon_restarts(hosts: Cluster) -> None:
+    """The server is chosen with `--dns` for an attached container, and in the engine's settings for a task."""
     other = hosts.host("w1")
     client = attached(hosts, "c4", "--network", "back", "--dns", other.address)
     hosts.stop_daemon("m1")
@@ -350,8 +352,11 @@ def test_attached_container_keeps_its_dns_server_when_the_daemon_restarts(hosts:
     wait_for("the manager answers", patiently(hosts.nodes))
     create(hosts, "after", "--network", "back", *HERE, *SLEEP)
     running(hosts, "after")
-    with name_server(other.command(*python(SERVE, other.address, "/run/queries"))):
+    with name_server(other.command(*python(SERVE, other.address, QUERIES))):
         assert ask(client, Question("www.example"))[0].values == [other.address]
+        hosts.host("m1").path("/etc/docker/daemon.json").write_text(json.dumps({"dns": [other.address]}))
+        create(hosts, "last", "--network", "back", *HERE, *SLEEP)
+        assert ask(running(hosts, "last"), Question("www.example"))[0].values == [other.address]
 
 
 def answer(address: str, port: int) -> str:

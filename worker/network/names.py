@@ -10,7 +10,7 @@ from ipaddress import ip_address
 
 from core.model import Asker, NameZone, NetworkPeer
 from worker.network import Standalone
-from worker.network.resolver import forwarded_servers
+from worker.network.container_dns import forwarded_servers
 from worker.network.state import KnownNetwork, Networks, has_way_out, memberships
 
 _Records = dict[str, set[str]]
@@ -41,11 +41,16 @@ def zones(networks: Networks, node_id: str) -> tuple[NameZone, ...]:
 
 
 def askers(
-    networks: Networks, node_id: str, nameservers: Mapping[str, Sequence[str]], standalone: Mapping[str, Standalone]
+    networks: Networks,
+    node_id: str,
+    nameservers: Mapping[str, Sequence[str]],
+    standalone: Mapping[str, Standalone],
+    default_servers: tuple[str, ...] = (),
 ) -> tuple[Asker, ...]:
     """Return the containers on this node.
 
-    `nameservers` maps task ids to the tasks' own DNS servers. The keys of `standalone` are addresses.
+    `nameservers` maps task ids to the tasks' own DNS servers. The keys of `standalone` are addresses. Other
+    containers use `default_servers`, or else the host's servers.
     """
     found = []
     for task_id, own in memberships(networks, node_id).items():
@@ -56,7 +61,8 @@ def askers(
         if described is not None and not peers[0].service_id:
             servers, way_out = described.nameservers, way_out or described.has_way_out
         zone_ids = tuple(_search_order(own, task_id))
-        forwarded = forwarded_servers(servers, own, node_id, way_out)
+        default = (default_servers or None) if way_out else ()
+        forwarded = forwarded_servers(servers, own, node_id, way_out) if servers else default
         found += [Asker(address, zone_ids, forwarded) for address in addresses]
     return tuple(found)
 

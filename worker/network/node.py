@@ -7,7 +7,6 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Container, Iterable, Mapping
 from contextlib import suppress
-from pathlib import Path
 
 from core.errors import PyswarmError
 from core.faults import describe
@@ -19,6 +18,7 @@ from core.model.network import describe_overlap
 from worker.database import Database
 from worker.executor import TaskError, TemporaryError
 from worker.network import Attachment, Standalone
+from worker.network.container_dns import engine_settings
 from worker.network.engine import EngineNetworks, engine_name
 from worker.network.engine_firewall import GRACE
 from worker.network.events import LinkEvents
@@ -27,7 +27,7 @@ from worker.network.links import remove_bridges
 from worker.network.names import askers, gateway, zones
 from worker.network.plan import bridge_name, device_name, ingress_network, mac_address
 from worker.network.probe import IPV6, PUBLISHED_PORTS, features
-from worker.network.resolver import engine_settings
+from worker.network.resolvers import container_defaults
 from worker.network.routes import host_subnets, overlapping_subnet
 from worker.network.state import KnownNetwork, Networks, merged
 from worker.network.storage import load, save
@@ -187,7 +187,7 @@ class NodeNetworks:
         # The container's default route uses the first network, so internal networks come last.
         found.sort(key=lambda item: (item[0].settings.internal, item[0].settings.ingress))
         options = {reference.network_id: reference.driver_options for reference in task.spec.networks}
-        dns = engine_settings(task.spec.container.dns or DNSConfig(), [item[0] for item in found], _resolv_conf())
+        dns = engine_settings(task.spec.container.dns or DNSConfig(), [item[0] for item in found], container_defaults())
         return tuple(
             Attachment(
                 network=engine_name(network),
@@ -325,7 +325,7 @@ class NodeNetworks:
 
     async def _publish_names(self, present: Networks) -> dict[str, str]:
         """Serve the names of the networks. The result maps network ids to errors."""
-        clients = askers(present, self._node_id, self._nameservers, self._standalone)
+        clients = askers(present, self._node_id, self._nameservers, self._standalone, container_defaults().nameservers)
         try:
             async with asyncio.timeout(NAMES_TIMEOUT):
                 errors = await self._names.apply(zones(present, self._node_id), clients)
@@ -440,13 +440,6 @@ def _check_subnets(network: KnownNetwork, supported: Container[str]) -> None:
             raise TaskError("IPv6 is turned off on this host: run `sysctl -w net.ipv6.conf.all.disable_ipv6=0`")
         if found := overlapping_subnet(subnet.subnet):
             raise TaskError(describe_overlap(network.settings.name, network.settings.ingress, subnet.subnet, found))
-
-
-def _resolv_conf() -> str:
-    try:
-        return Path("/etc/resolv.conf").read_text(errors="replace")
-    except OSError:
-        return ""
 
 
 def _nameservers(task: Task) -> tuple[str, ...]:

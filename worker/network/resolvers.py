@@ -1,4 +1,4 @@
-"""Finds the DNS servers that this host and its Docker Engine use, also those behind a stub resolver."""
+"""Reads the DNS settings of this host and its Docker Engine, including the servers behind a stub resolver."""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -6,14 +6,13 @@ from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
 
+from core.model import DNSConfig
 from worker.network.netlink import IPAddress
 
 _NAMESERVER = re.compile(r"^\s*nameserver\s+(.*)", re.MULTILINE)
 _SYSTEMD = re.compile(r"^(?:DNS|SERVERS)=(.*)", re.MULTILINE)
 _DNSMASQ = re.compile(r"^\s*server=(?:.*/)?(.*)", re.MULTILINE)
 _UNBOUND = re.compile(r"^\s*(?:forward|stub)-addr:(.*)", re.MULTILINE)
-_ENGINE_SETTING = re.compile(r'"dns"\s*:\s*\[(.*?)]', re.DOTALL)
-_ENGINE_FLAG = re.compile(r"\0--dns[=\0]([^\0]*)")
 _ENGINE_FILE = re.compile(r"\0--config-file[=\0]/([^\0]*)")
 _ADDRESS = re.compile(r"\d+\.\d+\.\d+\.\d+|[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:]*")
 """Matches an address without the port, interface or server name that can follow it."""
@@ -43,16 +42,35 @@ def dns_servers(root: Path = Path("/")) -> set[IPAddress]:
         for path in root.glob(pattern)
         for servers in line.findall(_read(path))
     ]
-    return {address for address in _addresses([*lists, *_engine_servers(root)]) if not address.is_loopback}
+    lists += _engine_settings(root).nameservers
+    return {address for address in _addresses(lists) if not address.is_loopback}
 
 
-def _engine_servers(root: Path) -> list[str]:
-    """Return the engine's setting `dns`, from its command line and its file. The engine's API does not show it."""
+def container_defaults(root: Path = Path("/")) -> DNSConfig:
+    """Return the settings that the engine gives to a container without settings of its own.
+
+    `nameservers` is empty if the engine uses the host's servers.
+    """
+    engine = _engine_settings(root)
+    lines = [line.split() or [""] for line in _read(root / "etc/resolv.conf").splitlines()]
+    search = next((words for key, *words in reversed(lines) if key in ("search", "domain")), [])
+    options = (word for key, *words in lines if key == "options" for word in words)
+    servers = tuple(map(str, _addresses(engine.nameservers)))
+    return DNSConfig(servers, engine.search or tuple(search), engine.options or tuple(options))
+
+
+def _engine_settings(root: Path) -> DNSConfig:
+    """Return the engine's DNS settings, from its command line and its file. The engine's API does not show them."""
     pid = _read(root / "run/docker.pid").strip()
     command = _read(root / "proc" / pid / "cmdline") if pid.isdecimal() else ""
     file = _ENGINE_FILE.search(command)
     settings = _read(root / (file[1] if file else "etc/docker/daemon.json"))
-    return [*_ENGINE_FLAG.findall(command), *_ENGINE_SETTING.findall(settings)]
+
+    def values(flag: str, key: str) -> tuple[str, ...]:
+        listed = "".join(re.findall(rf'"{key}"\s*:\s*\[(.*?)]', settings, re.DOTALL))
+        return (*re.findall(rf"\0--{flag}[=\0]([^\0]*)", command), *re.findall(r'"([^"]*)"', listed))
+
+    return DNSConfig(values("dns", "dns"), values("dns-search", "dns-search"), values("dns-opt", "dns-opts"))
 
 
 def _addresses(texts: Iterable[str]) -> Iterator[IPAddress]:

@@ -52,7 +52,7 @@ for _number in _PROTOCOLS:
         f"services{_number}": f"map {{ type ifname . {_address} : verdict; }}",
         # Connections from a container to itself.
         f"itself{_number}": f"set {{ type {_address} . {_address}; }}",
-        # The ingress addresses of tasks whose other networks are all internal.
+        # The addresses of tasks that are only in internal networks and in the ingress network.
         f"closed{_number}": f"set {{ type {_address}; }}",
         f"nodes{_number}": f"set {{ type {_address}; }}",
     }
@@ -186,10 +186,8 @@ def backends(networks: Networks) -> Mapping[str, frozenset[str]]:
 
 def _closed_addresses(networks: Networks, node_id: str) -> Iterator[str]:
     for task_id, own in memberships(networks, node_id).items():
-        if not has_way_out(own):
-            yield from (
-                item for network in own if network.settings.ingress for item in network.peers[task_id].addresses
-            )
+        if not has_way_out(own) and any(network.settings.ingress for network in own):
+            yield from (address for network in own for address in network.peers[task_id].addresses)
 
 
 def _to_itself(local: Iterable[NetworkPeer], service_id: str, version: int) -> Iterator[str]:

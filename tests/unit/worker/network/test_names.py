@@ -5,8 +5,8 @@ import pytest
 from core.model import DNSConfig, NetworkChange, NetworkService
 from tests.unit.worker.network.networks import HERE, known, network, peer
 from worker.network import Standalone
+from worker.network.container_dns import engine_settings
 from worker.network.names import askers, zones
-from worker.network.resolver import engine_settings
 from worker.network.state import Networks
 
 OUTSIDE = "192.0.2.53"
@@ -106,7 +106,7 @@ def test_servers_are_divided_between_the_relay_and_the_engine(internal, own, for
     networks = known(network(1, *peers, internal=internal), ingress(network(2, peer("a", "10.0.2.3"))))
     found = {asker.address: asker.nameservers for asker in askers(networks, HERE, {"a": own}, {})}
     assert found["10.0.1.3"] == found["10.0.2.3"] == forwarded
-    assert engine_settings(DNSConfig(own), list(networks.values()), "").nameservers == of_engine
+    assert engine_settings(DNSConfig(own), list(networks.values()), DNSConfig()).nameservers == of_engine
 
 
 def test_network_of_the_engine_is_a_way_out_only_for_an_attached_container() -> None:
@@ -115,16 +115,21 @@ def test_network_of_the_engine_is_a_way_out_only_for_an_attached_container() -> 
     assert [asker.nameservers for asker in askers(networks, HERE, {}, described)] == [(OUTSIDE,), ()]
 
 
+def test_servers_of_the_engine_replace_those_of_the_host() -> None:
+    networks = known(network(1, peer("a", "10.0.1.3")), network(2, peer("b", "10.0.2.3"), internal=True))
+    assert [asker.nameservers for asker in askers(networks, HERE, {}, {}, (OUTSIDE,))] == [(OUTSIDE,), ()]
+
+
 @pytest.mark.parametrize(
-    ("search", "options", "host_file", "expected"),
+    ("search", "options", "defaults", "expected"),
     [
-        ((), (), "search a\n\noptions edns0", ((), ())),
-        (("b",), ("ndots:2",), "search a", (("b", "pyswarm.internal"), ("ndots:2",))),
-        ((".",), ("ndots:2",), "search a", (("pyswarm.internal",), ("ndots:2",))),
-        ((), (), "search x\nsearch a b\noptions ndots:5", (("a", "b", "pyswarm.internal"), ())),
-        ((), ("rotate",), "options ndots:5", ((), ("rotate",))),
-        ((), (), "domain a\noptions edns0 ndots:0", (("pyswarm.internal", "a"), ("edns0", "ndots:1"))),
+        ((), (), (("a",), ("edns0",)), ((), ())),
+        (("b",), ("ndots:2",), (("a",), ()), (("b", "pyswarm.internal"), ("ndots:2",))),
+        ((".",), ("ndots:2",), (("a",), ()), (("pyswarm.internal",), ("ndots:2",))),
+        ((), (), (("a", "b"), ("ndots:5",)), (("a", "b", "pyswarm.internal"), ())),
+        ((), ("rotate",), ((), ("ndots:5",)), ((), ("rotate",))),
+        ((), (), (("a",), ("edns0", "ndots:0")), (("pyswarm.internal", "a"), ("edns0", "ndots:1"))),
     ],
 )
-def test_container_with_ndots_gets_the_search_domain(search, options, host_file, expected) -> None:
-    assert engine_settings(DNSConfig((), search, options), (), host_file) == DNSConfig((), *expected)
+def test_container_with_ndots_gets_the_search_domain(search, options, defaults, expected) -> None:
+    assert engine_settings(DNSConfig((), search, options), (), DNSConfig((), *defaults)) == DNSConfig((), *expected)

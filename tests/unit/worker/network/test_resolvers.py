@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from worker.network.resolvers import dns_servers
+from core.model import DNSConfig
+from worker.network.resolvers import container_defaults, dns_servers
 from worker.network.routes import summarized
 
 STUB = "nameserver 127.0.0.53\n# nameserver 10.9.9.9\noptions edns0\n"
@@ -40,6 +41,16 @@ def test_servers_in_the_command_line_of_the_engine_are_found(tmp_path: Path) -> 
     command = ("dockerd", "--dns", "10.0.0.2", "--dns=10.0.0.3", "--bip", "10.9.9.9/24", "--config-file=/snap/d.json")
     files = {"run/docker.pid": "77", "proc/77/cmdline": "\0".join(command), "snap/d.json": '{"dns": ["10.0.0.4"]}'}
     assert servers(tmp_path, files) == {"10.0.0.2", "10.0.0.3", "10.0.0.4"}
+
+
+def test_settings_of_the_engine_come_before_those_of_the_host(tmp_path: Path) -> None:
+    servers(
+        tmp_path, {"etc/resolv.conf": "nameserver 10.0.0.2\ndomain x\n\nsearch a b\noptions edns0\noptions ndots:2"}
+    )
+    assert container_defaults(tmp_path) == DNSConfig((), ("a", "b"), ("edns0", "ndots:2"))
+    settings = '{"dns": ["10.0.0.4", "10.0.0.3"], "dns-search": ["c"], "dns-opts": ["ndots:3"]}'
+    servers(tmp_path, {"etc/docker/daemon.json": settings})
+    assert container_defaults(tmp_path) == DNSConfig(("10.0.0.4", "10.0.0.3"), ("c",), ("ndots:3",))
 
 
 def test_many_routes_are_summarized_and_stay_covered() -> None:

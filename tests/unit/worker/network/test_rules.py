@@ -67,6 +67,17 @@ def test_only_nodes_reach_containers_in_the_ingress_network() -> None:
     assert found.chains["to_10.0.1.2"] == ("dnat ip to 10.0.1.2",)
 
 
+def test_all_addresses_of_a_published_task_in_internal_networks_are_closed() -> None:
+    change = network(1, peer("a", "10.0.1.3"), peer("b", "10.0.1.4"), peer("c", "10.0.1.5"))
+    assert change.settings is not None
+    networks = known(
+        replace(change, settings=replace(change.settings, ingress=True)),
+        network(2, peer("a", "10.0.2.3"), peer("b", "10.0.2.4"), internal=True),
+        network(3, peer("b", "10.0.3.4")),
+    )
+    assert set(rules(networks, HERE).elements["closed4"]) == {"10.0.1.3", "10.0.2.3"}
+
+
 def test_removed_container_changes_only_the_chain_of_its_service() -> None:
     update = NetworkUpdate(changes=(NetworkChange(network_id(1), removed_peers=("b",)),))
     kept = (peer("other", "10.0.1.9", "there", "cache"),)

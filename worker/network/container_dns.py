@@ -16,21 +16,19 @@ from worker.network.state import KnownNetwork
 _NDOTS = "ndots:"
 
 
-def engine_settings(own: DNSConfig, networks: Sequence[KnownNetwork], host_file: str) -> DNSConfig:
+def engine_settings(own: DNSConfig, networks: Sequence[KnownNetwork], defaults: DNSConfig) -> DNSConfig:
     """Return the DNS settings with which the engine creates a container. The relay goes before these servers.
 
-    `own` are the user's settings, and `host_file` is the text of the host's resolv.conf.
+    `own` are the user's settings. The engine uses `defaults` for those that are empty.
 
     If `ndots` is set, the engine passes on no name without a dot, such as `db`. The container then needs SEARCH_DOMAIN.
     """
     servers = tuple(dropwhile(lambda server: _is_outside(server, networks), own.nameservers))
-    lines = [line.split() or [""] for line in host_file.splitlines()]
-    options = own.options or tuple(word for key, *words in lines if key == "options" for word in words)
+    options = own.options or defaults.options
     ndots = [option.removeprefix(_NDOTS) for option in options if option.startswith(_NDOTS)]
     if not ndots:
         return DNSConfig(servers, own.search, own.options)
-    of_host = next((words for key, *words in reversed(lines) if key in ("search", "domain")), [])
-    search = [domain for domain in own.search or of_host if domain not in (".", SEARCH_DOMAIN)]
+    search = [domain for domain in own.search or defaults.search if domain not in (".", SEARCH_DOMAIN)]
     if ndots[-1] != "0":
         return DNSConfig(servers, (*search, SEARCH_DOMAIN), own.options)
     # With ndots:0, musl uses no search domain. With ndots:1, the first domain keeps the networks' names first.
@@ -40,13 +38,11 @@ def engine_settings(own: DNSConfig, networks: Sequence[KnownNetwork], host_file:
 
 def forwarded_servers(
     own: Sequence[str], networks: Sequence[KnownNetwork], node_id: str, has_way_out: bool
-) -> tuple[str, ...] | None:
-    """Return the servers to which the relay forwards a container's queries; None for the host's servers.
+) -> tuple[str, ...]:
+    """Return those of a container's `own` servers to which the relay forwards its queries.
 
     The list ends before the first server that only the engine reaches, which keeps the order of `own`.
     """
-    if not own:
-        return None if has_way_out else ()
     peers = (peer for network in networks for peer in network.peers.values())
     local = {ip_address(address) for peer in peers if peer.node_id == node_id for address in peer.addresses}
     found = []

@@ -19,8 +19,8 @@ PURE_MODULES = {
     "manager": "ingress_network outdated turns",
     "manager/allocator": "*",
     "manager/attachments": "changes",
-    "manager/control": "address_warnings dependencies explain filters kinds lookup networks nodes objects overlaps"
-    " port_errors proxied_ports references remedies services",
+    "manager/control": "address_warnings ambiguous_names dependencies explain filters kinds lookup networks nodes"
+    " objects overlaps port_errors proxied_ports references remedies services",
     "manager/control/findings": "*",
     "manager/control/validation": "*",
     "manager/dispatcher": "assignments change_log inbox info ingress_state network_entries network_log network_state"
@@ -46,7 +46,7 @@ PURE_MODULES = {
     "raft/guard": "*",
     "worker": "listeners machine managers payload",
     "worker/executor/docker": "config describe health logs",
-    "worker/network": "attempts names plan rules shortcuts state",
+    "worker/network": "attempts container_dns names plan rules shortcuts state",
     "worker/usage": "counters report sample",
     "worker/volumes": "restic_output rsync_output rules",
 }

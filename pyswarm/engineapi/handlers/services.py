@@ -9,7 +9,7 @@ from core.errors import InvalidArgument
 from core.ids import is_id
 from core.model import MountType, Service, ServiceSpec
 from core.socket_mounts import service_notes
-from manager.control import TaskCounts
+from manager.control import TaskCounts, ambiguous_names
 from manager.control.address_warnings import address_warnings
 from manager.control.validation import validate_service_spec
 from manager.scheduler.unknown_keys import warnings_on
@@ -99,7 +99,11 @@ async def update(request: web.Request) -> web.Response:
 def _warnings(request: web.Request, spec: ServiceSpec) -> list[str]:
     """Return the warnings about a stored spec. There is no read barrier, whose failure would hide the success."""
     view = request.app[NODE].view()
-    of_cluster = (*problems.of_spec(view, spec), *address_warnings(view, spec)) if view is not None else ()
+    of_cluster = (
+        (*problems.of_spec(view, spec), *address_warnings(view, spec), *ambiguous_names.of_specs(view, [spec]))
+        if view is not None
+        else ()
+    )
     return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in of_cluster)]
 
 
@@ -127,18 +131,22 @@ async def rebalance(request: web.Request) -> web.Response:
 
 
 async def check(request: web.Request) -> web.Response:
-    """Check the specs of several services without creating the services. Raises InvalidArgument for an invalid spec."""
-    control(request)
+    """Check the specs of several services without creating the services, and return warnings about their names.
+
+    Raises InvalidArgument for an invalid spec.
+    """
+    cluster = control(request)
     body = await read_body(request)
     if not isinstance(body, list) or not body:
         raise InvalidArgument("give a list with at least one service")
-    for item in body:
-        spec = read_service_spec(item)
+    specs = [read_service_spec(item) for item in body]
+    for spec in specs:
         try:
             validate_service_spec(spec)
         except InvalidArgument as error:
             raise InvalidArgument(f"service {spec.name}: {error.message}") from None
-    return done()
+    view, _ = await cluster.read_state()
+    return answer({"Warnings": ambiguous_names.of_specs(view, specs)})
 
 
 async def dry_run(request: web.Request) -> web.Response:

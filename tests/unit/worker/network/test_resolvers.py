@@ -44,9 +44,7 @@ def test_servers_in_the_command_line_of_the_engine_are_found(tmp_path: Path) -> 
 
 
 def test_settings_of_the_engine_come_before_those_of_the_host(tmp_path: Path) -> None:
-    servers(
-        tmp_path, {"etc/resolv.conf": "nameserver 10.0.0.2\ndomain x\n\nsearch a b\noptions edns0\noptions ndots:2"}
-    )
+    servers(tmp_path, {"etc/resolv.conf": "nameserver 10.0.0.2\ndomain x\nsearch a b\noptions edns0\noptions ndots:2"})
     assert container_defaults(tmp_path) == DNSConfig((), ("a", "b"), ("edns0", "ndots:2"))
     settings = '{"dns": ["10.0.0.4", "10.0.0.3"], "dns-search": ["c"], "dns-opts": ["ndots:3"]}'
     servers(tmp_path, {"etc/docker/daemon.json": settings})

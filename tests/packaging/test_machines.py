@@ -107,7 +107,8 @@ def test_containers_survive_upgrade_and_removal_of_the_package(machine, package,
 
     machine.run("docker", "import", "--change", 'CMD ["sleep", "1d"]', "-", "app", input=built_from_busybox())
     machine.run("pyswarm", "init", "--advertise-addr", ADDRESS, *PATIENT)
-    machine.run("pyswarm", "service", "create", "--name", "web", "--detach", "app")
+    mount = "--mount=type=bind,src=/var/run/docker.sock,dst=/docker.sock"
+    machine.run("pyswarm", "service", "create", "--name", "web", "--detach", mount, "app")
     wait_for_task(machine)
     (container,) = machine.run("docker", "ps", "-q").stdout.split()
 
@@ -115,10 +116,13 @@ def test_containers_survive_upgrade_and_removal_of_the_package(machine, package,
     wait_for_task(machine)
     assert machine.run("pyswarm", "version", "--format", "{{.Server.Version}}").stdout == f"{NEWER}\n"
     assert machine.run("docker", "ps", "-q").stdout.split() == [container]
+    pid = machine.run("docker", "inspect", "--format", "{{.State.Pid}}", container).stdout.strip()
+    assert "web" in machine.run("docker", "--host", f"unix:///proc/{pid}/root/docker.sock", "service", "ls").stdout
 
     removed = machine.run("apt-get", "remove", "-y", "pyswarm").stdout
     assert "containers keep running, and its state stays in /var/lib/pyswarm" in removed
-    assert "/opt/pyswarm" not in machine.run("sh", "-c", "cat /proc/[0-9]*/cmdline | tr '\\0' ' '").stdout
+    processes = ("sh", "-c", "cat /proc/[0-9]*/cmdline | tr '\\0' ' '")
+    wait_for("pyswarm's processes have ended", lambda: "/opt/pyswarm" not in machine.run(*processes).stdout)
     assert not (machine.disk / "opt/pyswarm").exists()
     assert (machine.disk / "var/lib/pyswarm/node.json").exists()
     assert machine.run("docker", "ps", "-q").stdout.split() == [container]

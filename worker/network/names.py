@@ -13,7 +13,7 @@ from worker.network import Standalone
 from worker.network.container_dns import forwarded_servers
 from worker.network.state import KnownNetwork, Networks, has_way_out, memberships
 
-_Records = dict[str, set[str]]
+_Records = dict[str, tuple[str, ...]]
 """Maps names in lower case to addresses."""
 
 
@@ -29,14 +29,17 @@ def zones(networks: Networks, node_id: str) -> tuple[NameZone, ...]:
     found = []
     for network in networks.values():
         stacks = by_stack[network.id]
-        found.append(_zone(network.id, _merged(stacks.values()) | _pointers(network), gateway(network)))
+        merged: _Records = {}
+        for records in stacks.values():
+            _add(merged, records)
+        found.append(NameZone(network.id, gateway(network), merged | _pointers(network)))
         local = [peer for peer in network.peers.values() if peer.node_id == node_id]
         for stack in {_stack(network, peer) for peer in local} - {""}:
             if shared := {name: addresses for name, addresses in stacks[stack].items() if uses[name] > 1}:
-                found.append(_zone(f"{network.id}/stack/{stack}", shared))
+                found.append(NameZone(f"{network.id}/stack/{stack}", records=shared))
         for peer in local:
             if own := _own_records(network, peer, stacks[_stack(network, peer)]):
-                found.append(_zone(f"{network.id}/task/{peer.task_id}", own))
+                found.append(NameZone(f"{network.id}/task/{peer.task_id}", records=own))
     return tuple(found)
 
 
@@ -99,9 +102,7 @@ def _records_by_stack(network: KnownNetwork) -> dict[str, _Records]:
     found: dict[str, _Records] = {"": {}}
 
     def add(stack: str, keys: Iterable[str], addresses: Sequence[str]) -> None:
-        records = found.setdefault(stack, {})
-        for key in keys:
-            records.setdefault(key, set()).update(addresses)
+        _add(found.setdefault(stack, {}), dict.fromkeys(keys, tuple(sorted(addresses))))
 
     reserved = {service.service_id: _keys(network, service.names) for service in network.services.values()}
     for service in network.services.values():
@@ -112,7 +113,7 @@ def _records_by_stack(network: KnownNetwork) -> dict[str, _Records]:
     for peer in network.peers.values():
         # A hostname that equals the service's name must not lead clients to a task that is not healthy.
         taken = reserved.get(peer.service_id, ())
-        add(_stack(network, peer), (key for key in _keys(network, peer.names) if key not in taken), peer.addresses)
+        add(_stack(network, peer), [key for key in _keys(network, peer.names) if key not in taken], peer.addresses)
     return found
 
 
@@ -121,13 +122,13 @@ def _own_records(network: KnownNetwork, peer: NetworkPeer, of_stack: _Records) -
     service = network.services.get(peer.service_id)
     if service is None or peer.serving:
         return {}
-    return {key: set(peer.addresses) for key in _keys(network, service.names) if not of_stack[key]}
+    return {key: peer.addresses for key in _keys(network, service.names) if not of_stack[key]}
 
 
 def _pointers(network: KnownNetwork) -> _Records:
     """Return the records for reverse lookups. The first name of a container is its unique name."""
     return {
-        _reverse_name(address): {f"{peer.names[0]}.{network.settings.name}".removesuffix(".") + "."}
+        _reverse_name(address): (f"{peer.names[0]}.{network.settings.name}".removesuffix(".") + ".",)
         for peer in network.peers.values()
         if peer.names
         for address in peer.addresses
@@ -139,12 +140,7 @@ def _reverse_name(address: str) -> str:
     return ip_address(address).reverse_pointer
 
 
-def _merged(parts: Iterable[_Records]) -> _Records:
-    found: _Records = {}
-    for records in parts:
-        found |= {name: found[name] | addresses if name in found else addresses for name, addresses in records.items()}
-    return found
-
-
-def _zone(zone_id: str, records: _Records, gateway: str = "") -> NameZone:
-    return NameZone(zone_id, gateway, {name: tuple(sorted(found)) for name, found in records.items()})
+def _add(records: _Records, more: _Records) -> None:
+    """Add `more` to `records`. A name in both gets the addresses of both."""
+    for name, addresses in more.items():
+        records[name] = tuple(sorted({*records[name], *addresses})) if name in records else addresses

@@ -9,7 +9,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
     "core": "backup_credentials defaults host_addresses images newer port_table proxy_protocol sources task_template"
-    " text volumes",
+    " engine_swarm socket_mounts text volumes",
     "core/gotemplate": "*",
     "core/model": "dependencies",
     "ingress": "names plan",
@@ -37,6 +37,7 @@ PURE_MODULES = {
     "pyswarm/dashboard/views": "*",
     "pyswarm/engineapi": "container_networks history_entries kept_addresses service_changes service_history"
     " volume_changes",
+    "pyswarm/engineapi/wire": "discovery",
     "pyswarm/monitoring": "*",
     "pyswarm/remote": "calls search terminal_size",
     "pyswarm/stack": "document existing_networks interpolation merge mounts names normal output plan port_order"

@@ -13,6 +13,7 @@ from core.model import Protocol, Task
 from core.streams import Stream
 from proto.streams_pb2 import ContainerFacts, FactsRequest, HealthResult, ListeningSocket, StreamFrame
 from pyswarm.engineapi.engine import EngineGone, LocalEngine
+from worker.executor.docker.health import decisive_check
 from worker.listeners import listeners_of
 from worker.task_manager import TaskManager
 
@@ -39,14 +40,13 @@ async def _facts(engine: LocalEngine, task: Task) -> ContainerFacts:
     if container is None:
         image = await _inspect(engine, f"/images/{quote(task.spec.container.image, safe='/:@')}/json")
         return ContainerFacts(lacks_image=image is None)
-    state, test = container["State"], (container["Config"].get("Healthcheck") or {}).get("Test") or []
-    health = state.get("Health") or {}
-    last = (health.get("Log") or [None])[-1]
+    state, check = container["State"], container["Config"].get("Healthcheck") or {}
+    test, last = check.get("Test") or [], decisive_check(state, check)
     facts = ContainerFacts(
         is_running=state["Running"],
         health_test=[] if test[:1] == ["NONE"] else test,
-        failed_checks=health.get("FailingStreak", 0),
-        last_check=last and HealthResult(exit_code=last["ExitCode"], output=last["Output"]),
+        failed_checks=state["Health"]["FailingStreak"] if last else 0,
+        last_check=HealthResult(exit_code=last["ExitCode"], output=last["Output"]) if last else None,
     )
     if state["Running"] and task.ports:
         facts.run_time = int((time.time() - datetime.fromisoformat(state["StartedAt"]).timestamp()) * SECOND)

@@ -82,6 +82,17 @@ def health_named(name: str) -> Health:
     return next((health for health in Health if health.value == name), Health.STARTING)
 
 
+def decisive_check(state: Mapping[str, Any], check: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    """Return the log entry of the last check, or for an ended container, of the check that made it unhealthy.
+
+    Return None if there is no such check. The checks of a container that is being stopped fail for this reason alone.
+    """
+    health = state.get("Health") or {}
+    log: list[Mapping[str, Any]] = health.get("Log") or []
+    later = 0 if state["Running"] else health.get("FailingStreak", 0) - (check.get("Retries") or _DEFAULT_RETRIES)
+    return log[max(0, len(log) - 1 - later)] if log and later >= 0 else None
+
+
 def why_unhealthy(state: Mapping[str, Any]) -> str:
     """Return an error message with the result of the last check.
 

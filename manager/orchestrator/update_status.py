@@ -93,7 +93,10 @@ def fail(tx: Transaction, service: Service, failure: str, now: int) -> None:
 def failure_of(status: UpdateStatus) -> tuple[str, str]:
     """Return the id of the task that made the update fail, and the cause. Both are empty if no task did."""
     match = _FAILURE.search(_WAITING.sub("", status.message))
-    return (match[1], match[2].removeprefix("; ")) if match else ("", "")
+    if match is None:
+        return "", ""
+    cause = match[2].removeprefix("; ")
+    return match[1], f"it {cause}" if cause.startswith("has found no node") else cause
 
 
 def _missing_dependencies(view: View, spec: ServiceSpec) -> str:

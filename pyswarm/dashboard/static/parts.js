@@ -88,7 +88,7 @@ function troubles({ items, more }) {
   );
 }
 
-function trouble({ key, title, text, spans, at, reasons, details, logs }) {
+function trouble({ key, title, text, spans, tone, at, reasons, details, logs }) {
   const since = at ? time(at) : null;
   // On the page of the object itself, the title is left out.
   return h(
@@ -99,7 +99,7 @@ function trouble({ key, title, text, spans, at, reasons, details, logs }) {
     h(
       "div",
       { class: "reasons" },
-      h("p", {}, title ? cell({ text, spans }) : [cell({ text, spans, tone: "bad" }), " ", since]),
+      h("p", {}, title ? cell({ text, spans }) : [cell({ text, spans, tone }), " ", since]),
       reasons.length > 0 && h("ul", {}, reasons.map((reason) => h("li", {}, cell(reason)))),
       details ? h("pre", {}, details) : null,
     ),

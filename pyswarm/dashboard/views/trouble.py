@@ -59,6 +59,7 @@ class Trouble:
             "key": self.key,
             "title": cell(self.name, to=self.to, tone=self.tone) if is_named else "",
             **with_commands(self.text),
+            "tone": self.tone,
             "at": self.since,
             "reasons": [split_reason(reason) for reason in self.reasons],
             "details": "\n".join(self.details),
@@ -146,7 +147,8 @@ def _of_services(cluster: Cluster, now: float) -> Iterator[Trouble]:
                 link("service", name),
                 lines[0],
                 tone="busy" if problems and problems[0]["Severity"] == WARNING else "bad",
-                since=since or 0,
+                # A finding about failures has its own period, which includes the tasks that were deleted.
+                since=0 if any(item["Kind"] == "failures" for item in problems) else since or 0,
                 reasons=lines[1:],
                 details=[line for item in problems for line in item.get("Details", ())],
                 service_id=service["ID"],

@@ -7,6 +7,8 @@ import pytest
 from core.model import (
     DependencyCondition,
     HealthCheck,
+    NodeState,
+    NodeStatus,
     RestartCondition,
     RestartPolicy,
     Service,
@@ -15,6 +17,8 @@ from core.model import (
     ServiceSpec,
     TaskState,
 )
+from manager.orchestrator.start_conditions import wait_reason
+from manager.store import Transaction
 from tests.support.small_cluster import SmallCluster, spec
 
 STARTED = DependencyCondition.SERVICE_STARTED
@@ -62,6 +66,18 @@ def test_tasks_wait_for_the_condition(cluster: SmallCluster, condition: Dependen
     assert bool(waits(cluster, web)) is (condition is COMPLETED)
     cluster.report(cluster.tasks(db.id)[0].id, TaskState.COMPLETE)
     assert waits(cluster, web) == ""
+
+
+def test_task_on_a_node_that_is_down_fulfils_no_condition(cluster: SmallCluster) -> None:
+    db = cluster.create(spec(1, name="db"))
+    cluster.run_agents()
+    (task,) = cluster.running(db.id)
+
+    def lose_node(tx: Transaction) -> str:
+        tx.update(replace(tx.node(task.node_id), status=NodeStatus(NodeState.DOWN)))
+        return wait_reason(tx, dependent(("db", HEALTHY)))
+
+    assert cluster.write(lose_node) == "waits for service db to be healthy"
 
 
 def test_task_that_is_not_healthy_yet_counts_as_started(cluster: SmallCluster) -> None:

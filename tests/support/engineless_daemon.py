@@ -35,7 +35,7 @@ class NoRelay:
 class NoNetworks:
     """Replaces `worker.network.node.NodeNetworks`, and leaves the host's networks alone."""
 
-    features = problems = host_subnets = errors = known = ()
+    features = problems = host_subnets = host_routes = errors = known = ()
 
     async def nothing(self, *_: object) -> None: ...
 

@@ -21,6 +21,8 @@ class Attachment:
     """The address of the DNS server for the network's names."""
     driver_options: Mapping[str, str] = field(default_factory=dict)
     """The service's options for the engine's network driver."""
+    internal: bool = field(default=False, kw_only=True)
+    """Whether the network has no way out."""
     dns: DNSConfig = field(default_factory=DNSConfig)
     """The container's other DNS settings. They are the same in all its attachments."""
 
@@ -60,6 +62,11 @@ class Networks(Protocol):
         """The subnets for NodeDescription.host_subnets."""
         ...
 
+    @property
+    def host_routes(self) -> tuple[str, ...]:
+        """The subnets for NodeDescription.host_routes."""
+        ...
+
     async def apply(self, update: NetworkUpdate) -> NetworkAck:
         """Apply `update`, and return when this node forwards packets as `update` requires.
 
@@ -71,7 +78,7 @@ class Networks(Protocol):
         """Wait until this node has the task's networks. Return how to connect the task's container to them.
 
         The first network gives the container its default route and its DNS server. Raises TaskError if this node cannot
-        set up one of the networks.
+        have one of the networks, and TemporaryError while a failed set-up is retried.
         """
         ...
 
@@ -86,6 +93,7 @@ class NoNetworks:
     features: tuple[str, ...] = ("overlay", "ipv6")
     problems: tuple[str, ...] = ()
     host_subnets: tuple[str, ...] = ()
+    host_routes: tuple[str, ...] = ()
 
     async def apply(self, update: NetworkUpdate) -> NetworkAck:
         return NetworkAck(version=update.version)

@@ -25,10 +25,11 @@ from worker.network.events import LinkEvents
 from worker.network.kernel import Kernel, interfaces, own_link
 from worker.network.links import remove_bridges
 from worker.network.names import askers, gateway, zones
+from worker.network.neighbours import raise_neighbour_limits
 from worker.network.plan import bridge_name, device_name, ingress_network, mac_address
 from worker.network.probe import IPV6, PUBLISHED_PORTS, features
 from worker.network.resolvers import container_defaults
-from worker.network.routes import host_subnets, overlapping_subnet
+from worker.network.routes import host_routes, host_subnets, overlapping_subnet
 from worker.network.state import KnownNetwork, Networks, merged
 from worker.network.storage import load, save
 
@@ -113,6 +114,10 @@ class NodeNetworks:
         return host_subnets()
 
     @property
+    def host_routes(self) -> tuple[str, ...]:
+        return host_routes()
+
+    @property
     def errors(self) -> tuple[str, ...]:
         """Why this node cannot set up some networks, and what to do."""
         return tuple(error.message for error in self._ack.errors)
@@ -194,6 +199,7 @@ class NodeNetworks:
                 addresses=addresses,
                 mac=mac_address(addresses),
                 nameserver=gateway(network),
+                internal=network.settings.internal,
                 driver_options=options.get(network.id, {}),
                 dns=dns,
             )
@@ -364,6 +370,7 @@ class UnsupportedNetworks:
     features: tuple[str, ...] = ()
     known: tuple[KnownNetwork, ...] = ()
     host_subnets: tuple[str, ...] = ()
+    host_routes: tuple[str, ...] = ()
     errors: tuple[str, ...] = ()
 
     def __init__(self, problem: str) -> None:
@@ -404,6 +411,7 @@ def open_networks(
     except PyswarmError as error:
         log.warning("tasks on this node cannot use networks", reason=error.message)
         return UnsupportedNetworks(error.message)
+    raise_neighbour_limits()
     return NodeNetworks(node_id, kernel, EngineNetworks(engine_url), names, database, on_errors, on_ingress)
 
 

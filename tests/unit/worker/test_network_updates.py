@@ -32,7 +32,7 @@ class SlowNetworks:
         self.allowed = asyncio.Semaphore(0)
         self.failures = failures
         self.features = ("overlay",)
-        self.problems = self.host_subnets = ()
+        self.problems = self.host_subnets = self.host_routes = ()
 
     async def apply(self, update):
         await self.allowed.acquire()

@@ -97,7 +97,8 @@ def endpoint_config(attachment: Attachment) -> dict[str, Any]:
     keys = {4: "IPv4Address", 6: "IPv6Address"}
     addresses = {keys[version]: address for version, address in versions.items()}
     options = {"DriverOpts": dict(attachment.driver_options)} if attachment.driver_options else {}
-    return {"IPAMConfig": addresses, "MacAddress": attachment.mac, **options}
+    priority = {"GwPriority": -1} if attachment.internal else {}  # engines before version 28 ignore it
+    return {"IPAMConfig": addresses, "MacAddress": attachment.mac, **options, **priority}
 
 
 def ignored_options(config: dict[str, Any], warnings: Iterable[str]) -> str:

@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping, Sequen
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, aclosing, nullcontext, suppress
 from typing import Any
 
+from core.errors import FailedPrecondition
 from core.logs import logger
 from core.model import ContainerStatus, LogLine, LogOptions, Task
 from worker.executor import ExitError, TaskError, TemporaryError, UnhealthyError
@@ -27,6 +28,7 @@ from worker.executor.docker.sockets import SocketMounts, has_binds
 from worker.executor.docker.templates import Templates
 from worker.machine import Observed
 from worker.network import Attachment, Networks
+from worker.network.default_route import corrections, run_inside
 from worker.volumes.engine import Gate, NoGate
 
 _NOT_FOUND = 404
@@ -231,9 +233,18 @@ class DockerController:
             if "no such container" in str(error).lower():
                 raise ContainerGone from error
             raise
+        await self._correct_routes(container, details["State"]["Pid"])
         self._started.set()
         self._record_running(details)
         container.record_health(health_of_state(details["State"]))
+
+    async def _correct_routes(self, container: Container, pid: int) -> None:
+        if pid and (commands := corrections(self._attachments)):
+            try:
+                await asyncio.to_thread(run_inside, pid, commands)
+            except FailedPrecondition as error:
+                if (await self._state(container)).get("Running"):
+                    raise TaskError(f"cannot set the container's default route: {error.message}") from error
 
     async def _start_created(self, container: Container) -> None:
         try:

@@ -1,0 +1,36 @@
+"""Keeps a container's default routes out of its internal networks.
+
+The engine does not know which networks are internal, and prefers a network with IPv6 for the default routes. Only
+since version 28 can a client override this choice, and only for IPv4.
+"""
+
+import subprocess
+from collections.abc import Sequence
+
+from core.errors import FailedPrecondition
+from worker.network import Attachment
+from worker.network.namespace import call_inside
+
+
+def corrections(attachments: Sequence[Attachment]) -> list[str]:
+    """Return the commands that correct the default routes of a container in these networks, in their usual order."""
+    external = [attachment for attachment in attachments if not attachment.internal]
+    if not external or any(map(_has_ipv6, external)) or not any(map(_has_ipv6, attachments)):
+        return []
+    return [f"ip route replace default via {external[0].nameserver}", "ip -6 route flush exact ::/0"]
+
+
+def run_inside(pid: int, commands: Sequence[str]) -> None:
+    """Run the commands in the network namespace of a container's process. Raises FailedPrecondition."""
+
+    def run() -> None:
+        for command in commands:
+            done = subprocess.run(command.split(), capture_output=True, text=True)
+            if done.returncode:
+                raise FailedPrecondition(f"`{command}` failed: {done.stderr.strip()}")
+
+    call_inside(pid, run)
+
+
+def _has_ipv6(attachment: Attachment) -> bool:
+    return any(":" in address for address in attachment.addresses)

@@ -28,7 +28,8 @@ def describe(error: BaseException) -> str:
         error = error.exceptions[0]
     if isinstance(error, PyswarmError | OSError) and str(error):
         return str(error)
-    return printable(f"internal error ({type(error).__name__}: {error}".removesuffix(": ")[:_MAX_TEXT]) + ")"
+    first_line = str(error).partition("\n")[0]
+    return printable(f"internal error ({type(error).__name__}: {first_line}".removesuffix(": ")[:_MAX_TEXT]) + ")"
 
 
 async def keep_running(name: str, run: Callable[[], Awaitable[None]]) -> None:

@@ -9,6 +9,7 @@ import grpc
 from core.clock import Clock, WallClock
 from core.errors import FailedPrecondition, PyswarmError, Unavailable
 from core.event_loop import catch_up_with_grpc
+from core.faults import keep_running
 from core.ids import new_id
 from core.logs import logger
 from core.model import Cluster
@@ -245,7 +246,7 @@ class Manager:
     def _follow(self, leadership: Leadership) -> None:
         if leadership.is_leader and self._leading is None:
             log.info("this manager leads", term=leadership.term)
-            self._leading = asyncio.create_task(self._lead())
+            self._leading = asyncio.create_task(keep_running("the leader's work", self._lead))
             self._led.set()
         elif not leadership.is_leader and self._leading is not None:
             log.info("this manager no longer leads", leader=leadership.leader_addr)
@@ -261,10 +262,10 @@ class Manager:
                 group.create_task(self._roles.run())
                 group.create_task(self._levels.run())
         except Exception:
-            # Another manager may be able to run the loops.
             log.exception("the leader's loops failed; handing over the leadership")
-            with suppress(PyswarmError):
+            with suppress(PyswarmError):  # another manager may be able to run the loops
                 await self._raft.transfer_leadership()
+            raise
 
     def _wake_controllers(self) -> None:
         self._loop.wake()

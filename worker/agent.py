@@ -58,8 +58,8 @@ class Agent:
     """`addr` is the node's address. If it is empty, managers use the source address of the node's connection.
 
     `data_path_addr` is the node's address for VXLAN packets, or empty if there is no separate address.
-    `on_info` is called on the event loop. `standby_spreads` sets how soon the first standby sessions are opened (see
-    `worker.standby.CHECK_SPREADS`).
+    `errors` returns NodeDescription.daemon_errors. `on_info` is called on the event loop. `standby_spreads` sets how
+    soon the first standby sessions are opened (see `worker.standby.CHECK_SPREADS`).
     """
 
     def __init__(
@@ -80,6 +80,7 @@ class Agent:
         networks: Networks | None = None,
         streams: StreamServer | None = None,
         volumes: Volumes | None = None,
+        errors: Callable[[], tuple[str, ...]] = tuple,
         version: str = "",
         timeout_factor: int = 1,
         standby_spreads: float = CHECK_SPREADS,
@@ -101,7 +102,7 @@ class Agent:
         self._streams = streams
         self._volumes = volumes
         self._version = version
-        self._node = NodeWatch(executor, own_networks, volumes, self.reconnect)
+        self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors)
         self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor)
         self._standbys = Standbys(connect, self._registration, self._keeper.switch_to, rng, standby_spreads)
         self._keeping: asyncio.Task[None] | None = None

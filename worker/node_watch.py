@@ -4,6 +4,7 @@ import asyncio
 import dataclasses
 from collections.abc import Callable
 
+from core.faults import describe
 from core.logs import logger
 from core.model import NodeDescription
 from worker.executor import Executor
@@ -25,13 +26,19 @@ class NodeWatch:
     """Keeps `description` up to date, and calls `on_change` after each change."""
 
     def __init__(
-        self, executor: Executor, networks: Networks, volumes: Volumes | None, on_change: Callable[[], None]
+        self,
+        executor: Executor,
+        networks: Networks,
+        volumes: Volumes | None,
+        on_change: Callable[[], None],
+        errors: Callable[[], tuple[str, ...]],
     ) -> None:
         self.description = NodeDescription()
         self._executor = executor
         self._networks = networks
         self._volumes = volumes
         self._on_change = on_change
+        self._errors = errors
         self._down_since: float | None = None
         self._wake = asyncio.Event()
         executor.on_change(self._wake.set)
@@ -52,11 +59,23 @@ class NodeWatch:
             self._update(await self._describe())
 
     async def _describe(self) -> NodeDescription:
+        """Return the current description. After an exception, keep the last one; without one, the node is down."""
+        try:
+            found = await self._read()
+        except Exception as error:
+            log.exception("cannot describe this node; retrying")
+            found = self.description
+            if not found.hostname:
+                found = NodeDescription(engine_error=f"pyswarm cannot describe this node: {describe(error)}")
+        return dataclasses.replace(found, daemon_errors=self._errors())
+
+    async def _read(self) -> NodeDescription:
         return dataclasses.replace(
             await self._executor.describe(),
             network_features=self._networks.features,
             network_problems=self._networks.problems,
             host_subnets=self._networks.host_subnets,
+            host_routes=self._networks.host_routes,
             volume_features=self._volumes.features if self._volumes is not None else (),
         )
 

@@ -167,6 +167,10 @@ def describe_overlap(name: str, is_ingress: bool, subnet: str, host_subnet: str)
             "tasks on this node do not see the addresses of clients; to replace the network, remove the published "
             f"ports of all services, run `pyswarm network rm {name}`, then `pyswarm network create --ingress {name}`"
         )
+    address, _, length = host_subnet.partition("/")
+    if length == ("128" if ":" in address else "32"):
+        use = "which the host uses as a DNS server, a gateway, a peer or its own address"
+        return f"its subnet {subnet} contains {address}, {use}: {advice}"
     return f"its subnet {subnet} overlaps with the host's subnet {host_subnet}: {advice}"
 
 

@@ -36,7 +36,7 @@ def read_register(message: pb.Register, peer: str) -> tuple[NodeDescription, str
     description = decode(NodeDescription, message.description)
     if has_control_characters(description.hostname):
         raise InvalidArgument("the host's name has control characters: give the host another name")
-    for subnet in description.host_subnets:
+    for subnet in (*description.host_subnets, *description.host_routes):
         try:
             ipaddress.ip_network(subnet)
         except ValueError as error:

@@ -17,7 +17,7 @@ from pyswarm.node.config import DaemonConfig
 from pyswarm.node.entering import save_membership
 from pyswarm.node.member import Member
 from pyswarm.node.state import Membership, StateDir
-from worker.network.routes import host_subnets
+from worker.network.routes import host_routes, host_subnets
 
 
 async def create_cluster(config: DaemonConfig, state: StateDir, request: InitRequest) -> Member:
@@ -40,7 +40,9 @@ async def create_cluster(config: DaemonConfig, state: StateDir, request: InitReq
     key, csr = new_key_and_csr()
     node, issued = first_manager(cluster, new_id(), csr, request.availability, now)
     # Store the host's subnets now, because the allocator needs them before this node's agent first reports them.
-    description = NodeDescription(certificate_issuer=node.certificate_issuer, host_subnets=host_subnets())
+    description = NodeDescription(
+        certificate_issuer=node.certificate_issuer, host_subnets=host_subnets(), host_routes=host_routes()
+    )
     node = replace(node, status=NodeStatus(addr=address.host), description=description)
     credentials = Credentials(key, issued.certificate, issued.root)
     keychain = save_membership(state, membership, credentials)

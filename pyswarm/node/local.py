@@ -295,8 +295,8 @@ class LocalNodeApi:
                 await self._member.wait_for_role()
 
     def _running_manager(self) -> Manager:
+        self._check_not_removed()
         if self.manager is not None:
-            self._check_not_removed()
             return self.manager
         if self._locked:
             raise SwarmLocked

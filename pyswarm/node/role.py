@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from core.backoff import Backoff
 from core.errors import PyswarmError
+from core.faults import describe
 from core.late_imports import import_late
 from core.logs import logger
 from core.model import Role
@@ -101,8 +102,8 @@ class ManagerRole:
             self._check_due.clear()
             try:
                 await self._apply_role()
-            except (PyswarmError, OSError) as error:
-                self._report_failure(str(error) or repr(error))
+            except Exception as error:
+                self._report_failure(error)
                 self._attempted.set()
                 await self._wait(backoff.next())
                 self._check_due.set()
@@ -159,11 +160,13 @@ class ManagerRole:
         if self._ending is not None:
             await asyncio.shield(self._ending)
 
-    def _report_failure(self, reason: str) -> None:
+    def _report_failure(self, error: Exception) -> None:
+        reason = describe(error)
         problem = f"the manager on this node cannot run: {reason}"
         if problem != self.problem:
             role = self._credentials.identity.role.name.lower()
-            log.warning("cannot apply this node's role yet; retrying", role=role, reason=reason)
+            bug = None if isinstance(error, PyswarmError | OSError) else error
+            log.warning("cannot apply this node's role yet; retrying", role=role, reason=reason, exc_info=bug)
         self.problem = problem
 
     async def _wait(self, seconds: float) -> None:

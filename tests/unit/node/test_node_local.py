@@ -225,6 +225,13 @@ async def test_failed_resume_is_reported_and_retried(world: World, monkeypatch: 
     assert world.node.status().state == "active"
 
 
+async def test_removed_worker_does_not_suggest_a_promotion(world: World) -> None:
+    await world.node.join(JoinRequest())
+    world.member.removal = "node n1 was removed from the cluster"
+    with pytest.raises(Unavailable, match="was removed"):
+        world.node.control()
+
+
 async def test_failed_manager_reports_its_error(world: World) -> None:
     await world.node.join(JoinRequest())
     with pytest.raises(NotManager):

@@ -85,6 +85,7 @@ _add_host_command("thaw", "Resume the processes of HOST.", Host.thaw)
 _add_host_command("poweroff", "Kill all processes of HOST at once, but keep its disk.", Host.poweroff)
 _add_host_command(
     "poweron",
-    "Start HOST and its Docker Engine. If HOST is a node, also start pyswarm's daemon, with its default flags.",
-    Host.boot,
+    "Start HOST and its Docker Engine. If HOST is a node, also start pyswarm's daemon, with its default flags. "
+    "If HOST is on, start those of them that have ended.",
+    Host.poweron,
 )

@@ -15,6 +15,7 @@ from pyswarm.dev.init import Boot
 from pyswarm.dev.network import Direction, Switch
 from pyswarm.dev.shell import LabError
 from pyswarm.node.config import DEFAULT_SOCKET
+from pyswarm.node.state import NODE_FILE
 
 OTHER_ENGINE = "PYSWARM_DEV_ENGINE"
 """If this environment variable names a folder with an unpacked Docker Engine, the hosts use that engine."""
@@ -95,6 +96,18 @@ class Host:
         pid = int(Path(f"/proc/{outer.pid}/task/{outer.pid}/children").read_text().split()[0])
         (self.disk / "started").write_text(_start_time(pid) or "")
         (self.disk / "pid").write_text(str(pid))
+
+    def poweron(self) -> None:
+        """Boot the host. If it is on already, start its engine and, on a node, its daemon, unless they run."""
+        if self.pid is None:
+            self.boot()
+            return
+        commands = self.processes().values()
+        if not any(command.startswith("dockerd") for command in commands):
+            self.start_engine()
+        has_daemon = any("pyswarm daemon" in command for command in commands)
+        if not has_daemon and (self.disk / "pyswarm" / NODE_FILE).exists():
+            self.start_daemon()
 
     def wait_for_engine(self) -> None:
         """Wait until the host's engine answers.
@@ -233,7 +246,8 @@ def _environment() -> dict[str, str]:
         if not (Path(folder).is_absolute() and any(Path(folder, "usr").glob("*bin/dockerd"))):
             raise LabError(f"{OTHER_ENGINE} must be an absolute path to a folder with usr/bin/dockerd, not {folder!r}")
         system = f"{folder}/usr/sbin:{folder}/usr/bin:{system}"
-    return {"PATH": f"{here}:{system}", "HOME": "/root", **keep}
+    # /root is this machine's folder. So the host's docker command needs another one for its contexts.
+    return {"PATH": f"{here}:{system}", "HOME": "/root", "DOCKER_CONFIG": "/etc/docker/client", **keep}
 
 
 def _start_time(pid: int) -> str | None:

@@ -27,7 +27,7 @@ def test_INT_01_only_the_killed_leader_is_marked_as_down(cluster: Cluster) -> No
 
     os.kill(cluster.daemon(old), signal.SIGKILL)
     wait_for("the killed leader is down and four nodes are ready", patiently(lambda: settled() and bool(went_down)))
-    cluster.host(old).start_daemon()
+    cluster.dev("poweron", old)  # the host is on, and lacks only the daemon
     cluster.wait_ready(5, other)
     assert went_down == {old}
 

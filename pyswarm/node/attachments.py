@@ -86,6 +86,10 @@ class NodeAttachments:
         """Lets only one call at a time change this node's attachments on the managers."""
         self._wake = asyncio.Event()
 
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        return self._containers.redirects.warnings
+
     async def run(self) -> None:
         """Report changes of the attached containers until cancelled."""
         async with asyncio.TaskGroup() as group:
@@ -211,7 +215,7 @@ class NodeAttachments:
         message = pb.ReportContainersRequest(containers=[item.report() for item in containers], pending=pending)
         answer = await self._ask(lambda stub: stub.ReportContainers(message, timeout=_CALL_SECONDS))
         self._reported = {container.id for container in containers}
-        self._containers.forget(self._reported)
+        await self._containers.forget(self._reported)
         for container in containers:
             if container.id in answer.unknown:
                 await self._attach_again(container)

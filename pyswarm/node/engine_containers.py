@@ -1,6 +1,5 @@
 """The containers of the local Docker Engine that are connected to networks of the cluster, but belong to no service."""
 
-import asyncio
 import json
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import suppress
@@ -8,21 +7,18 @@ from ipaddress import ip_address
 from typing import Any
 from urllib.parse import urlencode
 
-from core.errors import FailedPrecondition, Unavailable
-from core.logs import logger
+from core.errors import Unavailable
 from core.model import NetworkAddress, NetworkReference
 from core.records import dataclass
 from proto import attachments_pb2 as pb
 from pyswarm.engineapi.engine import LocalEngine
 from pyswarm.engineapi.ports import ATTACHMENT_LABEL, DNS_LABEL
+from pyswarm.node.redirects import Redirects
 from worker.executor.docker.config import TASK_LABEL
 from worker.network import Standalone
 from worker.network.engine import LABEL
-from worker.network.redirect import redirect_names
 
 _EVENTS = ("start", "die", "destroy", "rename", "connect", "disconnect")
-
-log = logger("node.attachments")
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,8 +51,7 @@ class EngineContainers:
 
     def __init__(self, engine: LocalEngine) -> None:
         self._engine = engine
-        self._redirected: dict[str, int] = {}
-        """The containers whose DNS queries are redirected. Maps each container's id to its process id."""
+        self.redirects = Redirects()
         self._nameservers: dict[str, tuple[str, ...]] = {}
         """Maps the ids of containers to the DNS servers that the user has chosen."""
 
@@ -121,22 +116,13 @@ class EngineContainers:
 
     async def serve_names(self, container: EngineContainer) -> None:
         """Redirect a running container's DNS queries to its networks' DNS server, unless they already go there."""
-        details = await self._get(f"/containers/{container.id}/json")
-        pid = details["State"]["Pid"] if details is not None else 0
-        if not pid or self._redirected.get(container.id) == pid:
-            return
-        endpoints = details["NetworkSettings"]["Networks"]
-        gateways = [endpoints[name]["Gateway"] for name in container.networks if name in endpoints]
-        if gateways and not set(details["HostConfig"].get("Dns") or ()) & set(gateways):
-            try:
-                await asyncio.to_thread(redirect_names, pid, gateways[0])
-            except FailedPrecondition as error:
-                log.warning("a container cannot resolve names", container=container.name, reason=error.message)
-            self._redirected[container.id] = pid
+        if details := await self._get(f"/containers/{container.id}/json"):
+            await self.redirects.update(details, container.networks)
 
-    def forget(self, kept: Collection[str]) -> None:
-        """Forget the containers whose ids are not in `kept`."""
-        self._redirected = {key: pid for key, pid in self._redirected.items() if key in kept}
+    async def forget(self, kept: Collection[str]) -> None:
+        """Forget the containers whose ids are not in `kept`. They get their own DNS servers back."""
+        for container_id in self.redirects.containers - set(kept):
+            await self.redirects.update(await self._get(f"/containers/{container_id}/json") or {"Id": container_id}, ())
         self._nameservers = {key: servers for key, servers in self._nameservers.items() if key in kept}
 
     async def _get(self, path: str) -> Any:

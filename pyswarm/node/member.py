@@ -219,7 +219,8 @@ class Member:
         outage = self._role.arrival or ("" if self.error else self._agent.outage)
         connection = (outage,) if outage else ()
         unserved = (error.message for error in self._ports.unserved)
-        return (*connection, *unserved, *self._networks.problems, *self._networks.errors, *self._sockets.warnings)
+        networks = (*self._networks.problems, *self._networks.errors, *self.attachments.warnings)
+        return (*connection, *unserved, *networks, *self._sockets.warnings)
 
     @property
     def networks(self) -> tuple[KnownNetwork, ...]:

@@ -1,6 +1,7 @@
 """Standalone containers in the cluster's networks, started with the docker command on any node."""
 
 import json
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,8 +20,12 @@ DOCKER = ("docker", "--host", "unix:///run/pyswarm/pyswarm.sock")
 
 @pytest.fixture(scope="module")
 def back() -> Iterator[Cluster]:
-    """Return a cluster of three nodes with the attachable network `back`, and the service `api` in this network."""
-    with new_hosts(managers=1, workers=2) as hosts:
+    """Return a cluster of three nodes with the attachable network `back`, and the service `api` in this network.
+
+    m1 has a firewall and a stub resolver.
+    """
+    with new_hosts(managers=1, workers=2, hardened=("m1",)) as hosts:
+        hosts.host("m1").run("iptables", "-A", "INPUT", "-p", "udp", "--dport", "4790", "-j", "ACCEPT")
         hosts.form(*PATIENT, "--data-path-port", "4790")
         hosts.pyswarm("m1", "network", "create", "--attachable", "--subnet", "10.9.0.0/24", "back")
         hosts.pyswarm("m1", "service", "create", "--name", "api", "--network", "back", "--mode", "global", *SERVER)
@@ -97,8 +102,24 @@ def test_container_is_connected_and_disconnected_while_it_runs(back: Cluster) ->
     assert '"front"' in docker(back, "w1", "inspect", "--format", "{{json .NetworkSettings.Networks}}", "late")
     docker(back, "w1", "network", "disconnect", "front", "late")
     back.pyswarm("m1", "network", "rm", "front")
+    docker(back, "w1", "network", "disconnect", "back", "late")
+    rules = Container(back.host("w1"), "late").python("import os; os.system('nft list tables')")
+    wait_for("the queries are no longer redirected", lambda: b"pyswarm" not in subprocess.check_output(rules))
     docker(back, "w1", "rm", "-f", "late", "local")
     docker(back, "w1", "run", "--rm", "--network", "back", "--ip", "10.9.0.77", "busybox", "true")
+
+
+def test_info_names_a_container_whose_queries_go_to_the_stub_resolver(back: Cluster) -> None:
+    docker(back, "m1", "network", "create", "mine")
+    for name, flags in (("stubbed", ()), ("advised", ("--dns", "10.0.0.2"))):
+        run(back, "m1", name, "--network", "mine", *flags)
+        docker(back, "m1", "network", "connect", "back", name)
+    wait_for("names resolve", lambda: reaches(Container(back.host("m1"), "advised"), "api"))
+    assert not reaches(Container(back.host("m1"), "stubbed"), "api")
+    wait_for("the container is named", lambda: "container stubbed cannot resolve" in back.pyswarm("m1", "info"))
+    assert "advised" not in back.pyswarm("m1", "info")
+    docker(back, "m1", "rm", "-f", "stubbed", "advised")
+    wait_for("the warning ends", lambda: "stubbed" not in back.pyswarm("m1", "info"))
 
 
 def test_project_of_docker_compose_uses_the_network(back: Cluster) -> None:

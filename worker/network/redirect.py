@@ -8,6 +8,7 @@ from core.nftables import Nftables
 from worker.network.namespace import call_inside
 
 TABLE = "inet pyswarm_names"
+_REMOVAL = f"add table {TABLE}\ndelete table {TABLE}"
 
 
 def redirection(nameserver: str) -> str:
@@ -19,8 +20,7 @@ def redirection(nameserver: str) -> str:
     family = "ip6" if ":" in nameserver else "ip"
     return "\n".join(
         (
-            f"add table {TABLE}",
-            f"delete table {TABLE}",
+            _REMOVAL,
             f"add table {TABLE}",
             f"add chain {TABLE} output {{ type nat hook output priority -105; }}",
             f"add chain {TABLE} postrouting {{ type nat hook postrouting priority 95; }}",
@@ -32,13 +32,15 @@ def redirection(nameserver: str) -> str:
 
 
 def redirect_names(pid: int, nameserver: str) -> None:
-    """Redirect the DNS queries of the container with the process `pid`. Raises FailedPrecondition if the
-    process has ended or the kernel refuses the rules."""
+    """Redirect the DNS queries of the container with the process `pid`. An empty `nameserver` ends this.
+
+    Raises FailedPrecondition if the process has ended or the kernel refuses the rules.
+    """
 
     def change() -> None:
         filters = Nftables()
         try:
-            filters.run(redirection(nameserver))
+            filters.run(redirection(nameserver) if nameserver else _REMOVAL)
         finally:
             filters.close()
 

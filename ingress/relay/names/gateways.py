@@ -26,16 +26,16 @@ Respond = Callable[[bytes], None]
 class Gateways:
     """The sockets of all networks. They are in a ServerNamespace, except for loopback addresses, which no link reaches.
 
-    `respond` is called for each query with the network's ID, the container's address, the query, whether it arrived
-    over TCP, and a function that sends the answer. If a socket cannot be bound, it is tried again later. If a retry
-    changes `errors`, `changed` is called with the new `errors`.
+    `respond` is called for each query with the container's address, the query, whether it arrived over TCP, and a
+    function that sends the answer. If a socket cannot be bound, it is tried again later. If a retry changes
+    `errors`, `changed` is called with the new `errors`.
     """
 
     def __init__(
         self,
         loop: Loop,
         port: int,
-        respond: Callable[[str, str, bytes, bool, Respond], None],
+        respond: Callable[[str, bytes, bool, Respond], None],
         changed: Callable[[Errors], None],
     ) -> None:
         self.errors: Errors = {}
@@ -54,7 +54,7 @@ class Gateways:
                 self._gateways.pop(network_id).close()
         for network_id, address in addresses.items():
             if network_id not in self._gateways:
-                self._gateways[network_id] = _Gateway(self._loop, address, partial(self._respond, network_id))
+                self._gateways[network_id] = _Gateway(self._loop, address, self._respond)
         self._bind()
 
     def close(self) -> None:

@@ -85,7 +85,7 @@ class NameServer:
     def close(self) -> None:
         self._gateways.close()
 
-    def respond(self, network_id: str, source: str, message: bytes, tcp: bool, respond: Respond) -> None:
+    def respond(self, source: str, message: bytes, tcp: bool, respond: Respond) -> None:
         """Call `respond` with the answer, now or later."""
         self.queries += 1
         try:

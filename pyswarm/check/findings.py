@@ -100,6 +100,16 @@ def engine_findings(info: Mapping[str, Any]) -> Iterator[Finding]:
     yield from judged("cgroups", [problem] if missing else [], fine, Status.WARNING)
 
 
+def node_findings(info: Mapping[str, Any], others: Iterable[Finding]) -> Iterator[Finding]:
+    """Judge `info`, the daemon's answer to GET /info. Leave out the warnings that `others` contain."""
+    known = {finding.details for finding in others}
+    warnings = (text.removeprefix("WARNING: ") for text in info.get("Warnings") or ())
+    found = [Finding("node", Status.WARNING, text) for text in warnings if text not in known]
+    if error := info["Swarm"].get("Error"):
+        found.insert(0, Finding("node", Status.ERROR, error))
+    yield from found or [Finding("node", Status.OK, "the daemon reports no further problems")]
+
+
 def port_findings(ports: Collection[Port], listeners: Iterable[Listener]) -> Iterator[Finding]:
     """Judge whether other programs use `ports`. RELAY is the only TCP port that workers need."""
     used = [listener for listener in sorted(listeners) if listener.port in ports and not _is_ours(listener.command)]
@@ -108,7 +118,7 @@ def port_findings(ports: Collection[Port], listeners: Iterable[Listener]) -> Ite
         program = command[0] if command else "an unknown program"
         advice = f"stop the program's service (see `systemctl status {pid}`)"
         if program.endswith("dockerd"):
-            advice = "end Docker's own swarm mode with `docker swarm leave`"
+            advice = "end Docker's own swarm mode with `docker --host unix:///var/run/docker.sock swarm leave`"
         if port.protocol == "UDP":
             advice += ", or create the cluster with another --data-path-port"
         elif port != RELAY:

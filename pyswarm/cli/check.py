@@ -35,7 +35,8 @@ _FINDINGS = Listing(
     help="The cluster's UDP port for the packets of overlay networks.",
 )
 @format_option
-def check(remote: str, state_dir: Path, engine: str, data_path_port: int, template: str) -> int:
+@click.pass_obj
+def check(client: Client, remote: str, state_dir: Path, engine: str, data_path_port: int, template: str) -> int:
     """Return the exit code: 1 if a finding is an error, else 0."""
     import asyncio
 
@@ -44,9 +45,20 @@ def check(remote: str, state_dir: Path, engine: str, data_path_port: int, templa
     if os.geteuid() != 0:
         raise FailedPrecondition("only root can see the firewall and the processes that use ports: run this as root")
     found = asyncio.run(_findings(remote, state_dir, engine, data_path_port))
+    found += _daemon_findings(client, found)
     rows = [Row(Check=name, Status=status.value, Details=details) for name, status, details in found]
     print_listing(_FINDINGS, rows, template, quiet=False)
     return int(any(finding.status is Status.ERROR for finding in found))
+
+
+def _daemon_findings(client: Client, others: "list[Finding]") -> "list[Finding]":
+    """Return the error and the warnings of this machine's daemon, if one runs."""
+    from pyswarm.check.findings import Finding, Status, node_findings
+
+    try:
+        return list(node_findings(client.get("/info"), others)) if client.is_up() else []
+    except PyswarmError as error:
+        return [Finding("node", Status.UNKNOWN, error.message)]
 
 
 async def _findings(remote: str, state_dir: Path, engine: str, data_path_port: int) -> "list[Finding]":
@@ -54,7 +66,8 @@ async def _findings(remote: str, state_dir: Path, engine: str, data_path_port: i
 
     Raises InvalidArgument if `remote` is not an address.
     """
-    from pyswarm.check.findings import RELAY, Port, manager_ports
+    from core import engine_swarm
+    from pyswarm.check.findings import RELAY, Finding, Port, Status, manager_ports
     from pyswarm.check.machine import quick_findings, slow_findings
     from pyswarm.check.peer import peer_findings
     from pyswarm.node.addresses import parse_host_port
@@ -63,7 +76,10 @@ async def _findings(remote: str, state_dir: Path, engine: str, data_path_port: i
     peer = parse_host_port(remote) if remote else None
     vxlan = Port("UDP", data_path_port)
     ports = (*manager_ports(), RELAY, vxlan)
-    found = [*quick_findings(await engine_info(engine), state_dir, ports), *slow_findings(state_dir)]
+    info = await engine_info(engine)
+    found = [*quick_findings(info, state_dir, ports), *slow_findings(state_dir)]
+    if warning := engine_swarm.warning(info, engine):
+        found.append(Finding("engine", Status.WARNING, warning))
     return found + [finding async for finding in peer_findings(peer, vxlan)] if peer is not None else found
 
 

@@ -6,6 +6,7 @@ import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, closing
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -51,7 +52,7 @@ async def check(host: Namespace, engine: FakeEngine, folder: Path, *arguments: s
     Each key consists of a check's name and a status, like `reach ok`.
     """
     flags = ("--engine", engine.url, "--state-dir", str(folder), "--format", "json")
-    done = await pyswarm(host, "check", *flags, *arguments)
+    done = await pyswarm(host, "--host", f"unix://{folder}/pyswarm.sock", "check", *flags, *arguments)
     assert done.stderr == ""
     found: dict[str, list[str]] = {}
     for finding in map(json.loads, done.stdout.splitlines()):
@@ -69,17 +70,31 @@ async def test_check_finds_problems_on_this_machine_and_on_the_way_to_another_ma
     own.set("net.ipv4.conf.all.rp_filter=1")
     own.ip("link set eth0 mtu 1400")
     own.call(run, "nft", FIREWALL)
+    own.call(run, "iptables", "-A", "INPUT", "-p", "tcp", "--dport", "2377:7947", "-j", "DROP")
     other.call(run, "nft", CLOSED)
     with closing(own.call(udp_server, DEFAULT_PORT)):
         code, found = await check(own, engine, tmp_path, "192.168.55.2")
     assert code == 1
     assert "run `sysctl -w net.ipv4.conf.all.rp_filter=2`" in found["settings error"][0]
     assert "table `inet office` drops forwarded packets" in found["firewall error"][0]
+    assert "incoming packets to port 7947/tcp" in found["firewall error"][1]
+    assert "ports 2377/tcp, 2378/tcp, which a manager needs" in found["firewall warning"][0]
     assert "uses port UDP 4789" in found["ports error"][0]
     assert "MTU of 1400" in found["mtu warning"][0]
     tcp, udp = found["reach error"]
     assert "`ufw allow 7947/tcp`" in tcp
     assert "`ufw allow 4789/udp`" in udp
+
+
+async def test_check_shows_the_problems_of_the_daemon_and_a_swarm_of_the_engine(hosts, engine, tmp_path):
+    engine.answers["/info"] |= {"Swarm": {"LocalNodeState": "active"}}
+    node = FakeNode()
+    node.local = replace(node.local, error="this node was removed", warnings=("port 80 cannot be served",))
+    async with serve(node, tmp_path / "pyswarm.sock"):
+        code, found = await check(hosts[0], engine, tmp_path)
+    assert code == 1
+    assert (found["node error"], found["node warning"]) == (["this node was removed"], ["port 80 cannot be served"])
+    assert f"`docker --host {engine.url} swarm leave --force`" in found["engine warning"][0]
 
 
 async def test_init_warns_of_problems_but_succeeds(hosts, engine, tmp_path):

@@ -15,9 +15,11 @@ from core.nftables import Nftables
 from worker.network import bridges
 from worker.network.attempts import ATTEMPTS
 from worker.network.engine_firewall import EngineFirewall
+from worker.network.firewalls import firewalls, published_ports
 from worker.network.links import Links, adapt_ports
+from worker.network.needs import for_published, of_networks, unmet
 from worker.network.plan import BRIDGE_PREFIX, DEFAULT_LINK, EMPTY, NodeLink, bridge_name, plan, short
-from worker.network.probe import prepare, problems
+from worker.network.probe import prepare, small_mtu, wrong_settings
 from worker.network.queries import QUERIES, queries
 from worker.network.routes import diverted
 from worker.network.rules import MARK, TABLE, backends, rules
@@ -216,8 +218,14 @@ class Kernel:
         self._backends = current
 
     def problems(self, networks: Networks) -> tuple[str, ...]:
-        found = problems(own_link(networks, self._node_id), self._nftables)
-        return (*found, *diverted(networks), *self._engine_firewall.problems)
+        needs = (*of_networks(networks, self._node_id), *for_published(published_ports(self._nftables)))
+        return (
+            *wrong_settings(),
+            *small_mtu(own_link(networks, self._node_id)),
+            *unmet(needs, firewalls(self._nftables)),
+            *diverted(networks),
+            *self._engine_firewall.problems,
+        )
 
     def has_addresses(self) -> bool:
         """Return whether the host still has all IPv6 addresses of the networks."""

@@ -1,15 +1,12 @@
 """Finds this host's features for networks, missing kernel modules, and settings that can disturb networks."""
 
 import os
-import re
 import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from core.errors import PyswarmError
-from core.nftables import Nftables
-from worker.network.plan import BRIDGE_PREFIX, DEFAULT_PORT, DEVICE_PREFIX, NodeLink
+from worker.network.plan import DEFAULT_PORT, DEVICE_PREFIX, NodeLink
 
 OVERLAY, IPV6 = "overlay", "ipv6"
 PUBLISHED_PORTS = "published-ports"
@@ -21,8 +18,6 @@ _BRIDGE_FILTER = _BRIDGE_FILTERS[0]
 _IPV6_OFF = "ipv6/conf/all/disable_ipv6"
 _FORWARDING = "ipv4/ip_forward"
 _FULL_MTU = 1500
-_DROPPING = re.compile(r"chain (\S+) \{[^}]*hook forward priority [^;]*; policy drop")
-"""Matches a chain that drops forwarded packets by default."""
 _NO_BRIDGE_FILTER = (
     "the kernel module br_netfilter is missing: run `modprobe br_netfilter`, or install the kernel's modules"
 )
@@ -83,11 +78,6 @@ def features() -> tuple[str, ...]:
     return (OVERLAY, IPV6) if _read(_IPV6_OFF) == "0" else (OVERLAY,)
 
 
-def problems(link: NodeLink, nftables: Nftables) -> tuple[str, ...]:
-    """Return the problems that can disturb networks."""
-    return (*wrong_settings(), *small_mtu(link), *firewalls(nftables))
-
-
 def wrong_settings() -> Iterator[str]:
     if _read(_FORWARDING) == "0":
         yield (
@@ -107,37 +97,6 @@ def small_mtu(link: NodeLink) -> Iterator[str]:
             f"the link to the other nodes has an MTU of {link.mtu}, so containers get {link.container_mtu}: use the "
             "same MTU on all nodes, or large packets are lost"
         )
-
-
-def firewalls(nftables: Nftables) -> Iterator[str]:
-    """Yield the firewalls that drop forwarded packets by default and have no rule for the networks' interfaces.
-
-    The Docker Engine's firewall is not reported, because it accepts the packets of these interfaces.
-    """
-    try:
-        found = [
-            (table, dropping[1])
-            for table, chains in _tables(nftables.run("list chains"))
-            if (dropping := _DROPPING.search(chains))
-            and "DOCKER" not in chains
-            and BRIDGE_PREFIX not in nftables.run(f"list table {table}")
-        ]
-    except PyswarmError:  # a table was removed meanwhile
-        return
-    for table, chain in found:
-        rules = "; ".join(
-            f'insert rule {table} {chain} {direction} "{BRIDGE_PREFIX}*" accept' for direction in ("iifname", "oifname")
-        )
-        yield (
-            f"the firewall in nftables' table `{table}` drops forwarded packets: let it accept packets from and to the "
-            f"networks of containers, for example with `nft '{rules}'`"
-        )
-
-
-def _tables(text: str) -> Iterator[tuple[str, str]]:
-    for part in re.split(r"^table ", text, flags=re.MULTILINE)[1:]:
-        name, _, body = part.partition(" {")
-        yield name, body
 
 
 def _read(name: str) -> str:

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 
 from core.units import format_duration, format_size
 from pyswarm.dashboard.cluster import Json
-from pyswarm.dashboard.views.ports import ports_text
 
 _WORD = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})|\.")
 _SPELLINGS = {"nano cpus": "CPUs", "se linux": "SELinux", "app armor": "AppArmor", "dns config": "DNS", "oom": "OOM"}
@@ -24,8 +23,6 @@ def in_words(path: str) -> str:
 
 def value_lines(name: str, value: Json) -> list[str]:
     """Return the value of the field `name` as one line, or as one line for each item of a list."""
-    if name == "Ports" and isinstance(value, list):
-        return [ports_text(value)]
     if isinstance(value, list):
         return [shlex.join(value)] if name in _COMMANDS else [_text(name, item) for item in value]
     return [_text(name, value)]

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 
 from pyswarm.dashboard.cluster import Json
 from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, table
+from pyswarm.dashboard.views.ports import ports_text
 from pyswarm.dashboard.views.setting_values import in_words, value_lines
 from pyswarm.stack.plan import FieldChange, changes
 
@@ -38,7 +39,7 @@ _SECTIONS = {
 """Other sections, and their names in the table. The first section that contains a setting applies."""
 _INNER = re.compile(r"\.(Aliases$|Removed$|DriverOpts(?=\.)|Labels(?=\.))\.?")
 """Fields that follow a key of the user's choice."""
-_REWRITTEN = (f"{_CONTAINER}Configs.", f"{_CONTAINER}Secrets.", "DependsOn")
+_REWRITTEN = (f"{_CONTAINER}Configs.", f"{_CONTAINER}Secrets.", "DependsOn", "EndpointSpec.Ports")
 """Fields that `_readable` replaces."""
 _FILE_DEFAULTS = {"UID": "0", "GID": "0", "Mode": 0o444}
 """Settings of secrets and configs that are not shown if they have the default value."""
@@ -93,7 +94,7 @@ def _is_left_out(path: str) -> bool:
 
 
 def _readable(spec: Json, network_names: Mapping[str, str]) -> dict[str, Json]:
-    """Return the settings that `changes` splits up or leaves out, by their names."""
+    """Return the settings that `changes` splits up, shortens or leaves out, by their names."""
     container = spec["TaskTemplate"]["ContainerSpec"]
     networks = spec["TaskTemplate"].get("Networks") or spec.get("Networks") or ()
     found = {
@@ -104,6 +105,7 @@ def _readable(spec: Json, network_names: Mapping[str, str]) -> dict[str, Json]:
             f"{item['Service']}: {item['Condition']}{'' if item['Required'] else ', optional'}"
             for item in spec.get("DependsOn") or ()
         ],
+        "Ports": ports_text((spec.get("EndpointSpec") or {}).get("Ports") or ()),
         "Mode": [in_words(mode) for mode in spec["Mode"]],
     }
     return {name: value or None for name, value in found.items()}

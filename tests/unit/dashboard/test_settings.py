@@ -49,7 +49,7 @@ def test_mounts_ports_and_files_are_shown_in_words():
         "type volume, source v, target /c, no copy, labels a=b, subpath s, driver name local, driver options o=p",
         "type tmpfs, target /d, size 1B, mode 1770, options noexec uid=5",
     ]
-    assert shown["Endpoint ports"] == "8080 → 80 (host)"
+    assert shown["Ports"] == "8080 → 80 (host)"
     assert shown["Secrets"] == "source db.key, target key, uid 33, mode 0400"
     assert shown["Configs"] == "source vote.py, target /vote.py"
     assert shown["Networks"] == "back"

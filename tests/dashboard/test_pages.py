@@ -25,6 +25,8 @@ from core.model import (
     TaskSpec,
     TaskState,
     TaskStatus,
+    UpdateState,
+    UpdateStatus,
 )
 from manager.store import Transaction
 from manager.tasks import is_live
@@ -182,6 +184,19 @@ async def test_home_shows_why_a_task_fits_on_no_node_until_it_runs(tab: Visit, d
     await expect(troubles).to_have_count(0)
     await expect(tab.page.locator("tbody tr", has_text="picky")).to_contain_text("1/1")
     await cluster.write(lambda tx: tx.update(replace(tx.node(node.id), spec=NodeSpec())))
+
+
+async def test_rolled_back_update_is_named_although_all_tasks_run(tab: Visit, dashboard: Dashboard):
+    cluster = dashboard.cluster
+    service, now = await cluster.run("cart"), cluster.clock.now()
+    message = "rollback completed; update rolled back due to failure or early termination of task old: exit 1"
+    status = UpdateStatus(UpdateState.ROLLBACK_COMPLETED, now, now, message)
+    await cluster.write(lambda tx: tx.update(replace(tx.service(service.id), update_status=status)))
+    await tab.page.goto("/service/cart")
+    await expect(tab.page.locator(".heading")).to_contain_text("1/1")
+    await expect(tab.page.locator(".troubles")).to_contain_text("the last update was rolled back")
+    await expect(tab.page.locator(".troubles")).not_to_contain_text("1 of 1")
+    await cluster.control.remove_service("cart")
 
 
 async def test_banner_appears_while_the_daemon_is_away(tab: Visit, dashboard: Dashboard):

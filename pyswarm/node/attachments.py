@@ -36,7 +36,7 @@ from pyswarm.engineapi.engine import LocalEngine
 from pyswarm.engineapi.ports import Attached, AttachRequest
 from pyswarm.node.asking import ask_each
 from pyswarm.node.engine_containers import EngineContainer, EngineContainers
-from worker.executor import TaskError
+from worker.executor import TaskError, TemporaryError
 from worker.network import Attachment, Networks
 from worker.network.plan import short
 
@@ -148,6 +148,8 @@ class NodeAttachments:
                 found = await self._networks.attachments(task)
         except TaskError as error:
             raise FailedPrecondition(str(error)) from None
+        except TemporaryError as error:
+            raise Unavailable(str(error)) from None
         except TimeoutError:
             raise Unavailable(
                 f"this node has not set up the network within {_NETWORK_SECONDS:g} s: see its errors in "

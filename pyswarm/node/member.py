@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from core.backoff import Backoff
 from core.clock import SteadyClock, WallClock
 from core.errors import PyswarmError, Unavailable
+from core.faults import Faults, describe, keep_running
 from core.logs import logger
 from core.model import Role
 from core.streams import Stream
@@ -79,6 +80,9 @@ class Member:
         founding: Founding | None = None,
     ) -> None:
         self.address = own_address(config, state, membership)
+        # This can fail, so it comes before anything is opened: a retry would find the host's networks still locked.
+        data_path_addr = data_path_address(membership)
+        self._faults = Faults()
         self._reported_managers: tuple[ManagerPeer, ...] = ()
         self._fault = ""
         self._config = config
@@ -132,7 +136,8 @@ class Member:
             addr=self.address.host,
             dependencies=dependencies,
             networks=self._networks,
-            data_path_addr=data_path_address(membership),
+            data_path_addr=data_path_addr,
+            errors=lambda: (*self._problems, *self._faults.messages),
             streams=self._stream_server(engine),
             volumes=self.volumes,
             version=PYSWARM_VERSION,
@@ -209,18 +214,20 @@ class Member:
     @property
     def error(self) -> str:
         """The most important error that the user has to act on; empty if there is none."""
-        agent, role, renewer, locker = self._agent, self._role, self._renewer, self._locker
-        parts = (agent.removal, self._fault, role.problem, renewer.problem, locker.problem, agent.refusal)
-        return next(filter(None, parts), "")
+        return next(filter(None, (self._agent.removal, *self._problems, self._agent.refusal)), "")
+
+    @property
+    def _problems(self) -> tuple[str, ...]:
+        return tuple(filter(None, (self._fault, self._role.problem, self._renewer.problem, self._locker.problem)))
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """Warnings for the user: an unfinished join, no leader, and problems of ports, networks and sockets."""
+        """Warnings for the user: an unfinished join, no leader, faults, and problems of ports, networks and sockets."""
         outage = self._role.arrival or ("" if self.error else self._agent.outage)
         connection = (outage,) if outage else ()
         unserved = (error.message for error in self._ports.unserved)
         networks = (*self._networks.problems, *self._networks.errors, *self.attachments.warnings)
-        return (*connection, *unserved, *networks, *self._sockets.warnings)
+        return (*connection, *self._faults.messages, *unserved, *networks, *self._sockets.warnings)
 
     @property
     def networks(self) -> tuple[KnownNetwork, ...]:
@@ -256,13 +263,14 @@ class Member:
         await self._role.wait_for_first_attempt()
 
     async def _run(self) -> None:
+        self._faults.start()
         self._cleanup.resume()
         await self._ports.start()
         self._spawn(self._agent.run())
-        self._spawn(self._networks.run())
-        self._spawn(self.volumes.run())
-        self._spawn(self.attachments.run())
-        self._spawn(self._renewer.run())
+        self._spawn(keep_running("the repair of networks", self._networks.run))
+        self._spawn(self.volumes.run())  # not restarted after an exception, because its jobs are closed then
+        self._spawn(keep_running("the report of attached containers", self.attachments.run))
+        self._spawn(keep_running("the renewal of the certificate", self._renewer.run))
         self._spawn(self._follow_certificate())
 
     async def stop(self) -> None:
@@ -288,6 +296,7 @@ class Member:
         await self._close()
 
     async def _close(self) -> None:
+        self._faults.stop()
         await self._connections.close()
         await self._cleanup.close()
         await self._networks.close()
@@ -356,7 +365,7 @@ class Member:
         self._tasks.discard(task)
         if not task.cancelled() and (failure := task.exception()) is not None:
             log.error("a service of this node failed", exc_info=failure)
-            self._fault = f"a service of this node failed ({failure!r}); see the daemon's log, then restart the daemon"
+            self._fault = f"a service of this node failed: {describe(failure)}; see the log, then restart the daemon"
 
     async def _cancel(self) -> None:
         tasks = tuple(self._tasks)

@@ -97,6 +97,10 @@ class LocalNodeApi:
         return self._member.early_ends if self._member is not None else {}
 
     @property
+    def repairs(self) -> Mapping[str, int]:
+        return self._member.repairs.counts if self._member is not None else {}
+
+    @property
     def meter(self) -> Meter | None:
         return self._member.meter if self._member is not None else None
 

@@ -33,6 +33,7 @@ from pyswarm.node.keychain import Keychain
 from pyswarm.node.leaving import remove_port_rules, wait_for_removal
 from pyswarm.node.locking import Locker
 from pyswarm.node.renewal import Renewer, Wanted, ask_managers
+from pyswarm.node.repairs import HostRepairs
 from pyswarm.node.role import ManagerRole
 from pyswarm.node.state import Membership, StateDir
 from pyswarm.node.volumes import VolumeServices
@@ -106,6 +107,7 @@ class Member:
             on_errors=lambda errors: self._agent.network_errors_changed(errors),
             on_ingress=self._ports.use_network,
         )
+        self.repairs = HostRepairs((self._networks.repair, self._ports.kernel.repair))
         self.volumes = self._new_volumes()
         self._sockets = SocketMounts(_host_sockets(config), state.sockets)
         self._executor = DockerExecutor(
@@ -227,7 +229,8 @@ class Member:
         connection = (outage,) if outage else ()
         unserved = (error.message for error in self._ports.unserved)
         networks = (*self._networks.problems, *self._networks.errors, *self.attachments.warnings)
-        return (*connection, *self._faults.messages, *unserved, *networks, *self._sockets.warnings)
+        host = (*self._ports.kernel.warnings, *self.repairs.warnings, *self._sockets.warnings)
+        return (*connection, *self._faults.messages, *unserved, *networks, *host)
 
     @property
     def networks(self) -> tuple[KnownNetwork, ...]:
@@ -268,6 +271,8 @@ class Member:
         await self._ports.start()
         self._spawn(self._agent.run())
         self._spawn(keep_running("the repair of networks", self._networks.run))
+        if self._networks.features:
+            self._spawn(keep_running("the repair of firewall rules and routes", self.repairs.run))
         self._spawn(self.volumes.run())  # not restarted after an exception, because its jobs are closed then
         self._spawn(keep_running("the report of attached containers", self.attachments.run))
         self._spawn(keep_running("the renewal of the certificate", self._renewer.run))

@@ -45,6 +45,11 @@ class Observed(Protocol):
         ...
 
     @property
+    def repairs(self) -> Mapping[str, int]:
+        """How often this node has restored each part of the host's network configuration."""
+        ...
+
+    @property
     def meter(self) -> Meter | None:
         """Measures the node and its containers; None outside a cluster."""
         ...
@@ -139,6 +144,14 @@ class _NodeCollector(Collector):
         for service, count in self._node.early_ends.items():
             ends.add_metric([service], count)
         yield ends
+        repairs = CounterMetricFamily(
+            "swarm_agent_network_repairs",
+            "Rules, routes or links restored after another program's change",
+            labels=["part"],
+        )
+        for part, count in self._node.repairs.items():
+            repairs.add_metric([part], count)
+        yield repairs
         manager = self._node.manager
         yield GaugeMetricFamily("swarm_node_manager", "Whether this node is a manager", manager is not None)
         if manager is None:

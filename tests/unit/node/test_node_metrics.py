@@ -35,7 +35,9 @@ INFO = f'swarm_node_info{{node_name="{socket.gethostname()}"}}'
 
 def observed(**more: Any) -> Any:
     """Return a connected worker without tasks, but with the attributes `more`."""
-    return SimpleNamespace(**{"manager": None, "connected": True, "early_ends": {}, "meter": None, **more})
+    return SimpleNamespace(
+        **{"manager": None, "connected": True, "early_ends": {}, "repairs": {}, "meter": None, **more}
+    )
 
 
 async def shown(node: Any) -> dict[str, float]:

@@ -34,7 +34,11 @@ def sh(cluster: Cluster, command: str) -> str:
 
 def reaches_service(cluster: Cluster) -> bool:
     (container,) = cluster.containers("m1")
-    return not cluster.host("m1").run("docker", "exec", container, "timeout", "2", "wget", "-qO-", "web", check=False).returncode
+    return (
+        not cluster.host("m1")
+        .run("docker", "exec", container, "timeout", "2", "wget", "-qO-", "web", check=False)
+        .returncode
+    )
 
 
 def test_changes_of_the_engine_are_no_repairs(cluster: Cluster) -> None:
@@ -65,5 +69,6 @@ def test_flush_is_repaired_and_reported_until_the_engine_restarts(cluster: Clust
     host.start_engine()
     wait_for("no advice", lambda: RESTART not in cluster.pyswarm("m1", "info"))
     cluster.answers(host, PORT, 1)
+    assert "network interfaces" not in cluster.pyswarm("m1", "info")
     sh(cluster, f"iptables -I {RULE}")
     assert not accepts(host.address, PORT)

@@ -152,13 +152,18 @@ class Kernel:
 
     def _check_links(self) -> bool:
         """Repair the bridges. Return whether `apply` has to repair other links, addresses or routes."""
-        is_damaged = self._links.is_damaged()
-        if bridges.repair({key: self._networks[key] for key in self._bridges if key in self._networks}) or is_damaged:
+        damage = self._links.damage()
+        # The engine removes virtual IPv6 addresses at each of its starts, which needs no warning.
+        is_unexpected = not all(line.startswith("address replace") for line in damage)
+        if (
+            bridges.repair({key: self._networks[key] for key in self._bridges if key in self._networks})
+            or is_unexpected
+        ):
             self._restored.add(Part.LINKS)
-        if is_damaged:
+        if damage:
             with self._shortened:
                 self._ports = None
-        return is_damaged
+        return bool(damage)
 
     def connect_names(self, networks: Networks) -> dict[str, str]:
         """Send the DNS queries in `networks` to the relay. The result maps network ids to errors.

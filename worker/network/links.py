@@ -51,16 +51,16 @@ class Links:
         """Make the next call of `apply` read the kernel's state."""
         self._current = None
 
-    def is_damaged(self) -> bool:
-        """Read the kernel's state for the next call of `apply`. Return whether another program has changed it."""
+    def damage(self) -> list[str]:
+        """Read the kernel's state for the next call of `apply`. Return the commands that undo others' changes."""
         expected, self._current = self._current, None
         if expected is None:
-            return False
+            return []
         self._current = read()
-        # A bridge that is gone belongs to a removed network, or is reported as its error.
         existing = {name for _, name in socket.if_nameindex()}
-        has_bridges = all(device.bridge in existing for device in expected.devices.values())
-        return has_bridges and any(commands(self._current, expected))
+        if not all(device.bridge in existing for device in expected.devices.values()):
+            return []  # the network was removed, or the missing bridge is reported as its error
+        return [line for lines in commands(self._current, expected) for line in lines]
 
     def has_addresses(self) -> bool:
         """Return whether the bridges still have all virtual IPv6 addresses. An engine may remove some at its start."""

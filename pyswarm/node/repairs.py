@@ -81,6 +81,8 @@ class HostRepairs:
                 restored |= await repair(step)
             except (PyswarmError, OSError) as error:
                 log.warning("the host's network configuration is not repaired yet", reason=str(error))
+            except Exception:
+                log.exception("the host's network configuration is not repaired yet")
         for part in restored:
             self._counts[part] += 1
             self._times[part] = time.time()

@@ -76,7 +76,7 @@ def test_damage_is_repaired_and_counted(node: FirewallHost, damage: str, part: s
     wait_for("the repair", lambda: node.repairs.counts[part] > before, SOON)
     wait_for("the earlier state", lambda: node.sh(STATE) == wanted, SOON)
     assert node.is_open(FORWARDED)
-    assert node.tasks[FRONT].call(connects, "10.1.0.2", 80)
+    assert node.caller.call(connects, "10.1.0.2", 80)
 
 
 def test_own_changes_and_those_of_other_tables_are_no_repairs_and_end_the_work(node: FirewallHost) -> None:
@@ -99,7 +99,7 @@ def test_own_changes_and_those_of_other_tables_are_no_repairs_and_end_the_work(n
 
 def test_virtual_ip_works_although_other_bridges_are_not_filtered(node: FirewallHost) -> None:
     assert node.sh("sysctl -n net.bridge.bridge-nf-call-iptables") == "0\n"
-    assert node.tasks[FRONT].call(connects, "10.1.0.2", 80)
+    assert node.caller.call(connects, "10.1.0.2", 80)
 
 
 def test_loading_the_module_does_not_filter_all_bridges(node: FirewallHost, tmp_path: Path) -> None:

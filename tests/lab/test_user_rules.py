@@ -1,7 +1,9 @@
 """The administrator's rules in DOCKER-USER come before pyswarm's. The host is simulated by network namespaces."""
 
+import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
@@ -31,6 +33,7 @@ pytestmark = pytest.mark.lab
 
 RESET = f"-s {CLIENT} -p tcp -j REJECT --reject-with tcp-reset"
 """A refused connection fails at once, and a dropped one only after a timeout."""
+MANUAL = Path(__file__).parents[2] / "docs" / "hosts.md"
 Engine = Callable[..., str]
 
 
@@ -149,6 +152,14 @@ def test_loss_of_the_engines_rules_is_reported(node: FirewallHost, damage: str, 
     wait_for("no problem", lambda: not is_reported(), SOON)
     node.sh(damage)
     wait_for("the problem", is_reported, SOON)
+
+
+def test_table_in_the_manual_closes_a_port_for_the_kernel_and_the_relay(node: FirewallHost) -> None:
+    (table,) = re.findall(r"table inet office \{\n.*?\n    \}", MANUAL.read_text(), re.DOTALL)
+    node.host.call(run, "nft", table.replace("8080", f"{{ {FORWARDED}, {RELAYED} }}"))
+    assert [node.is_open(port) for port in (FORWARDED, RELAYED)] == [False, False]
+    node.sh("nft delete table inet office")
+    assert [node.is_open(port) for port in (FORWARDED, RELAYED)] == [True, True]
 
 
 def test_nothing_is_left_in_iptables_after_removal(node: FirewallHost) -> None:

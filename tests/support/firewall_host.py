@@ -107,6 +107,10 @@ class FirewallHost:
             self.host.ip(f"address add {prefix}.0.1/16 dev {bridge}")
             self.tasks[key] = hosts.container(self.host, bridge, address, mac_address((address,)), f"{prefix}.0.1")
             self.tasks[key].call(serve, key, 80)
+        self.caller = hosts.container(
+            self.host, bridge_name(FRONT), "10.1.0.20", mac_address(("10.1.0.20",)), "10.1.0.1"
+        )
+        """A second container in FRONT. Its connections to the virtual IP need bridge filtering."""
         self.kernel, self.ports = self.host.call(Kernel, "node1"), KernelPorts("node1")
         stack.callback(self.kernel.close)
         assert self.host.call(self.kernel.apply, NETWORKS) == {}

@@ -6,6 +6,7 @@ import pytest
 
 from core.errors import FailedPrecondition
 from core.filter_tables import FilterTables, Table, changes, replacement
+from core.host_changes import HostChanges
 from core.nftables import Nftables
 from tests.support.namespaces import Namespace
 
@@ -68,6 +69,18 @@ class TestKernel:
             host.call(tables.check)
             host.call(tables.apply, [table(web="80 accept")])
             assert host.call(nftables.run, "list table inet test") == wanted
+
+    def test_repair_after_lost_events_replaces_only_a_damaged_table(self, host: Namespace, nftables: Nftables) -> None:
+        tables, lost = FilterTables(nftables), HostChanges(is_incomplete=True)
+        host.call(tables.apply, [table(web="80 accept")])
+        wanted = host.call(nftables.run, "list table inet test")
+        assert not host.call(tables.repair, lost)
+        for damage in ("flush chain inet test web", "flush ruleset"):
+            host.call(nftables.run, damage)
+            assert host.call(tables.repair, lost)
+            assert host.call(nftables.run, "list table inet test") == wanted
+        host.call(tables.apply, [table(web="81 accept")])
+        assert not host.call(tables.repair, lost)
 
     def test_removed_tables_can_be_applied_again(self, host: Namespace, nftables: Nftables) -> None:
         tables = FilterTables(nftables)

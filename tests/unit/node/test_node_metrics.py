@@ -66,6 +66,11 @@ async def test_worker_exports_whether_it_is_connected_and_how_many_tasks_ended_e
     }
 
 
+async def test_node_exports_its_repairs() -> None:
+    found = await shown(observed(repairs={"nftables": 2}))
+    assert found['swarm_agent_network_repairs_total{part="nftables"}'] == 2
+
+
 async def test_each_manager_exports_totals_and_only_a_confirmed_leader_those_of_services_and_nodes() -> None:
     node = FakeNode()
     await node.init(InitRequest())

@@ -24,8 +24,8 @@ _NAMES = {
     Part.ROUTES: "routes for published ports",
 }
 _ADVICE = {
-    Part.NFTABLES: "networks were not isolated for a moment; let the host's firewall replace only its own tables, "
-    "without `flush ruleset`",
+    Part.NFTABLES: "networks can be open to each other until the repair, so let the host's firewall replace only "
+    "its own tables, without `flush ruleset`",
     Part.IPTABLES: "let the host's firewall replace only its own chains (`iptables-restore --noflush`)",
     Part.LINKS: "let the host's network manager ignore the interfaces psw* and pvx*",
     Part.ROUTES: "with systemd-networkd, set ManageForeignRoutes=no and ManageForeignRoutingPolicyRules=no",

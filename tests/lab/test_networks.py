@@ -58,8 +58,12 @@ def state(host: Host) -> set[str]:
 
 @pytest.fixture(scope="module")
 def bare() -> Iterator[Cluster]:
-    """Return the hosts before they form a cluster. The engine of w1 already has a local network called `back`."""
-    with new_hosts(managers=1, workers=2) as hosts:
+    """Return the hosts before they form a cluster.
+
+    m1 and w1 have a firewall, a stub resolver and a labelled address. The engine of w1 already has a local network
+    called `back`.
+    """
+    with new_hosts(managers=1, workers=2, hardened=("m1", "w1")) as hosts:
         hosts.host("w1").run("docker", "network", "create", "--subnet", "10.77.0.0/24", "back")
         yield hosts
 
@@ -167,6 +171,15 @@ def test_tasks_reach_no_other_network(back: Cluster) -> None:
     assert len(client.reached(targets)) == 2 * (2 + 1 + 3) + 1
     hosts = {(host.address, 8080) for host in back.hosts}
     assert stranger.reached(hosts) == hosts
+
+
+def test_check_accepts_a_firewall_with_the_documented_ports_and_names_a_closed_published_port(back: Cluster) -> None:
+    assert "no firewall closes" in back.pyswarm("w1", "check", check=False)
+    closing_rule = ("INPUT", "-p", "tcp", "--dport", "8080", "-j", "DROP")
+    back.host("w1").run("iptables", "-I", *closing_rule)
+    shown = back.pyswarm("w1", "check", check=False)
+    back.host("w1").run("iptables", "-D", *closing_rule)
+    assert "drops incoming packets to the published port 8080/tcp" in shown
 
 
 def test_task_in_an_internal_network_reaches_no_host(back: Cluster) -> None:

@@ -47,7 +47,7 @@ PURE_MODULES = {
     "raft/guard": "*",
     "worker": "listeners machine managers payload",
     "worker/executor/docker": "config describe health logs",
-    "worker/network": "attempts container_dns names plan rules shortcuts state strays",
+    "worker/network": "attempts container_dns names needs plan queries rules rulesets shortcuts state strays",
     "worker/usage": "counters report sample",
     "worker/volumes": "restic_output rsync_output rules",
 }

@@ -194,7 +194,11 @@ def _current_address(address: HostPort, state: StateDir) -> HostPort:
     interface = state.interfaces().get(address.host)
     if interface is None or any(address.host in own for own in interfaces.values()):
         return address
-    is_ipv6 = ":" in address.host
-    same_version = (own for own in interfaces.get(interface, ()) if (":" in own) == is_ipv6)
-    present = [own for own in same_version if not ipaddress.ip_address(own).is_loopback]
+    present = [own for own in interfaces.get(interface, ()) if _kind(own) == _kind(address.host)]
     return HostPort(present[0], address.port) if present else address
+
+
+def _kind(host: str) -> tuple[int, bool]:
+    """Return the IP version, and whether the address is a loopback address, which other machines cannot reach."""
+    address = ipaddress.ip_address(host)
+    return address.version, address.is_loopback

@@ -149,6 +149,8 @@ def test_port_53_can_be_published_also_after_a_reboot(cluster: Cluster, mode: st
     flags = ("--name", mode, "--restart-delay", "0s", *ports, *programs, *QUICK)
     cluster.pyswarm("m1", "service", "create", "--detach", *flags, "busybox", *DNSMASQ)
     wait_for_published_server(cluster)
+    # With this setting, the engine's NAT rules for host ports also apply to packets from containers.
+    cluster.host("m1").path("/etc/docker/daemon.json").write_text('{"userland-proxy": false}')
     cluster.host("m1").poweroff()
     cluster.host("m1").boot()
     wait_for_published_server(cluster)

@@ -15,6 +15,10 @@ from worker.link import Dispatcher
 
 QUEUE_MESSAGES = 2
 """The maximum number of messages of a subscription that wait to be sent."""
+FEW_BYTES = 32 << 10
+PAUSE = 0.01
+"""Seconds to wait after a read of less than FEW_BYTES. A message takes as much CPU time as 100 lines, so the next one
+should have more."""
 
 log = logger("worker.logs")
 
@@ -101,6 +105,8 @@ class _Subscription:
                 async for lines in batches:
                     for batch in in_batches(lines):
                         await self._queue.put(self._request(batch))
+                    if sum([len(line.data) for line in lines]) < FEW_BYTES:
+                        await asyncio.sleep(PAUSE)
         except (TaskError, TemporaryError) as error:
             await self._queue.put(self._request(error=f"the log of task {task_id} cannot be read: {error}"))
         except Exception as error:

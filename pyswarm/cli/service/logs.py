@@ -3,7 +3,7 @@
 import struct
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from itertools import groupby
 from operator import itemgetter
@@ -99,17 +99,6 @@ def print_logs(
             if stream == SYSTEM:
                 raise click.ClickException(lines[0].decode(errors="replace").strip())
             _write(b"".join(lines if given["raw"] else map(prefix.add_to, lines)), stream == STDERR)
-
-
-def last_lines(client: Client, task: Json, number: int) -> Iterator[str]:
-    """Yield the last lines of the task's output, but no lines for a task with a terminal. Raises ApiError."""
-    if _has_tty(task["Spec"]):
-        return
-    frames = Frames()
-    for chunk in client.stream(
-        f"{path_to('/tasks', task['ID'])}/logs", {"stdout": True, "stderr": True, "tail": number}
-    ):
-        yield from (data.decode(errors="replace").rstrip() for stream, data in frames.feed(chunk) if stream != SYSTEM)
 
 
 @dataclass(frozen=True)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from core.errors import FailedPrecondition
 from pyswarm.cli.commands import command
 from pyswarm.cli.options import Choice, IntRange
 from pyswarm.node.config import DEFAULT_SOCKET
@@ -69,6 +70,11 @@ def daemon(
 ) -> int:
     from pyswarm.cli.generic_resources import parse_generic_resources
 
+    if not hasattr(os, "memfd_create"):  # such builds also cannot start the relay in a session of its own
+        raise FailedPrecondition(
+            f"{sys.executable} was built for an old C library and lacks os.memfd_create: install pyswarm with your "
+            "distribution's Python"
+        )
     generic = parse_generic_resources(generic_resource)
     # Stop grpc from printing a line for every failed handshake. This must precede the import of grpc.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")

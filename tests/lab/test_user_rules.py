@@ -69,6 +69,21 @@ def test_rules_of_the_administrator_decide_after_a_reload(node: FirewallHost, pr
     assert node.is_open(RELAYED)
 
 
+@pytest.mark.parametrize("program", ["iptables-nft", "iptables-legacy"])
+@pytest.mark.parametrize("policy", ["ACCEPT", "DROP"])
+@pytest.mark.parametrize("chain", ["DOCKER-USER", "FORWARD"])
+def test_rules_decide_after_a_reload_without_the_engines_chains(
+    node: FirewallHost, program: str, policy: str, chain: str
+) -> None:
+    load(node, program, engine_20())
+    declared = ":DOCKER-USER -\n" if chain == "DOCKER-USER" else ""
+    load(node, program, f"*filter\n:FORWARD {policy}\n{declared}-A {chain} {RESET}\nCOMMIT\n")
+    assert not node.is_open(FORWARDED)
+    assert node.tasks[BACK].call(connects, "10.2.0.2", 80)
+    node.sh(f"{program} -D {chain} {RESET}")
+    assert node.is_open(FORWARDED)
+
+
 def test_appended_rule_applies_at_once_and_a_flush_closes_no_port(node: FirewallHost) -> None:
     load(node, "iptables-nft", engine_28())
     resume = node.pause()

@@ -2,7 +2,8 @@
 
 The engine drops packets to published ports, because it does not know these ports, and responses that a task sends
 through another of its networks. The exceptions for these packets follow the jump to DOCKER-USER. So the
-administrator's rules come first, wherever they are in that chain, and also if they end with RETURN.
+administrator's rules come first, wherever they are in that chain, and also if they end with RETURN. If a
+firewall's reload removes the jump to DOCKER-USER, it is restored, because the ports that it closes would be open.
 
 All functions block.
 """
@@ -53,6 +54,8 @@ class EngineFirewall:
         self._chain = OwnChain(_CHAIN, ("FORWARD", _ISOLATION))
         self._lock = threading.Lock()
         self._error = ""
+        self._programs: set[str] = set()
+        """The variants of iptables that have had the chain DOCKER-USER."""
         self._had_rules = False
         """Whether the engine's rules were ever complete. With `--iptables=false`, the engine has no rules."""
         self._missing_since: float | None = None
@@ -85,7 +88,8 @@ class EngineFirewall:
         restored, is_complete = set(), self._apply_table(bridges, ingress)
         for program in iptables.programs(4):
             forward = iptables.read(program, "FORWARD") or []
-            if _USER_JUMP in forward:
+            if _USER_JUMP in forward or program in self._programs or iptables.read(program, USER_CHAIN) is not None:
+                self._programs.add(program)
                 if self._apply_chain(program, forward, bridges):
                     restored.add(Part.IPTABLES)
                 is_complete = is_complete or _has_rules(program, forward, bridges)
@@ -98,7 +102,13 @@ class EngineFirewall:
 
     def _apply_chain(self, program: str, forward: Sequence[str], bridges: Collection[str]) -> bool:
         jump = self._chain.jump
-        commands = [*_without_old_rules(program), *_moved("FORWARD", forward, jump, position(forward, jump))]
+        commands = list(_without_old_rules(program))
+        if _USER_JUMP not in forward:
+            if iptables.read(program, USER_CHAIN) is None:
+                commands.append(f"-N {USER_CHAIN}")
+            commands.append(f"-I FORWARD {_USER_JUMP}")
+            forward = [_USER_JUMP, *forward]
+        commands += _moved("FORWARD", forward, jump, position(forward, jump))
         if (isolation := iptables.read(program, _ISOLATION)) is not None:
             commands += _moved(_ISOLATION, isolation, jump, 0)
         rules = [*_TRACKED, *(f"-i {bridge} -o {bridge} -j ACCEPT" for bridge in sorted(bridges))]
@@ -123,10 +133,13 @@ class EngineFirewall:
 
 
 def position(forward: Sequence[str], jump: str) -> int:
-    """Return the index that `jump` must have in the chain FORWARD: after DOCKER-USER, and before the engine's rules."""
+    """Return the index that `jump` must have in the chain FORWARD: after DOCKER-USER, and before the engine's rules.
+
+    Without the engine's rules, all rules are the administrator's, and `jump` comes last.
+    """
     others = [rule for rule in forward if rule != jump]
     first = others.index(_USER_JUMP) + 1
-    last = next((index for index in range(first, len(others)) if others[index] in _ENGINE_JUMPS), first)
+    last = next((index for index in range(first, len(others)) if others[index] in _ENGINE_JUMPS), len(others))
     return forward.index(jump) if jump in forward and first <= forward.index(jump) <= last else last
 
 

@@ -7,12 +7,12 @@ that other programs slow down all of them equally. The benchmark needs root.
 
 import argparse
 import json
-import statistics
 import subprocess
 import time
 from contextlib import ExitStack
+from functools import partial
 
-from benchmarks.report import publish, report_progress, summary
+from benchmarks.report import in_turns, publish, report_progress
 from benchmarks.sides import CONFIG
 from benchmarks.target import Pyswarm
 from pyswarm.dev import Host, Lab
@@ -50,17 +50,10 @@ def main() -> None:
             "leader": (leader, SOCKET),
             "other manager": (follower, SOCKET),
         }
-        found: dict[str, list[float]] = {name: [] for name in ways}
-        for number in range(options.rounds):
-            for name, (host, socket) in ways.items() if number % 2 else reversed(ways.items()):
-                found[name].append(measure(host, socket, container, options.count))
-    own = found["own engine"]
-    ratios = {
-        f"ratio: {name}": round(statistics.median(a / b for a, b in zip(values, own, strict=True)), 2)
-        for name, values in found.items()
-        if values is not own
-    }
-    results = {**{f"{name}_ms": summary(values) for name, values in found.items()}, **ratios}
+        measures = {
+            name: partial(measure, host, socket, container, options.count) for name, (host, socket) in ways.items()
+        }
+        results = in_turns(measures, options.rounds, "ms")
     report_progress(json.dumps(results))
     publish("execs", results)
 

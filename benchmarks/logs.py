@@ -6,11 +6,11 @@ The container runs on the simulated host w1, a worker. `docker logs` reads its l
 
 import argparse
 import json
-import statistics
 import time
 from contextlib import ExitStack
+from functools import partial
 
-from benchmarks.report import publish, report_progress, summary
+from benchmarks.report import in_turns, publish, report_progress
 from benchmarks.sides import CONFIG
 from benchmarks.target import Pyswarm
 from pyswarm.dev import Host, Lab
@@ -47,17 +47,8 @@ def main() -> None:
             "leader": (leader, "pyswarm service logs web"),
             "other manager": (follower, "pyswarm service logs web"),
         }
-        found: dict[str, list[float]] = {name: [] for name in ways}
-        for number in range(options.rounds):
-            for name, (host, command) in ways.items() if number % 2 else reversed(ways.items()):
-                found[name].append(measure(host, command, options.lines))
-    own = found["own engine"]
-    ratios = {
-        f"ratio: {name}": round(statistics.median(a / b for a, b in zip(values, own, strict=True)), 2)
-        for name, values in found.items()
-        if values is not own
-    }
-    results = {**{f"{name}_s": summary(values) for name, values in found.items()}, **ratios}
+        measures = {name: partial(measure, host, command, options.lines) for name, (host, command) in ways.items()}
+        results = in_turns(measures, options.rounds, "s")
     report_progress(json.dumps(results))
     publish("logs", results)
 

@@ -35,7 +35,10 @@ _KEEP_AWAY = (
     "keep the service's tasks off this node: pyswarm service update --constraint-add node.hostname!={host} {service}"
 )
 _READ_LOGS = "read the tasks' output: pyswarm service logs {service}"
-_ANOTHER_PORT = "stop the program that uses the port on {host}, or publish another port"
+_ANOTHER_PORT = (
+    "stop the program that uses the port on {host}, or publish another port; `ss -lntup` shows the program, and if it "
+    "listens on one address, you can publish the port on another: --publish ADDRESS:PORT:TARGET"
+)
 _ANOTHER_NODE = (
     "connect clients to another node, or see why the kernel of {host} does not forward ports: "
     "pyswarm node inspect --pretty {host}"

@@ -110,7 +110,7 @@ def _unmet(constraint: Constraint, node: NodeInfo) -> str:
     value = f"{label_name(key)}={constraint.value}" if is_label(key) else constraint.value
     requirement = f"but the constraint {'requires' if constraint.equal else 'excludes'} {value}"
     if not is_label(key):
-        return f"{key} is {found.lower() or 'unknown'}, {requirement}{_change_of_role(constraint, node)}"
+        return f"{key} is {found.lower() or 'unknown'}, {requirement}{_promotion(constraint, node)}"
     name, found = label_name(key), found or "not set"
     if is_engine_label(key):
         return f"engine label {name} is {found}, {requirement}: change the label in the engine's daemon.json"
@@ -118,10 +118,10 @@ def _unmet(constraint: Constraint, node: NodeInfo) -> str:
     return f"label {name} is {found}, {requirement}: pyswarm node update {change} {name_of(node)}"
 
 
-def _change_of_role(constraint: Constraint, node: NodeInfo) -> str:
-    if constraint.key.lower() != "node.role" or constraint.value.upper() not in Role.__members__:
-        return ""
-    return f": pyswarm node {'promote' if node.node.role is Role.WORKER else 'demote'} {name_of(node)}"
+def _promotion(constraint: Constraint, node: NodeInfo) -> str:
+    """Return the advice to promote a worker. There is none to demote a manager, because the quorum may need it."""
+    is_about_role = constraint.key.lower() == "node.role" and constraint.value.upper() in Role.__members__
+    return f": pyswarm node promote {name_of(node)}" if is_about_role and node.node.role is Role.WORKER else ""
 
 
 def _cpus(nano: int) -> str:

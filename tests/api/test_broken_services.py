@@ -301,8 +301,12 @@ async def with_ambiguous_name(world: Breakage) -> None:
     [
         (with_ambiguous_name, "the name db is ambiguous"),
         (on_node(description=replace(DESCRIPTION, hostname="vm", daemon_errors=("KeyError",))), "vm: KeyError"),
+        (
+            on_node("-p", "9100:80", description=replace(DESCRIPTION, hostname="vm", network_problems=("ufw drops",))),
+            "vm: ufw drops",
+        ),
     ],
-    ids=["ambiguous name", "error of a daemon"],
+    ids=["ambiguous name", "error of a daemon", "firewall of a node"],
 )
 async def test_warning_that_is_not_about_the_tasks_lets_the_service_converge(world: Breakage, session, cause, text):
     await cause(world)

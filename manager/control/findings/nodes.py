@@ -7,6 +7,7 @@ from core.words import agreeing
 from manager.control.findings.finding import Finding, Kind, Severity
 from manager.control.overlaps import with_overlaps
 from manager.control.remedies import network_errors, unserved_ports
+from manager.control.services import ingress_bindings
 from manager.store import View
 from manager.volumes.homes import hostname_of
 
@@ -23,16 +24,23 @@ def on_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Fin
     nodes = filter(None, map(view.node, {task.node_id for task in live}))
     networks = list(filter(None, (view.network(item.network_id) for item in service.spec.task.networks)))
     prefixes = tuple(f"network {network.spec.name}:" for network in networks)
-    conflicts, faults = {}, {}
+    uses_networks = bool(networks or ingress_bindings(service))
+    conflicts, disturbed, faults = {}, {}, {}
     for node in with_overlaps(nodes, networks):
         if node.description is None or node.status.state is NodeState.DOWN:
             continue
         if found := [text for text in node.description.network_problems if text.startswith(prefixes)]:
             conflicts[node.id] = "; ".join(found)
+        general = [text for text in node.description.network_problems if not text.startswith("network ")]
+        if general and uses_networks:
+            disturbed[node.id] = "; ".join(general)
         if found := list(node.description.daemon_errors):
             faults[node.id] = f"{'; '.join(found)}: see `journalctl -u pyswarm` there"
     if conflicts:
         yield _finding(view, Kind.NETWORK, Severity.WARNING, f"may lose packets of a network of {name}", conflicts)
+    if disturbed:  # such a problem may concern only other services
+        predicate = f"with tasks of {name} reported network problems"
+        yield _finding(view, Kind.DAEMON, Severity.WARNING, predicate, disturbed)
     if faults:
         yield _finding(view, Kind.DAEMON, Severity.WARNING, f"with tasks of {name} reported errors of pyswarm", faults)
 

@@ -115,6 +115,11 @@ def wants(*constraints: str) -> Callable[[], dict[str, object]]:
             wants("node.role==manager")(),
             ["node.role is worker, but the constraint requires manager: pyswarm node promote vm"],
         ),
+        (
+            {"role": Role.MANAGER},
+            wants("node.role==worker")(),
+            ["node.role is manager, but the constraint requires worker"],
+        ),
         ({}, wants("node.hostname==other")(), ["node.hostname is vm, but the constraint requires other"]),
         ({}, wants("node.ip==10.0.0.0/8")(), ["node.ip is unknown, but the constraint requires 10.0.0.0/8"]),
         (

@@ -34,6 +34,11 @@ from tests.support.explaining import create, put
 
 NEVER, ONCE = RestartPolicy(condition=RestartCondition.NONE), RestartPolicy(max_attempts=1)
 
+OTHER_PORT = (
+    "or publish another port; `ss -lntup` shows the program, and if it listens on one address, you can publish the "
+    "port on another: --publish ADDRESS:PORT:TARGET"
+)
+
 
 @pytest.fixture
 def world() -> ControlWorld:
@@ -74,7 +79,7 @@ def failures(explanation: Explanation) -> dict[str, str]:
         (
             "Bind for 0.0.0.0:80 failed: port is already allocated",
             TaskState.FAILED,
-            "stop the program that uses the port on vm, or publish another port",
+            f"stop the program that uses the port on vm, {OTHER_PORT}",
         ),
         (
             "driver failed programming external connectivity on endpoint web.1: protocol not supported",
@@ -300,7 +305,7 @@ async def test_explanation_reports_ports_that_nodes_cannot_serve(world: ControlW
     explanation = await world.control.explain_service("web")
     assert explanation.message == "no task of web waits for a node; 1 node cannot serve a published port of web"
     assert failures(explanation) == {
-        "a": f"{taken}: stop the program that uses the port on a, or publish another port",
+        "a": f"{taken}: stop the program that uses the port on a, {OTHER_PORT}",
         "b": "",
         "gone": "",
     }

@@ -31,9 +31,10 @@ async def test_deploy_names_the_service_and_the_reason_of_a_failed_update(
         await cluster.write(fail)
         assert await terminal.ended() == 1
         assert (
-            "\n    vm: read the tasks' output: pyswarm service logs shop_web\n    | sh: serve: not found\n"
+            "\n        | sh: serve: not found\n        read the tasks' output: pyswarm service logs shop_web\n"
             in terminal.text
         )
+        assert terminal.text.count("sh: serve: not found") == 1
         assert "shop_web: service update paused: update paused: task: non-zero exit (127)" in terminal.text
 
 

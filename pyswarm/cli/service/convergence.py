@@ -71,7 +71,8 @@ class Convergence:
         lines = [Line("rollback", message)] if state == "rollback_started" and message else []
         if "Global" in service["Spec"]["Mode"] and not slots:
             return Report([*lines, Line(OVERALL, "waiting for new tasks")])
-        lines += _lines(slots, running, desired, is_rollback=state.startswith("rollback"))
+        is_earlier = state == "rollback_completed" and update == (self.before or {}).get("UpdateStatus")
+        lines += _lines(slots, running, desired, is_rollback=state.startswith("rollback") and not is_earlier)
         if running != desired:
             self._failed = self._failed or self.converged
             self._converged_at = None
@@ -85,7 +86,7 @@ class Convergence:
             wait = f"Waiting {max(math.ceil(remaining), 1)} seconds to verify that tasks are stable..."
             return Report([*lines, Line(VERIFY, wait)])
         end = [Line(VERIFY, f"Service {self.reference} converged")]
-        end += [Line("rollback", "rollback completed")] if state == "rollback_completed" else []
+        end += [Line("rollback", "rollback completed")] if state == "rollback_completed" and not is_earlier else []
         return Report([*lines, *end], done=True)
 
     def _rolled_back(self, update: Json, tasks: Sequence[Json]) -> str:
@@ -157,7 +158,7 @@ def _is_drained(node: Json) -> bool:
 
 def _is_stopped(tasks: Sequence[Json]) -> bool:
     """Return whether managers have stopped the newest task and want no new task, for example due to a constraint."""
-    newest = max(tasks, key=lambda task: seconds_of(task["CreatedAt"]))
+    newest = max(tasks, key=_created_at)
     wants_none = all(task["DesiredState"] in ENDED for task in tasks)
     return wants_none and newest["Status"]["State"] == "shutdown" and not _reason(newest["Status"])
 
@@ -173,16 +174,22 @@ def _slot(label: str, tasks: Sequence[Json], may_end: bool) -> _Slot:
     current = min(tasks, key=lambda task: (RANK[task["DesiredState"]], RANK[task["Status"]["State"]]))
     state = current["Status"]["State"]
     running = (state == "running" and current["DesiredState"] not in ENDED) or (may_end and state == "complete")
-    error = "" if running else current["Status"].get("Err") or _last_error(tasks)
+    # After a rollback, the slot also has tasks from before the update. Only the last one that ended counts.
+    ended = sorted((task for task in tasks if task["Status"]["State"] in ENDED), key=_created_at)
+    error = "" if running else current["Status"].get("Err") or _last_error(ended[-1:])
     has_ended = all({task["DesiredState"], task["Status"]["State"]} <= set(ENDED) for task in tasks)
     return _Slot(label, state, running, error, is_abandoned=bool(error) and has_ended)
 
 
 def _last_error(tasks: Sequence[Json]) -> str:
     """Find the newest task that ended by itself. Return why it ended, or an empty string."""
-    newest_first = sorted(tasks, key=lambda task: -seconds_of(task["CreatedAt"]))
+    newest_first = sorted(tasks, key=_created_at, reverse=True)
     reasons = (_reason(task["Status"]) for task in newest_first if task["Status"]["State"] in ENDED)
     return next(filter(None, reasons), "")
+
+
+def _created_at(task: Json) -> float:
+    return seconds_of(task["CreatedAt"])
 
 
 def _reason(status: Json) -> str:

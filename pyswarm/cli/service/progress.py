@@ -16,12 +16,10 @@ from pyswarm.cli.findings import VOLUME, attention, findings_of, labelled
 from pyswarm.cli.output import print_text
 from pyswarm.cli.retry import INTERVAL, ask_again
 from pyswarm.cli.service.report import VERIFY, WARNING, Line, Report
-from pyswarm.cli.service.verification import Verification
+from pyswarm.cli.service.verification import PATIENCE, Verification
 from pyswarm.cli.volume.notes import print_problems_of
 
 _BAR = 50
-_PATIENCE = 300.0
-"""Seconds after which a command stops waiting for a service whose tasks keep failing."""
 _UP, _CLEAR_DOWN = "\x1b[{}A", "\x1b[J"
 
 
@@ -131,7 +129,7 @@ def wait_until_done(
         found = ask_again(lambda: read_findings(client, reference), hint)
         return [item for item in found if verifies or item["Kind"] == VOLUME]
 
-    verification = Verification(read, _PATIENCE)
+    verification = Verification(read, PATIENCE)
     try:
         while True:
             service, tasks, nodes = ask_again(lambda: _read_state(client, reference), hint)

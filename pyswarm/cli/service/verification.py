@@ -11,6 +11,8 @@ from pyswarm.cli.client import Json
 from pyswarm.cli.findings import ERROR, NOTE, VOLUME, lines_of, problems_in
 from pyswarm.cli.service.report import VERIFY, WARNING, Line, Report
 
+PATIENCE = 300.0
+"""Seconds after which a command stops waiting for a service whose tasks keep failing."""
 _PERIOD = 2.0
 """Seconds between two requests for the findings."""
 _UNRELATED = ("rolled-back", "name", "daemon")
@@ -74,9 +76,10 @@ class Verification:
         """Return the problems as lines for a progress display. `prefix` is put before each message.
 
         While all tasks run (`is_up`), only problems that delay the end of the wait are shown. Logs get a line
-        again only if more than its numbers have changed.
+        again only if more than its numbers have changed, or if it was gone for a while.
         """
         lines = []
+        before, self._first_texts = self._first_texts, {}
         for finding in self.problems:
             if is_up and not (finding.get("Undecided") and (self._had_ended or finding["Severity"] == ERROR)):
                 continue
@@ -85,7 +88,7 @@ class Verification:
                 # Output can differ in each task, for example by a time or an id.
                 is_output = text.lstrip().startswith("|")
                 key = re.sub(r"\d[\dhms]*|s\b", "", finding["Message"] if is_output else text), position
-                lines.append(Line(WARNING, text, logged=self._first_texts.setdefault(key, text)))
+                lines.append(Line(WARNING, text, logged=self._first_texts.setdefault(key, before.get(key, text))))
         return lines
 
     def _refresh(self, has_ended: bool, now: float) -> None:

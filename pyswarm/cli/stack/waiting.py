@@ -1,5 +1,6 @@
 """Waits until the services of a stack run."""
 
+import math
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -17,7 +18,7 @@ from pyswarm.cli.retry import INTERVAL, ask_again
 from pyswarm.cli.service.flags import quiet_progress_option
 from pyswarm.cli.service.progress import display_for, read_findings
 from pyswarm.cli.service.report import Report
-from pyswarm.cli.service.verification import Verification
+from pyswarm.cli.service.verification import PATIENCE, Verification
 from pyswarm.cli.stack.wanted import filters_for, objects_of
 
 if TYPE_CHECKING:
@@ -46,7 +47,7 @@ def wait_for_services(
     Return False after an interrupt.
 
     Raise click.ClickException with the reasons if a service fails, or after `timeout` nanoseconds. If `timeout` is 0,
-    there is no limit. If `timeout` is None, the limit is DEFAULT_TIMEOUT.
+    there is no limit. If `timeout` is None, the limit is DEFAULT_TIMEOUT, or PATIENCE for tasks that keep failing.
     """
     # These imports take a while, and commands that do not wait need none of them.
     from pyswarm.cli.stack.explain import troubles
@@ -57,7 +58,8 @@ def wait_for_services(
     hint = f"The change was accepted and continues in the cluster. Check it with `pyswarm stack ps {stack}`."
 
     for service in services:
-        service.verification = Verification(partial(read_findings, client, service.name))
+        patience = PATIENCE if timeout is None else math.inf
+        service.verification = Verification(partial(read_findings, client, service.name), patience)
 
     def poll() -> Report:
         return report_of(services, *_read_state(client, stack), time.monotonic())
@@ -65,7 +67,8 @@ def wait_for_services(
     try:
         while True:
             report = ask_again(poll, hint)
-            click.echo(display.text_of([*report.lines, *warnings_of(services)]), nl=False)
+            warnings = [] if report.error else warnings_of(services)  # the error repeats them
+            click.echo(display.text_of([*report.lines, *warnings]), nl=False)
             if report.done:
                 _conclude(stack, services, quiet)
                 return True

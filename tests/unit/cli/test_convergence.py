@@ -250,3 +250,19 @@ def test_bars_are_redrawn_in_place_and_fit_the_terminal():
     assert display.text_of([Line("overall progress", "1 out of 1 tasks")]) == ""
     assert Bars(width=30).text_of([Line("1/1", "new      ", 1)]) == "\x1b[J1/1: new      \n"
     assert len(Bars(width=20).text_of([Line("1/1", "x" * 75)])) == len("\x1b[J") + 19 + 1
+
+
+def test_change_after_an_earlier_rollback_is_not_called_a_rollback():
+    rolled_back, running = service(1, "rollback_completed"), [task(1, "running")]
+    convergence = Convergence("web", before=rolled_back)
+    convergence.report(rolled_back, running, NODES, 0)
+    assert texts(convergence.report(rolled_back, running, NODES, 5)) == [
+        "overall progress: 1 out of 1 tasks",
+        "1/1: running",
+        "verify: Service web converged",
+    ]
+
+
+def test_rollback_does_not_show_an_error_from_before_the_update():
+    tasks = [task(1, "failed", "shutdown", "its host lost power"), task(1, "shutdown", "shutdown"), task(1, "starting")]
+    assert texts(Convergence("web").report(service(1, "rollback_started"), tasks, NODES, 0))[-1] == "1/1: starting"

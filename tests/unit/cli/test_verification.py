@@ -44,3 +44,15 @@ def test_log_gets_a_crash_loop_only_once():
         verification.checked(Report(), 2 * number)
         written += display.text_of(verification.shown(is_up=False))
     assert [line.count("1 task failed") for line in written.splitlines()] == [1, 1]
+
+
+def test_log_gets_the_current_count_when_a_failure_is_shown_again():
+    verification = Verification(list)
+
+    def logged(*counts):
+        verification.findings = [
+            {"Kind": "failures", "Severity": "error", "Message": f"{count} tasks failed"} for count in counts
+        ]
+        return [line.logged for line in verification.shown(is_up=False)]
+
+    assert [logged(2), logged(3), logged(), logged(33)] == [["2 tasks failed"]] * 2 + [[], ["33 tasks failed"]]

@@ -10,6 +10,7 @@ from pyswarm.cli.commands import command
 from pyswarm.cli.errors import unless_not_found
 from pyswarm.cli.findings import NOTE, VOLUME, attention, findings_of, indented, problems_in
 from pyswarm.cli.output import print_text
+from pyswarm.cli.service.verification import NOT_AS_SPECIFIED
 from pyswarm.cli.stack.reasons import reasons
 from pyswarm.cli.stack.wanted import services_of, stack_argument
 from pyswarm.cli.words import natural_sort_key
@@ -58,6 +59,8 @@ def troubles(client: Client, watched: "Sequence[ServiceProgress]") -> Iterator[s
         explanation = unless_not_found(_explanation, client, progress.name) or {}
         findings = findings_of(explanation)
         lines = _lines(findings, explanation) if problems_in(findings) or not progress.error else []
+        if lines and progress.error not in ("", NOT_AS_SPECIFIED):
+            lines = [progress.error, *indented(lines[:1]), *lines[1:]]
         if lines or not progress.is_up:
             yield f"{progress.name}: " + "\n".join(lines or [progress.error or progress.text])
 

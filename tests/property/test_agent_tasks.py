@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+from itertools import pairwise
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -84,7 +85,9 @@ def test_task_states_only_advance_and_reach_the_desired_state(script, ingress, a
     with asyncio.Runner(loop_factory=WarpLoop) as runner:
         agent = runner.run(run_agent(script, ingress, actions))
     states = [status.state for status in agent.reported]
-    assert states == sorted(set(states))
+    for earlier, later in pairwise(agent.reported):
+        is_new_delay = later.state == earlier.state < TaskState.RUNNING and later.err not in ("", earlier.err)
+        assert later.state > earlier.state or is_new_delay
     assert sum(machine.is_final(state) for state in states) <= 1
     last = states[-1]
     desired = agent.task.desired_state

@@ -4,10 +4,10 @@ No ports are published. PYTHONPATH selects the version of pyswarm, so this file 
 """
 
 import sys
+from functools import cached_property
 from typing import Any
 
 from core.model import IngressAck
-from ingress.kernel.ports import KernelPorts
 from pyswarm.cli.main import main
 from pyswarm.node import member
 from worker.executor.fake import FakeExecutor
@@ -18,7 +18,12 @@ class NoRelay:
 
     unserved: tuple[Any, ...] = ()
     names = use_network = None
-    kernel = KernelPorts("")
+
+    @cached_property
+    def kernel(self) -> Any:
+        from ingress.kernel.ports import KernelPorts  # the first release has no such module, and does not call this
+
+        return KernelPorts("")
 
     def __init__(self, *_: object, **__: object) -> None: ...
 

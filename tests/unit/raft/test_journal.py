@@ -200,7 +200,7 @@ def test_S8_removal_of_an_incomplete_record_is_logged(tmp_path: Path, capsys: py
     os.truncate(path, path.stat().st_size - 9)
     load(tmp_path).close()
     logged = "".join(capsys.readouterr())
-    assert "a crash left an incomplete record at the end of the log" in logged
+    assert "an interrupted write left an incomplete record at the end of the log" in logged
     assert str(path) in logged
 
 

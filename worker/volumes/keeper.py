@@ -183,7 +183,9 @@ class VolumeKeeper:
         being_removed |= self._being_removed.keys()
         if len(inventory.volumes) > MAX_VOLUMES >= len(self._inventory.volumes if self._inventory else ()):
             log.warning("too many volumes to report all; remove unused ones", limit=MAX_VOLUMES)
-        has_changed = await self._clean_up(orders, inventory)
+        # Newer orders, which have arrived meanwhile, may need a copy that has expired.
+        is_newest = self._offered is not None and self._offered[0] is orders
+        has_changed = is_newest and await self._clean_up(orders, inventory)
         deleted = {job.name for job in orders.jobs if job.kind is VolumeJobKind.REMOVE and not job.copy_id}
         for home in orders.homes:
             name = home.name

@@ -97,7 +97,6 @@ class Member:
         self._tasks: set[asyncio.Task[None]] = set()
         self._ports = RelayPorts(state.relay_socket, credentials, on_ports=lambda ack: self._agent.ports_changed(ack))
         dependencies = Dependencies()
-        files = TaskFiles(state.mounts, dependencies)
         self._database = SqliteDatabase(state.worker_database)
         self._networks = open_networks(
             self.identity.node_id,
@@ -110,16 +109,7 @@ class Member:
         self.repairs = HostRepairs((self._networks.repair, self._ports.kernel.repair))
         self.volumes = self._new_volumes()
         self._sockets = SocketMounts(_host_sockets(config), state.sockets)
-        self._executor = DockerExecutor(
-            self.identity.cluster_id,
-            self.identity.node_id,
-            files,
-            config.engine,
-            generic_resources=config.generic_resources,
-            networks=self._networks,
-            gate=self.volumes.gate,
-            sockets=self._sockets,
-        )
+        self._executor = self._new_executor(dependencies)
         engine = LocalEngine(config.engine)
         self.attachments = self._new_attachments(engine)
         self.meter = Meter(lambda: self._agent.tasks)
@@ -148,6 +138,18 @@ class Member:
         self._locker = Locker(keychain, Backoff(Random(), first=1.0, limit=30.0))
         self._role = self._new_role(founding)
         self._renewer = Renewer(credentials, keychain.save, self._ask, WallClock(), Random())
+
+    def _new_executor(self, dependencies: Dependencies) -> DockerExecutor:
+        return DockerExecutor(
+            self.identity.cluster_id,
+            self.identity.node_id,
+            TaskFiles(self._state.mounts, dependencies),
+            self._config.engine,
+            generic_resources=self._config.generic_resources,
+            networks=self._networks,
+            gate=self.volumes.gate,
+            sockets=self._sockets,
+        )
 
     def _new_volumes(self) -> VolumeServices:
         return VolumeServices(

@@ -41,6 +41,7 @@ class Kind(StrEnum):
     NETWORK = "network"
     NAME = "name"
     NODE = "node"
+    HOST = "host"
     DAEMON = "daemon"
     UPDATE = "update"
     ROLLED_BACK = "rolled-back"

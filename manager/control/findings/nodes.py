@@ -40,7 +40,7 @@ def on_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Fin
         yield _finding(view, Kind.NETWORK, Severity.WARNING, f"may lose packets of a network of {name}", conflicts)
     if disturbed:  # such a problem may concern only other services
         predicate = f"with tasks of {name} reported network problems"
-        yield _finding(view, Kind.DAEMON, Severity.WARNING, predicate, disturbed)
+        yield _finding(view, Kind.HOST, Severity.WARNING, predicate, disturbed)
     if faults:
         yield _finding(view, Kind.DAEMON, Severity.WARNING, f"with tasks of {name} reported errors of pyswarm", faults)
 

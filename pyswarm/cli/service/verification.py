@@ -15,8 +15,8 @@ PATIENCE = 300.0
 """Seconds after which a command stops waiting for a service whose tasks keep failing."""
 _PERIOD = 2.0
 """Seconds between two requests for the findings."""
-_UNRELATED = ("rolled-back", "name", "daemon")
-"""The kinds of warnings that say nothing about whether the present tasks work."""
+_UNRELATED = ("rolled-back", "name", "host", "daemon")
+"""The kinds of warnings that do not show whether the present tasks work."""
 NOT_AS_SPECIFIED = "the service does not run as specified"
 
 

@@ -38,7 +38,7 @@ class Attachment:
 
 @dataclass(frozen=True, slots=True)
 class Standalone:
-    """What only the engine knows about a container that belongs to no service."""
+    """The network settings of a container without a service. They come from the engine, not from the managers."""
 
     nameservers: tuple[str, ...] = ()
     """The DNS servers that the user has chosen."""

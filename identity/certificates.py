@@ -1,6 +1,7 @@
 """Parse certificates, and check their signatures."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from datetime import datetime
 from functools import lru_cache
 
@@ -12,7 +13,6 @@ from cryptography.x509.oid import NameOID
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.records import dataclass
 from identity.model import NodeIdentity, identity_of
 
 _REMEMBERED = 2048

@@ -6,7 +6,7 @@ The secrets are the private key and the keys of the Raft log. An unlock key, whi
 import base64
 import os
 import re
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from cryptography.exceptions import InvalidTag
@@ -14,7 +14,6 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from core.errors import FailedPrecondition, PyswarmError
 from core.files import make_private_folder, replace_private_file
-from core.records import dataclass
 from identity.certificates import load_certificate, read_leaf, signed_by
 from identity.credentials import Credentials
 from identity.model import NodeIdentity, PemBundle

@@ -3,11 +3,10 @@
 Import no large modules here: the relay process (ingress.relay) imports this module, and must stay small.
 """
 
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from core.errors import Unauthenticated
 from core.model import Role
-from core.records import dataclass
 
 MANAGER_NAME = "swarm-manager"
 WORKER_NAME = "swarm-worker"

@@ -3,11 +3,10 @@
 import hmac
 import re
 import secrets
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from core.errors import InvalidArgument
 from core.ids import base36
-from core.records import dataclass
 from identity.root import root_digest
 
 MAX_TOKEN_LENGTH = 128

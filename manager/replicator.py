@@ -3,7 +3,7 @@
 import asyncio
 import secrets
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Any, TypeVar
 
@@ -11,7 +11,6 @@ from core.clock import Clock
 from core.codec import dump
 from core.errors import NotLeader, ResourceExhausted, UnknownOutcome
 from core.model import StoreObject, Task
-from core.records import dataclass
 from manager.outdated import held_back
 from manager.store import Change, Event, Store, Transaction, encode_entry
 from manager.store.level import TooNew, at_level, check_level, level_of

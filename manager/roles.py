@@ -3,13 +3,12 @@
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from core.clock import SECOND
 from core.errors import PyswarmError
 from core.logs import logger
 from core.model import Node, Role
-from core.records import dataclass
 from manager.replicator import Replicator
 from manager.store import Commit, EventKind, Store, Transaction
 from raft import Consensus, Member

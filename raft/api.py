@@ -1,12 +1,11 @@
 """The interface of the replicated log."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Protocol
 
 from core.clock import MILLISECOND, SECOND
 from core.errors import InvalidArgument, PyswarmError
-from core.records import dataclass
 
 MAX_COMMAND = 1 << 20
 """In bytes."""

@@ -6,10 +6,9 @@ entry of the leader's term (Ongaro, "bug in single-server membership changes", 2
 """
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from core.errors import FailedPrecondition, NotFound, PermissionDenied
-from core.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,8 +1,7 @@
 """The Raft messages and the log's entries. The transport authenticates the sender."""
 
+from dataclasses import dataclass
 from typing import NamedTuple
-
-from core.records import dataclass
 
 NOOP = b"\x01"
 """The command of a new leader's first entry, in the encoding of the Raft library pysyncobj."""

@@ -1,10 +1,9 @@
 """The types that describe a service's containers. Durations are nanoseconds, sizes are bytes."""
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from core.model.states import MountType
-from core.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

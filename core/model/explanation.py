@@ -1,6 +1,6 @@
 """Explains where tasks run, or why tasks wait. Explanations are computed on request and not stored."""
 
-from core.records import dataclass
+from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,12 +5,12 @@ connections that the kernel cannot forward.
 """
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Protocol as TypingProtocol
 
 from core.model.spec import Binding
 from core.model.states import Protocol
 from core.model.status import PortError
-from core.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

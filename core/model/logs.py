@@ -1,9 +1,8 @@
 """Lines of container logs, and the options of a request for these lines."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
-
-from core.records import dataclass
 
 BATCH_SIZE = 1 << 20
 """A batch that has reached this size in bytes gets no more lines."""

@@ -1,11 +1,10 @@
 """Names of services and tasks, which a node's containers look up by DNS."""
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from core.model.network import NetworkError
-from core.records import dataclass
 
 SEARCH_DOMAIN = "pyswarm.internal"
 """Each name of a container's networks also resolves in this domain."""

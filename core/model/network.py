@@ -1,10 +1,8 @@
 """Networks of tasks, and the messages that describe these networks to nodes."""
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from hashlib import sha256
-
-from core.records import dataclass
 
 ENCRYPTED = "encrypted"
 """The network option that encrypts the packets between nodes."""

@@ -1,7 +1,7 @@
 """The objects of the store. Times are nanoseconds since the epoch; 0 means none."""
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from core.levels import LEVEL
 from core.model.network import NetworkAddress, NetworkError, NetworkReference, NetworkSpec, Subnet
@@ -29,7 +29,6 @@ from core.model.volumes import (
     VolumeSpec,
     VolumeTransfer,
 )
-from core.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

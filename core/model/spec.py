@@ -5,7 +5,7 @@ Do not replace it by the default, because the API returns a spec as it was sent.
 """
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from core.host_addresses import with_address
@@ -23,7 +23,6 @@ from core.model.states import (
     ServiceMode,
     UpdateOrder,
 )
-from core.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

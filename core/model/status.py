@@ -1,12 +1,11 @@
 """Reports of nodes, and the progress of updates and jobs. Times are nanoseconds since the epoch; 0 means no time."""
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from core.levels import LEVEL
 from core.model.spec import Binding, Platform, PortConfig, Resources
 from core.model.states import NodeState, Protocol, Reachability, TaskState, UpdateState
-from core.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,10 +4,8 @@ Times are nanoseconds since the epoch; 0 means none. Sizes are bytes. docs/volum
 """
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import IntEnum
-
-from core.records import dataclass
 
 STANDBY = "standby"
 """The id of a volume's complete standby copy on a node."""

@@ -5,12 +5,11 @@ called its attachment.
 """
 
 from collections.abc import Collection, Iterable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from core.errors import FailedPrecondition, PermissionDenied
 from core.model import AttachedContainer, Network, Node
 from core.model.network import is_encrypted
-from core.records import dataclass
 from manager.store import Transaction, View, lookup
 
 

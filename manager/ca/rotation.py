@@ -6,11 +6,10 @@ from the new root.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
 from core.errors import FailedPrecondition
 from core.model import Cluster, Node, NodeState, RootCA, RootRotation
-from core.records import dataclass
 from identity.certificates import pem_signed_by, root_fingerprint
 from identity.root import cross_sign
 from identity.tokens import new_token

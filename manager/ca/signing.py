@@ -3,12 +3,11 @@
 A node joins in a transaction that reads the current join tokens. So a replaced token is refused at once.
 """
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from core.clock import SECOND
 from core.errors import InvalidArgument, NotFound, PermissionDenied, Unavailable
 from core.model import Availability, Cluster, Node, NodeSpec, Role
-from core.records import dataclass
 from identity.certificates import read_leaf, root_fingerprint
 from identity.model import NodeIdentity
 from identity.root import issue, root_digest

@@ -1,7 +1,7 @@
 """The interface of the control API, in the types of core.model."""
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol, TypeVar
 
 from core.model import (
@@ -23,7 +23,6 @@ from core.model import (
     UpdateOrder,
     VolumeCommand,
 )
-from core.records import dataclass
 from manager.control.counts import TaskCounts
 from manager.control.findings import Finding
 from manager.store import Kind, View

@@ -5,7 +5,7 @@ The functions change the copy of the store that they get. They are slow for larg
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from core.ids import IdSource
 from core.model import (
@@ -15,7 +15,6 @@ from core.model import (
     ServiceSpec,
     Task,
 )
-from core.records import dataclass
 from manager.control import services
 from manager.control.findings import Finding, Kind, Severity, of_service
 from manager.control.findings.placement import blocking_task, is_on_down_node, is_waiting, summary

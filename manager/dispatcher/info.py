@@ -1,11 +1,10 @@
 """The session information: what the dispatcher sends to each node about the cluster and about the node itself."""
 
 from collections.abc import Iterable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from core.codec import encode
 from core.model import ClusterSpec, Meta, Node, NodeStatus
-from core.records import dataclass
 from identity.certificates import root_fingerprint
 from manager.ca.rotation import signing
 from manager.dispatcher.liveness import heartbeat_period, reconnection_spread

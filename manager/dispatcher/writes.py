@@ -3,13 +3,13 @@
 import asyncio
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 
 from core.codec import encode
 from core.errors import PyswarmError, ResourceExhausted, Unavailable
 from core.logs import logger
 from core.model import Node, TaskStatus
-from core.records import dataclass
 from manager.dispatcher import nodes
 from manager.dispatcher.reports import record_statuses, size_of
 from manager.dispatcher.session import AgentSession

@@ -2,13 +2,13 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Protocol
 
 from core.clock import Clock
 from core.errors import InvalidArgument, PyswarmError
 from core.model import LogLine, LogOptions, Task, TaskState
 from core.model.logs import in_batches
-from core.records import dataclass
 from manager.logbroker.order import WINDOW, TimeOrder
 from manager.logbroker.part import NodePart
 from manager.store import Event, EventKind, View

@@ -2,13 +2,12 @@
 
 from collections import deque
 from collections.abc import Iterator, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from heapq import heapify, heappop, heapreplace
 from itertools import chain, count, islice
 
 from core.ids import IdSource
 from core.model import Node, Service, ServiceMode, Task, TaskState
-from core.records import dataclass
 from manager.orchestrator.ordered import advance, in_turn, is_ordered, waits_for_slot
 from manager.orchestrator.restart import is_filled, replace_task, restart
 from manager.store import Event, EventKind, Transaction, View

@@ -1,10 +1,10 @@
 """Changes of the store, as watchers receive them."""
 
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple
 
 from core.model import StoreObject
-from core.records import dataclass
 
 
 class EventKind(IntEnum):

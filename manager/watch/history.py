@@ -2,7 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from dataclasses import fields
+from dataclasses import dataclass, fields
 from functools import cache
 from heapq import merge
 from itertools import groupby, takewhile
@@ -12,7 +12,6 @@ from typing import Any, cast
 from core.codec import encode
 from core.errors import FailedPrecondition
 from core.model import StoreObject, Task, TaskSpec
-from core.records import dataclass
 from manager.store import STORED, Commit, Event, EventKind, Kind
 from manager.watch.selector import ALL_KINDS
 

@@ -1,9 +1,8 @@
 """Selects the changes that a watcher receives."""
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from core.records import dataclass
 from manager.store import KINDS, STORED, Event, EventKind, Kind
 
 ALL_KINDS: frozenset[Kind] = frozenset(KINDS.values())

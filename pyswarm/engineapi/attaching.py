@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any
 from urllib.parse import parse_qs, quote, urlencode
@@ -10,7 +11,6 @@ from aiohttp import web
 
 from core.errors import InvalidArgument, NotFound, PyswarmError
 from core.model import DNSConfig, Network, NetworkAddress, NetworkReference
-from core.records import dataclass
 from pyswarm.engineapi.engine_networks import find_engine_network
 from pyswarm.engineapi.errors import ApiError, cluster_error
 from pyswarm.engineapi.ports import ATTACHMENT_LABEL, DNS_LABEL, Attached, Attachments, AttachRequest

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from core.errors import AlreadyExists, Unavailable
 from core.model import Availability, ClusterSpec, DNSConfig, Network, NetworkAddress, NetworkReference
-from core.records import dataclass
 from worker.network import Attachment
 from worker.network.state import KnownNetwork
 

@@ -3,13 +3,13 @@
 import json
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any
 from urllib.parse import urlencode
 
 from core.errors import Unavailable
 from core.model import NetworkAddress, NetworkReference
-from core.records import dataclass
 from proto import attachments_pb2 as pb
 from pyswarm.engineapi.engine import LocalEngine
 from pyswarm.engineapi.ports import ATTACHMENT_LABEL, DNS_LABEL

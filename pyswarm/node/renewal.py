@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from random import Random
 
 from core.backoff import Backoff
@@ -10,7 +10,6 @@ from core.clock import SECOND, Clock
 from core.errors import PyswarmError, Unavailable
 from core.logs import logger
 from core.model import Role
-from core.records import dataclass
 from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
 from identity.model import PemBundle

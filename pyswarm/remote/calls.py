@@ -1,9 +1,9 @@
 """The calls of Docker's API that a manager passes on to other nodes. A node refuses all other calls."""
 
 import re
+from dataclasses import dataclass
 
 from core.errors import PermissionDenied
-from core.records import dataclass
 from proto.streams_pb2 import EngineCall
 
 _CONTAINER = re.compile(r"/containers/([^/?]+)/([a-z]+)(?:\?(.*))?", re.DOTALL)

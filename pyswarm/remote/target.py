@@ -1,12 +1,12 @@
 """A call about the container of a task on another node."""
 
 from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
 from typing import Any
 
 from aiohttp import web
 
 from core.model import Task
-from core.records import dataclass
 from core.streams import Stream
 from proto.streams_pb2 import EngineCall, Header, StreamRequest
 from pyswarm.engineapi.passing import passed_headers

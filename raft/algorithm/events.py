@@ -1,12 +1,11 @@
 """The Raft thread's inputs and outputs."""
 
 from collections.abc import Callable
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
 from core.errors import PyswarmError
-from core.records import dataclass
 from raft.api import Timing
 from raft.membership import Change, Configuration
 from raft.messages import Entry, Message

@@ -1,6 +1,7 @@
 """The decisions of the guard. The guard checks each received message before the Raft library pysyncobj gets it."""
 
-from core.records import dataclass
+from dataclasses import dataclass
+
 from raft.messages import Message
 
 

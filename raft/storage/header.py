@@ -1,12 +1,12 @@
 """The unencrypted header of log and snapshot files: the file's owner, and the id of the key that encrypts the rest."""
 
 import os
+from dataclasses import dataclass
 from pathlib import Path
 
 from google.protobuf.message import DecodeError
 
 from core.errors import FailedPrecondition
-from core.records import dataclass
 from proto import raft_pb2 as pb
 from raft.storage.errors import DamagedState, ForeignState
 from raft.storage.seal import DataKey

@@ -1,10 +1,10 @@
 """Reads and checks the files of a stopped member without changing them."""
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
 from core.errors import FailedPrecondition
-from core.records import dataclass
 from raft import codec
 from raft.membership import Change
 from raft.storage import state

@@ -8,6 +8,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from random import Random
 
 import grpc
@@ -16,7 +17,6 @@ from core.backoff import Backoff
 from core.errors import InvalidArgument
 from core.levels import LEVEL
 from core.logs import logger
-from core.records import dataclass
 from identity.credentials import Credentials
 from proto import raft_pb2 as pb
 from proto.raft_pb2_grpc import RaftStub

@@ -1,11 +1,10 @@
 """This node's part of the networks that connect containers on different nodes."""
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from core.model import DNSConfig, NetworkAck, NetworkUpdate, Task
-from core.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """The networks of a node as its managers have described them."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
 from core.model import (
     Meta,
@@ -13,7 +13,6 @@ from core.model import (
     NetworkSpec,
     NetworkUpdate,
 )
-from core.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,9 +5,9 @@ and its counters are 0.
 """
 
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 
 from core.clock import SECOND
-from core.records import dataclass
 
 TICK = SECOND // 100
 """The unit of `cpuacct.stat` in nanoseconds. On all platforms of Docker, the kernel shows 100 ticks a second."""

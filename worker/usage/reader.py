@@ -2,11 +2,11 @@
 
 import os
 from collections.abc import Iterable
+from dataclasses import dataclass
 from pathlib import Path
 
 import psutil
 
-from core.records import dataclass
 from worker.usage.counters import Counters, parse_groups, parse_interfaces, parse_v1, parse_v2
 from worker.usage.sample import Machine
 

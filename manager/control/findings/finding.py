@@ -1,11 +1,11 @@
 """A finding about a service, with its kind and severity."""
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 from enum import IntEnum, StrEnum
 
 from core.clock import SECOND
 from core.model import Task
-from core.records import dataclass
 from core.units import format_duration
 
 _USUAL_WAIT = 10 * SECOND

@@ -3,13 +3,13 @@
 import base64
 import hashlib
 from collections.abc import Iterable
+from dataclasses import dataclass
 from functools import lru_cache
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from core.model import Node, NodeState, RootCA
-from core.records import dataclass
 from core.words import absent_nodes
 from manager.ca import signing
 from manager.ca.rotation import waiting_nodes

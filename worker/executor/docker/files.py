@@ -8,7 +8,7 @@ import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -17,7 +17,6 @@ from core.ids import is_id
 from core.logs import logger
 from core.model import Dependency, DependencyKey, FileTarget, Task
 from core.model.dependencies import key_of, name_of, noun_of, references_of, target_of
-from core.records import dataclass
 from worker.dependencies import Dependencies
 from worker.executor import TaskError
 from worker.executor.docker import tmpfs

@@ -32,9 +32,9 @@ from core.model import TaskState
 from manager.control import ControlApi
 from manager.manager import Manager
 from manager.store import View
-from pyswarm.engineapi.app import make_app
-from pyswarm.engineapi.ports import LocalNode
-from pyswarm.engineapi.server import Server
+from pyswarm.daemon.api.app import make_app
+from pyswarm.daemon.api.ports import LocalNode
+from pyswarm.daemon.api.server import Server
 
 NODES = 5
 REPLICAS = 2

@@ -12,8 +12,8 @@ from typing import Any
 from benchmarks.report import summary
 from benchmarks.sides import Measure, compare
 from benchmarks.target import Target
-from pyswarm.cli.client import Client
-from pyswarm.dev import Host
+from pyswarm.client.connection import Client
+from pyswarm.tools.dev import Host
 
 
 def one_replica(target: Target) -> dict[str, Any]:

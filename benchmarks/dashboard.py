@@ -18,7 +18,7 @@ import aiohttp
 import psutil
 
 from benchmarks.report import publish, report_progress
-from pyswarm.cli.client import Client
+from pyswarm.client.connection import Client
 from pyswarm.dashboard.daemon import Daemon
 from tests.support.waiting import eventually
 

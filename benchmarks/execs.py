@@ -15,7 +15,7 @@ from functools import partial
 from benchmarks.report import in_turns, publish, report_progress
 from benchmarks.sides import CONFIG
 from benchmarks.target import Pyswarm
-from pyswarm.dev import Host, Lab
+from pyswarm.tools.dev import Host, Lab
 
 SOCKET = "unix:///run/pyswarm/pyswarm.sock"
 LOOP = "i=0; while [ $i -lt {count} ]; do docker exec {container} true || exit 1; i=$((i + 1)); done"

@@ -13,7 +13,7 @@ from functools import partial
 from benchmarks.report import in_turns, publish, report_progress
 from benchmarks.sides import CONFIG
 from benchmarks.target import Pyswarm
-from pyswarm.dev import Host, Lab
+from pyswarm.tools.dev import Host, Lab
 
 LINE = "GET /index.html HTTP/1.1 200 a line of an ordinary length"
 

@@ -31,7 +31,7 @@ from core.model import (
     TaskSpec,
     TaskState,
 )
-from manager.dispatcher.network_state import NetworkTable, NodeNetworks
+from manager.distribution.network_state import NetworkTable, NodeNetworks
 from manager.manager import Manager
 
 TASKS = 100

@@ -14,9 +14,9 @@ from dataclasses import replace
 from typing import Any
 
 from benchmarks.report import publish, summary
-from core.filter_tables import FilterTables
+from core.linux.filter_tables import FilterTables
+from core.linux.nftables import Nftables
 from core.model import Binding, IngressNetwork, NetworkPeer, NetworkService, NetworkSettings, Protocol, Subnet
-from core.nftables import Nftables
 from ingress.kernel.ports import KernelPorts
 from worker.network.kernel import Kernel
 from worker.network.names import zones

@@ -30,8 +30,8 @@ from benchmarks.report import publish, report_progress, summary
 from benchmarks.shortest_path import SHORTEST_PORT, connect_shortest_path
 from benchmarks.sides import CONFIG
 from benchmarks.target import Pyswarm
-from pyswarm.dev import Host, Lab
-from pyswarm.dev.network import Switch
+from pyswarm.tools.dev import Host, Lab
+from pyswarm.tools.dev.network import Switch
 
 PUBLISHED = 8080
 NETWORK = "back"

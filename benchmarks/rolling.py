@@ -12,7 +12,7 @@ from benchmarks.report import summary
 from benchmarks.sides import Bound, compare
 from benchmarks.target import Target
 from core.errors import PyswarmError
-from pyswarm.cli.client import Client
+from pyswarm.client.connection import Client
 
 STAY = ["sh", "-c", "trap 'exit 0' TERM; while :; do sleep 1000 & wait; done"]
 """Ends at once on SIGTERM, so that it adds no time to the results."""

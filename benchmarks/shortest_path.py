@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 from benchmarks.flows import PORT, inside
-from pyswarm.dev import Host
+from pyswarm.tools.dev import Host
 
 SHORTEST_PORT = 8081
 _TUNNEL = """

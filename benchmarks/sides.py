@@ -12,7 +12,7 @@ from typing import Any
 from benchmarks.report import publish, report_progress
 from benchmarks.target import DockerSwarm, Pyswarm, Target
 from core.errors import PyswarmError
-from pyswarm.dev import Lab, LabConfig
+from pyswarm.tools.dev import Lab, LabConfig
 
 CONFIG = LabConfig(name="psbench", root=Path("/var/lib/pyswarm-bench"), subnet=IPv4Network("10.213.79.0/24"))
 

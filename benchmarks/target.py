@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from core.errors import PyswarmError
-from pyswarm.cli.client import Client
-from pyswarm.dev import Host, Lab
+from pyswarm.client.connection import Client
+from pyswarm.tools.dev import Host, Lab
 
 TIMEOUT = 120.0
 

@@ -15,7 +15,7 @@ import psutil
 
 from benchmarks.report import publish, report_progress
 from benchmarks.target import Pyswarm
-from pyswarm.dev import Host, Lab, LabConfig
+from pyswarm.tools.dev import Host, Lab, LabConfig
 
 CONFIG = LabConfig(name="psusage", root=Path("/var/lib/pyswarm-usage"), subnet=IPv4Network("10.213.78.0/24"))
 SERVICES = tuple(f"web-{number}" for number in range(5))

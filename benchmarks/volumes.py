@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
 
 from benchmarks.report import publish, report_progress, summary
-from pyswarm.dev import Host
+from pyswarm.tools.dev import Host
 from tests.support.databases import PASSWORD, Database, create_postgres, postgres_cluster
 from tests.support.lab import Cluster
 from tests.support.moves import catch, data_folder, inspect, limited, wait_for_end

@@ -7,9 +7,9 @@ from typing import Protocol
 import grpc
 
 from core import codec
+from core.batching import combined, separated
 from core.clock import SECOND
 from core.errors import DeadlineExceeded, FailedPrecondition, Unavailable
-from core.following import combined, separated
 from core.logs import logger
 from core.model import (
     Config,

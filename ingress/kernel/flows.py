@@ -5,8 +5,8 @@ The kernel applies these rules only to the first datagram, and a flow lasts for 
 
 from collections.abc import Collection
 
-from core.conntrack import Flow
 from core.host_addresses import covers
+from core.linux.conntrack import Flow
 from core.model import Binding
 
 

@@ -6,13 +6,13 @@ import time
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 
-from core.conntrack import Connections
 from core.errors import PyswarmError
-from core.filter_tables import FilterTables, OptionalTable, remove_tables
-from core.host_changes import HostChanges, Part
+from core.linux.conntrack import Connections
+from core.linux.filter_tables import FilterTables, OptionalTable, remove_tables
+from core.linux.host_changes import HostChanges, Part
+from core.linux.nftables import Nftables
 from core.logs import logger
 from core.model import Binding, IngressNetwork, PublishedPort
-from core.nftables import Nftables
 from ingress.kernel.addresses import ipv4_addresses
 from ingress.kernel.flows import is_outdated
 from ingress.kernel.links import clean, is_prepared, prepare

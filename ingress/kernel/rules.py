@@ -13,8 +13,8 @@ from functools import lru_cache
 from ipaddress import IPv4Address, ip_address
 from typing import Literal, NamedTuple
 
-from core.filter_tables import Table
 from core.host_addresses import ANY_IPV4, ANY_IPV6, is_loopback, is_wildcard
+from core.linux.filter_tables import Table
 from core.model import Binding, IngressNetwork, Protocol
 from core.model.network import node_mac_address
 from ingress.plan import Target, Targets

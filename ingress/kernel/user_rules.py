@@ -7,10 +7,10 @@ port would be open with the PROXY protocol, over IPv6, and for other nodes. All 
 import re
 from collections.abc import Collection, Iterator, Sequence
 
-from core import iptables
 from core.errors import FailedPrecondition
 from core.host_addresses import is_loopback, is_wildcard
-from core.iptables import USER_CHAIN, OwnChain
+from core.linux import iptables
+from core.linux.iptables import USER_CHAIN, OwnChain
 from core.model import Protocol, PublishedPort
 
 _CHAIN = "PYSWARM-INPUT"

@@ -17,13 +17,13 @@ from core.model import Protocol as Transport
 from identity.model import PemBundle
 from ingress import control
 from ingress.control import Message, Settings
+from ingress.dns.server import NameServer
 from ingress.names import name_change_from_json
 from ingress.plan import EMPTY, Remote, from_json, patched
 from ingress.relay.capacity import Capacity
 from ingress.relay.control import ControlServer
-from ingress.relay.entrance import Entrance
 from ingress.relay.loop import Loop
-from ingress.relay.names.server import NameServer
+from ingress.relay.peer_listener import Entrance
 from ingress.relay.peers import Peers
 from ingress.relay.service import Counters, Resources, Service
 from ingress.relay.sockets import inherited_sockets

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 import grpc
 
 from identity.access import Handler
-from manager.dispatcher.change_log import LARGE_CLUSTER
+from manager.distribution.change_log import LARGE_CLUSTER
 from manager.store import View
 from proto import dispatcher_pb2 as pb
 

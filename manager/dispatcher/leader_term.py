@@ -26,19 +26,19 @@ from core.model import (
 from core.volumes import HOMES, SINCE
 from identity.model import NodeIdentity
 from manager.dispatcher import nodes
-from manager.dispatcher.acks import GRACE, AckTimer
 from manager.dispatcher.hold import AssignmentHold
 from manager.dispatcher.info import cluster_info, session_info
-from manager.dispatcher.ingress_broadcast import IngressBroadcast
-from manager.dispatcher.ingress_state import IngressTable
 from manager.dispatcher.liveness import CatchUp, Liveness, LivenessMonitor
-from manager.dispatcher.network_sync import NetworkSync
 from manager.dispatcher.nodes import RegistrationLimit
 from manager.dispatcher.reports import read_report
 from manager.dispatcher.session import AgentSession
 from manager.dispatcher.volumes import concerned_nodes, read_volumes, with_volumes
 from manager.dispatcher.wake_queue import WakeQueue
 from manager.dispatcher.writes import OBJECT_SIZE, NodeWriter, ReportWriter, WriteQueue
+from manager.distribution.acks import GRACE, AckTimer
+from manager.distribution.ingress_broadcast import IngressBroadcast
+from manager.distribution.ingress_state import IngressTable
+from manager.distribution.network_sync import NetworkSync
 from manager.outdated import unsupported_ports
 from manager.replicator import Replicator
 from manager.store import Commit, Event, EventKind, Store

@@ -9,8 +9,8 @@ from core.clock import SECOND, Clock
 from core.logs import logger
 from core.model import NodeState
 from manager.dispatcher import nodes
-from manager.dispatcher.change_log import LARGE_CLUSTER
 from manager.dispatcher.writes import WriteQueue
+from manager.distribution.change_log import LARGE_CLUSTER
 
 MISSED = 3
 """The number of missed heartbeats after which a node counts as down."""

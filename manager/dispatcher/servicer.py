@@ -5,8 +5,8 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable
 
 from core import host_addresses
+from core.batching import separated
 from core.errors import DeadlineExceeded, Internal, InvalidArgument, PyswarmError
-from core.following import separated
 from core.logs import logger
 from identity.access import Context, peer_identity
 from manager.dispatcher.dispatcher import Dispatcher

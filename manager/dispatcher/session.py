@@ -5,15 +5,15 @@ from collections.abc import AsyncIterator, Iterator
 from hashlib import sha256
 from typing import Protocol
 
+from core.batching import combined
 from core.codec import encode
 from core.errors import PyswarmError
-from core.following import combined
 from core.model import Role, VolumeOrders
 from manager.dispatcher.assignments import NodeAssignments
 from manager.dispatcher.inbox import StatusInbox
-from manager.dispatcher.ingress_state import NodePorts
-from manager.dispatcher.network_state import NodeNetworks
 from manager.dispatcher.wake_queue import WakeQueue
+from manager.distribution.ingress_state import NodePorts
+from manager.distribution.network_state import NodeNetworks
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
 

@@ -10,11 +10,11 @@ from typing import Any
 import click
 
 from core.words import absent_nodes
-from pyswarm.cli.client import Client, Json
 from pyswarm.cli.commands import command
-from pyswarm.cli.files import read_text
 from pyswarm.cli.options import PERIOD
 from pyswarm.cli.retry import INTERVAL, ask_again
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.files import read_text
 
 _CONTINUES = (
     "The rotation continues. When it has ended, `pyswarm node ls --format '{{.Hostname}} {{.TLSStatus}}'` shows "

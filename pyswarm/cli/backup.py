@@ -10,11 +10,11 @@ from pathlib import Path
 import click
 
 from core.files import sync_folder
-from pyswarm.cli.client import Client
 from pyswarm.cli.commands import command
-from pyswarm.cli.errors import ApiError
-from pyswarm.cli.files import read_line, read_text
 from pyswarm.cli.swarm import STDIN, advertise_option, ensure_daemon, listen_option, print_how_to_join
+from pyswarm.client.connection import Client
+from pyswarm.client.errors import ApiError
+from pyswarm.client.files import read_line, read_text
 
 _HEADER = "X-Pyswarm-Passphrase"
 _WRONG_PASSPHRASE = "the passphrase is wrong"  # noqa: S105 - an error message of the daemon

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING
 import click
 
 from core.errors import FailedPrecondition, PyswarmError
-from pyswarm.cli.client import Client
 from pyswarm.cli.commands import command
 from pyswarm.cli.options import IntRange, format_option
 from pyswarm.cli.output import Listing, print_listing, print_text
 from pyswarm.cli.template import Row
+from pyswarm.client.connection import Client
 
 if TYPE_CHECKING:
-    from pyswarm.check.findings import Finding
+    from pyswarm.tools.check.findings import Finding
 
 _FINDINGS = Listing(
     headings={"Check": "CHECK", "Status": "STATUS", "Details": "DETAILS"},
@@ -40,7 +40,7 @@ def check(client: Client, remote: str, state_dir: Path, engine: str, data_path_p
     """Return the exit code: 1 if a finding is an error, else 0."""
     import asyncio
 
-    from pyswarm.check.findings import Status
+    from pyswarm.tools.check.findings import Status
 
     if os.geteuid() != 0:
         raise FailedPrecondition("only root can see the firewall and the processes that use ports: run this as root")
@@ -53,7 +53,7 @@ def check(client: Client, remote: str, state_dir: Path, engine: str, data_path_p
 
 def _daemon_findings(client: Client, others: "list[Finding]") -> "list[Finding]":
     """Return the error and the warnings of this machine's daemon, if one runs."""
-    from pyswarm.check.findings import Finding, Status, node_findings
+    from pyswarm.tools.check.findings import Finding, Status, node_findings
 
     try:
         return list(node_findings(client.get("/info"), others)) if client.is_up() else []
@@ -67,11 +67,11 @@ async def _findings(remote: str, state_dir: Path, engine: str, data_path_port: i
     Raises InvalidArgument if `remote` is not an address.
     """
     from core import engine_swarm
-    from pyswarm.check.findings import RELAY, Finding, Port, Status, manager_ports
-    from pyswarm.check.machine import quick_findings, slow_findings
-    from pyswarm.check.peer import peer_findings
-    from pyswarm.node.addresses import parse_host_port
-    from pyswarm.node.engine import engine_info
+    from pyswarm.daemon.node.addresses import parse_host_port
+    from pyswarm.daemon.node.engine import engine_info
+    from pyswarm.tools.check.findings import RELAY, Finding, Port, Status, manager_ports
+    from pyswarm.tools.check.machine import quick_findings, slow_findings
+    from pyswarm.tools.check.peer import peer_findings
 
     peer = parse_host_port(remote) if remote else None
     vxlan = Port("UDP", data_path_port)
@@ -92,9 +92,9 @@ def warn_about_machine(client: Client, data_path_port: int = 0) -> None:
     """
     if os.geteuid() != 0:
         return
-    from pyswarm.check.findings import RELAY, Port, Status
-    from pyswarm.check.machine import quick_findings
-    from pyswarm.node.state import DEFAULT_STATE_DIR
+    from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
+    from pyswarm.tools.check.findings import RELAY, Port, Status
+    from pyswarm.tools.check.machine import quick_findings
     from worker.network.plan import DEFAULT_PORT
 
     with suppress(PyswarmError, OSError):  # `init` and `join` also work without the warnings

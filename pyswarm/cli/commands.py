@@ -10,9 +10,9 @@ from click.shell_completion import CompletionItem
 
 from core.errors import InvalidArgument
 from pyswarm.cli.arguments import normalize_switches
-from pyswarm.cli.errors import ApiError
 from pyswarm.cli.help_pages import write_epilog
 from pyswarm.cli.usage import TooManyArguments, UnknownCommand
+from pyswarm.client.errors import ApiError
 
 Lazy = Mapping[str, tuple[str, str, str]]
 """The keys are names of subcommands. Each value is a module, the command's name in the module, and one line of help."""

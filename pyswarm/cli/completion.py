@@ -6,9 +6,9 @@ import click
 from click.shell_completion import CompletionItem
 
 from core.errors import PyswarmError
-from pyswarm.cli.client import Client, Json
 from pyswarm.cli.commands import command
 from pyswarm.cli.completion_scripts import SCRIPTS
+from pyswarm.client.connection import Client, Json
 
 Complete = Callable[[click.Context, click.Parameter, str], list[CompletionItem]]
 

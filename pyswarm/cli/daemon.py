@@ -11,7 +11,7 @@ import click
 from core.errors import FailedPrecondition
 from pyswarm.cli.commands import command
 from pyswarm.cli.options import Choice, IntRange
-from pyswarm.node.config import DEFAULT_SOCKET
+from pyswarm.daemon.node.config import DEFAULT_SOCKET
 
 _LEVELS = Choice(["debug", "info", "warning", "error"])
 
@@ -81,7 +81,7 @@ def daemon(
     # structlog loads rich if it is installed. This takes a tenth of the start time, and the daemon does not use rich.
     sys.modules["rich"] = None  # type: ignore[assignment]
     with _no_public_certificates():
-        from pyswarm.node.daemon import DaemonConfig, run
+        from pyswarm.daemon.node.daemon import DaemonConfig, run
 
     return run(
         DaemonConfig(

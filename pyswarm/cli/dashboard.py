@@ -3,10 +3,10 @@
 import click
 
 from core.errors import FailedPrecondition
-from pyswarm.cli.client import Client
 from pyswarm.cli.commands import command
-from pyswarm.cli.errors import ApiError
 from pyswarm.cli.options import IntRange
+from pyswarm.client.connection import Client
+from pyswarm.client.errors import ApiError
 
 DEFAULT_PORT = 9378
 

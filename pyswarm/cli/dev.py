@@ -7,7 +7,7 @@ from typing import Literal
 import click
 
 from pyswarm.cli.options import IntRange
-from pyswarm.dev import Host, Lab
+from pyswarm.tools.dev import Host, Lab
 
 _SECOND_SET = """
 To run a second set of hosts, set PYSWARM_DEV_NAME, PYSWARM_DEV_ROOT (the folder of the second set) and

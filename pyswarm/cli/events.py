@@ -8,11 +8,11 @@ from datetime import datetime
 import click
 
 from core.clock import SECOND
-from pyswarm.cli.client import Client, Json
 from pyswarm.cli.commands import command
 from pyswarm.cli.options import filter_option, filters_of, parse_moment
 from pyswarm.cli.output import print_text
 from pyswarm.cli.template import NoValue, Template, Value, dump_json
+from pyswarm.client.connection import Client, Json
 
 _FIELDS = {"Scope": "scope", "Time": "time", "TimeNano": "timeNano"}
 """Fields whose name in templates differs from their name in the API's JSON."""

@@ -8,12 +8,12 @@ from typing import Any
 import click
 
 from core.errors import PyswarmError
-from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command
 from pyswarm.cli.completion import complete_services
-from pyswarm.cli.errors import NOT_FOUND, ApiError
 from pyswarm.cli.options import ENV, ENV_FILE
 from pyswarm.cli.terminal import exchange, on_terminal, terminal_size
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import NOT_FOUND, ApiError
 
 _SHELL = ("sh", "-c", "if command -v bash >/dev/null; then exec bash; fi; exec sh")
 _UNKNOWN = 255

@@ -4,14 +4,14 @@ from collections.abc import Iterator
 
 import click
 
-from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import Group, command
-from pyswarm.cli.findings import NOTE, findings_of, indented, labelled
 from pyswarm.cli.options import Choice
 from pyswarm.cli.output import aligned, print_text
 from pyswarm.cli.service.flags import service_argument
 from pyswarm.cli.template import dump_json
 from pyswarm.cli.volume.words import without_repeats
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.findings import NOTE, findings_of, indented, labelled
 
 explain_format_option = click.option(
     "--format", "shown_as", type=Choice(["table", "json"]), default="table", show_default=True

@@ -2,7 +2,7 @@
 
 import click
 
-from pyswarm.node.config import DEFAULT_SOCKET
+from pyswarm.daemon.node.config import DEFAULT_SOCKET
 
 ENVIRONMENT = "PYSWARM_HOST"
 

@@ -55,7 +55,7 @@ COMMANDS: Lazy = {
 
 @click.pass_context
 def _connect(ctx: click.Context, host: str) -> None:
-    from pyswarm.cli.client import Client
+    from pyswarm.client.connection import Client
 
     ctx.obj = Client(host)
 

@@ -16,11 +16,11 @@ metrics = Group("metrics", _COMMANDS, help="Print a dashboard for Grafana, or al
 
 @command("grafana", "Print a dashboard for Grafana as JSON. Import it there under Dashboards, New, Import.")
 def grafana() -> None:
-    from pyswarm.monitoring.grafana import dashboard
+    from pyswarm.tools.monitoring.grafana import dashboard
 
     click.echo(dump_json(dashboard(), indent=2))
 
 
 @command("alerts", "Print alert rules for Prometheus. Save them in a file that prometheus.yml lists under rule_files.")
 def alerts() -> None:
-    click.echo(files("pyswarm.monitoring").joinpath("alerts.yml").read_text(), nl=False)
+    click.echo(files("pyswarm.tools.monitoring").joinpath("alerts.yml").read_text(), nl=False)

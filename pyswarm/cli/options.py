@@ -13,9 +13,9 @@ from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.units import parse_cpus, parse_duration, parse_size
 from pyswarm.cli.arguments import comma_separated, parse_bool
-from pyswarm.cli.env_file import read_env_file
-from pyswarm.cli.mounts import parse_mount
-from pyswarm.cli.ports import parse_publish
+from pyswarm.client.env_file import read_env_file
+from pyswarm.client.mounts import parse_mount
+from pyswarm.client.ports import parse_publish
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])

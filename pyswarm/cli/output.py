@@ -8,10 +8,10 @@ from functools import cache
 import click
 
 from core.text import printable
-from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import fail_if, for_each
 from pyswarm.cli.inspected import api_field
 from pyswarm.cli.template import Row, Template, dump_json, row_field
+from pyswarm.client.connection import Client, Json, path_to
 
 _MIN_COLUMN = 10
 _PADDING = 3

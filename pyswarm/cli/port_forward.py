@@ -13,11 +13,11 @@ from typing import NamedTuple
 import click
 
 from core.errors import InvalidArgument, PyswarmError
-from pyswarm.cli.client import Client, Duplex, path_to
 from pyswarm.cli.commands import command
 from pyswarm.cli.completion import complete_services
 from pyswarm.cli.options import Parsed
 from pyswarm.cli.output import print_text
+from pyswarm.client.connection import Client, Duplex, path_to
 
 _CHUNK = 65536
 _BACKLOG = 128

@@ -7,7 +7,7 @@ from typing import TypeVar
 import click
 
 from core.errors import PyswarmError, Unavailable
-from pyswarm.cli.errors import UNAVAILABLE, ApiError, CannotConnect
+from pyswarm.client.errors import UNAVAILABLE, ApiError, CannotConnect
 
 INTERVAL = 0.2
 """Seconds between two requests."""

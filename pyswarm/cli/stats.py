@@ -10,12 +10,12 @@ import click
 
 from core.text import printable
 from core.units import format_size
-from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command
 from pyswarm.cli.completion import complete_services
 from pyswarm.cli.output import Listing
 from pyswarm.cli.template import Row
-from pyswarm.cli.words import natural_sort_key, short_id
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.words import natural_sort_key, short_id
 
 _USAGE = {
     "CPUPerc": "CPU %",

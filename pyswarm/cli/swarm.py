@@ -16,12 +16,12 @@ from core.progress import JOINING
 from core.volumes import Policy
 from pyswarm.cli.arguments import comma_separated
 from pyswarm.cli.check import warn_about_machine
-from pyswarm.cli.client import Client, Json
 from pyswarm.cli.commands import Group, command
-from pyswarm.cli.files import read_line
 from pyswarm.cli.network.ipam import parse_range
 from pyswarm.cli.options import BOOLEAN, COUNT, NUMBER, PERIOD, POSITIVE_COUNT, Choice, Parsed
 from pyswarm.cli.unlocking import print_unlock_key
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.files import read_line
 
 STDIN = "-"
 DEFAULT_LISTEN = "0.0.0.0:2377"
@@ -340,6 +340,6 @@ def print_how_to_join(client: Client) -> None:
 
 def ensure_daemon(client: Client) -> None:
     if not client.is_up():
-        from pyswarm.node.launch import start_daemon
+        from pyswarm.daemon.node.launch import start_daemon
 
         start_daemon(client.socket_path, client.is_up)

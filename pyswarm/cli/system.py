@@ -7,12 +7,12 @@ import click
 
 from core.clock import SECOND
 from core.units import format_duration
-from pyswarm.cli.client import Client, Json
 from pyswarm.cli.commands import Group, command
-from pyswarm.cli.errors import CannotConnect
 from pyswarm.cli.options import inspect_format_option
 from pyswarm.cli.output import print_object, print_text
-from pyswarm.cli.words import duration_in_words, with_own_commands
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.errors import CannotConnect
+from pyswarm.client.words import duration_in_words, with_own_commands
 
 _UNSET_PLACEMENT = (
     "prefer (a task may start with an empty volume on another node; to prevent this, run "

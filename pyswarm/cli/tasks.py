@@ -6,12 +6,12 @@ from contextlib import suppress
 from typing import Any, TypeVar
 
 from core.host_addresses import with_address
-from pyswarm.cli.client import Client, Json, path_to
-from pyswarm.cli.errors import ApiError
 from pyswarm.cli.options import listing_flags, no_resolve_option, no_trunc_option
 from pyswarm.cli.output import Listing, print_listing
 from pyswarm.cli.template import Row
-from pyswarm.cli.words import (
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import ApiError
+from pyswarm.client.words import (
     capitalised,
     duration_in_words,
     ellipsis,

@@ -11,7 +11,7 @@ from core.gotemplate import BUILTINS, Functions, NoValue, Printed, TemplateError
 from core.gotemplate import Template as GoTemplate
 from core.text import printable
 from core.units import format_duration
-from pyswarm.cli.words import go_time
+from pyswarm.client.words import go_time
 
 _TERMINAL_CONTROL = re.compile(r"[\x7f-\x9f\u2028\u2029]")
 """Control characters that `json.dumps` does not escape, and two line separators that Go escapes."""

@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from io import BufferedReader
 
 from core.errors import PyswarmError, Unavailable
-from pyswarm.cli.client import Client
+from pyswarm.client.connection import Client
 
 _CHUNK = 32 << 10
 _HEADER = struct.Struct(">BxxxL")

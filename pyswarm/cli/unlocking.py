@@ -4,9 +4,9 @@ import sys
 
 import click
 
-from pyswarm.cli.client import Client
 from pyswarm.cli.commands import command
-from pyswarm.cli.files import read_line
+from pyswarm.client.connection import Client
+from pyswarm.client.files import read_line
 
 
 @command("unlock", "Unlock this manager after a restart.")

@@ -8,15 +8,15 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
-from pyswarm.cli.errors import ApiError
+from pyswarm.client.errors import ApiError
+from pyswarm.daemon.api.request import read_body
+from pyswarm.daemon.api.response import answer
 from pyswarm.dashboard.access import Access, is_local, is_own_page
 from pyswarm.dashboard.actions import plan, reads_for_plan
 from pyswarm.dashboard.commands import run_command
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.follow import Follower
 from pyswarm.dashboard.live import Tabs
-from pyswarm.engineapi.answer import answer
-from pyswarm.engineapi.request import read_body
 
 _TYPES = {"html": "text/html", "js": "text/javascript", "css": "text/css", "svg": "image/svg+xml"}
 _HEADERS = {

@@ -9,8 +9,8 @@ from typing import Any
 import aiohttp
 
 from core.errors import Unavailable
-from pyswarm.cli.client import API_VERSION, reason_of, shown_parameter
-from pyswarm.cli.errors import ApiError
+from pyswarm.client.connection import API_VERSION, reason_of, shown_parameter
+from pyswarm.client.errors import ApiError
 
 Json = Any
 _ANSWER_SECONDS = 30.0

@@ -8,15 +8,15 @@ from contextlib import asynccontextmanager, suppress
 
 from core.errors import InvalidArgument, PyswarmError
 from core.logs import logger
-from pyswarm.cli.client import path_to
-from pyswarm.cli.errors import DAEMON_PREFIX
 from pyswarm.cli.volume.words import is_active
-from pyswarm.dashboard.answers import Answers
+from pyswarm.client.connection import path_to
+from pyswarm.client.errors import DAEMON_PREFIX
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.logs import read_log
 from pyswarm.dashboard.meter import Meter
 from pyswarm.dashboard.registry import Registry
+from pyswarm.dashboard.responses import Answers
 from pyswarm.dashboard.usage import Usage
 
 _RETRY_SECONDS = 1.0

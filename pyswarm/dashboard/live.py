@@ -13,13 +13,13 @@ from aiohttp import WSMessage, WSMsgType, web
 
 from core.errors import PyswarmError
 from core.logs import logger
-from pyswarm.cli.errors import NOT_FOUND, ApiError
+from pyswarm.client.errors import NOT_FOUND, ApiError
+from pyswarm.daemon.api.response import as_json
 from pyswarm.dashboard.access import Access
 from pyswarm.dashboard.cluster import Json
 from pyswarm.dashboard.follow import Follower
 from pyswarm.dashboard.views.pages import image_to_look_up, read_page, reads_for, usage_query, view_of
 from pyswarm.dashboard.views.parts import Context, Page
-from pyswarm.engineapi.answer import as_json
 
 MAX_TABS = 32
 _KEY_SECONDS = 5.0

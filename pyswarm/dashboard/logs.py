@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator, Iterator
 from core.errors import Unavailable
 from core.text import printable
 from pyswarm.cli.service.logs import STDERR, STDOUT, SYSTEM, Details, Frames, split
-from pyswarm.cli.words import seconds_of
+from pyswarm.client.words import seconds_of
+from pyswarm.daemon.api.wire.log_frames import error_text
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.views.tasks import name_of, node_name
-from pyswarm.engineapi.wire.log_frames import error_text
 
 TAIL = 1000
 """The maximum number of old lines from each task."""

@@ -14,11 +14,11 @@ from aiohttp import web
 
 from core.errors import FailedPrecondition
 from core.logs import configure
+from pyswarm.daemon.api.engine import MAX_HEAD
+from pyswarm.daemon.api.server import HideRequests
 from pyswarm.dashboard.access import TOKEN_SECONDS, Access
 from pyswarm.dashboard.app import make_app
 from pyswarm.dashboard.daemon import Daemon
-from pyswarm.engineapi.engine import MAX_HEAD
-from pyswarm.engineapi.server import HideRequests
 
 _ADDRESS = "127.0.0.1"
 _GRACE = 1.0

@@ -9,7 +9,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from pyswarm.dev import Host
+from pyswarm.tools.dev import Host
 from tests.support.blog import POST, Browser, has_database, write_post
 from tests.support.images import EXAMPLES, build_images, load_images
 from tests.support.lab import PATIENT, Cluster, new_hosts

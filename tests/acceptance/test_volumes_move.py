@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from pyswarm.dev import Host, LabError
+from pyswarm.tools.dev import Host, LabError
 from tests.support.databases import Database, create_postgres, postgres_cluster
 from tests.support.file_trees import MEGABYTE, describe, fill, mapped, overwrite_secretly
 from tests.support.lab import HOST_NETWORK, PATIENT, Cluster, new_hosts, patiently

@@ -5,7 +5,7 @@ import aiohttp
 import pytest
 
 from core.clock import SECOND
-from pyswarm.engineapi.ports import InitRequest
+from pyswarm.daemon.api.ports import InitRequest
 from tests.support.api_server import serve
 from tests.support.docker_cli import DockerCli
 from tests.support.fake_engine import FakeEngine
@@ -33,7 +33,7 @@ def after_all_events(monkeypatch: pytest.MonkeyPatch) -> int:
 
     The events API's clock is already past this time, so a request with `until` set to this time ends at once.
     """
-    monkeypatch.setattr("pyswarm.engineapi.handlers.events.time_ns", lambda: START + 20_000 * SECOND)
+    monkeypatch.setattr("pyswarm.daemon.api.handlers.events.time_ns", lambda: START + 20_000 * SECOND)
     return START // SECOND + 10_000
 
 

@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator
 import aiohttp
 import pytest
 
-from pyswarm.engineapi.app import make_discovery_app
-from pyswarm.engineapi.routes import NOUNS, ROUTES
-from pyswarm.engineapi.server import Server
+from pyswarm.daemon.api.app import make_discovery_app
+from pyswarm.daemon.api.routes import NOUNS, ROUTES
+from pyswarm.daemon.api.server import Server
 from tests.support.docker_cli import DockerCli
 
 HIDDEN = "confidential"

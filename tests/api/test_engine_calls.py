@@ -11,9 +11,9 @@ import pytest
 from structlog.testing import capture_logs
 
 from core.model import ContainerStatus
-from pyswarm.engineapi.app import make_app
-from pyswarm.engineapi.ports import InitRequest
-from pyswarm.engineapi.server import Server
+from pyswarm.daemon.api.app import make_app
+from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.api.server import Server
 from tests.support.fake_engine import FakeEngine
 from tests.support.pyswarm_cli import PyswarmCli
 from tests.support.waiting import eventually

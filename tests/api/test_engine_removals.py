@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pyswarm.engineapi.versions import number
+from pyswarm.daemon.api.versions import number
 from tests.support.docker_cli import DockerCli, Result
 from tests.support.engine import PrivateEngine, engine
 

@@ -21,9 +21,9 @@ from hypothesis import strategies as st
 from yarl import URL
 
 from manager.control.validation.service import MAX_REPLICAS
-from pyswarm.engineapi.app import make_app
-from pyswarm.engineapi.ports import InitRequest
-from pyswarm.engineapi.routes import NOUNS
+from pyswarm.daemon.api.app import make_app
+from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.api.routes import NOUNS
 from tests.api.test_unknown_keys import CLUSTER, INIT, JOIN, NODE, SERVICE
 from tests.support.api_server import serve
 from tests.support.fake_node import FakeNode

@@ -10,10 +10,10 @@ import pytest
 
 from core import errors
 from core.model import Role
-from pyswarm.engineapi.app import make_app
-from pyswarm.engineapi.ports import InitRequest
-from pyswarm.engineapi.request import MAX_BODY
-from pyswarm.engineapi.routes import NOUNS
+from pyswarm.daemon.api.app import make_app
+from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.api.request import MAX_BODY
+from pyswarm.daemon.api.routes import NOUNS
 from tests.support.fake_node import FakeNode
 
 BASE = "http://docker/v1.44"

@@ -2,8 +2,8 @@
 
 import pytest
 
-from pyswarm.engineapi import listed_nodes
-from pyswarm.engineapi.listed_nodes import LONGEST_PAUSE, MANY_NODES
+from pyswarm.daemon.api import listed_nodes
+from pyswarm.daemon.api.listed_nodes import LONGEST_PAUSE, MANY_NODES
 from tests.support.memory_cluster import MemoryCluster
 
 DOCKER = {"User-Agent": "Docker-Client/28.5.1 (linux)"}

@@ -7,9 +7,9 @@ import pytest
 
 from core import errors
 from core.model import ContainerSpec, LogLine, ServiceSpec, TaskSpec
-from pyswarm.engineapi.app import make_app
-from pyswarm.engineapi.ports import InitRequest
-from pyswarm.engineapi.server import Server
+from pyswarm.daemon.api.app import make_app
+from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.api.server import Server
 from tests.support.fake_node import FakeNode
 from tests.support.pyswarm_cli import PyswarmCli
 

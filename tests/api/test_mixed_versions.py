@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyswarm.cli.errors import ApiError
+from pyswarm.client.errors import ApiError
 from tests.support.ports import free_port
 from tests.support.versions import FIRST_RELEASE, LAST_RELEASE, PROJECT, RELEASES, Daemon, Release, unpack
 from tests.support.waiting import wait_for

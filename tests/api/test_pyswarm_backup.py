@@ -9,7 +9,7 @@ import pytest
 
 from core.errors import Unavailable
 from manager.backup import sealed
-from pyswarm.engineapi.handlers.backup import HEADER
+from pyswarm.daemon.api.handlers.backup import HEADER
 from tests.support.pyswarm_cli import PyswarmCli
 
 PASSPHRASE = "correct horse battery staple"

@@ -11,11 +11,11 @@ import pytest
 
 from core.model import UpdateState, UpdateStatus
 from manager.store import Transaction
-from pyswarm.cli.client import Client, Json
-from pyswarm.cli.errors import ApiError
 from pyswarm.cli.stack.sending import send_services
-from pyswarm.engineapi.ports import InitRequest
-from pyswarm.stack.names import IMAGE
+from pyswarm.client.compose.names import IMAGE
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.errors import ApiError
+from pyswarm.daemon.api.ports import InitRequest
 from tests.support.docker_cli import Result
 from tests.support.fake_engine import FakeEngine
 from tests.support.fake_node import FakeNode

@@ -225,7 +225,7 @@ OUT_OF_SCOPE = {
     "update-rollback": "recorded during a change, like scale-progress",
     "swarm-ca-rotate": "recorded while nodes renewed their certificates, which our in-memory nodes do at once",
     "swarm-ca-insp": "recorded during the same rotation as swarm-ca-rotate",
-    "swarm-leave-noforce": "covered by tests of pyswarm.node",
+    "swarm-leave-noforce": "covered by tests of pyswarm.daemon.node",
     "events": "covered by events-since and test_events",
 }
 """Reasons why recorded transcripts are not in the folder `transcripts`."""

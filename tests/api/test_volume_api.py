@@ -26,8 +26,8 @@ from core.model import (
 from core.volumes import BACKUP, HOMES, PLACEMENT, RESTIC, RSYNC
 from manager.recovery import with_first_node
 from manager.volumes.orders import orders_for
-from pyswarm.engineapi.routes import VOLUME_ACTIONS
-from pyswarm.engineapi.wire.json_types import show_time
+from pyswarm.daemon.api.routes import VOLUME_ACTIONS
+from pyswarm.daemon.api.wire.json_types import show_time
 from tests.support.memory_cluster import START, MemoryCluster
 from tests.unit.engineapi.specs import every_damage
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from core.volumes import PLACEMENT
-from pyswarm.cli.errors import ApiError
+from pyswarm.client.errors import ApiError
 from tests.api.test_mixed_versions import daemons
 from tests.support.versions import LAST_RELEASE, PROJECT, Daemon, unpack
 from tests.support.waiting import wait_for

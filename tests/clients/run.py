@@ -16,7 +16,7 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
-from pyswarm.dev import Host, LabError
+from pyswarm.tools.dev import Host, LabError
 from tests.clients.catalogue import CLIENTS, HERE, Client
 from tests.clients.table import Results, Row, read_junit, render
 from tests.support.lab import new_hosts

@@ -9,7 +9,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from pyswarm.dev import Host
+from pyswarm.tools.dev import Host
 from tests.clients.run import FOLDER, S3_SERVER
 from tests.support.backup_cluster import (
     VOLUME,

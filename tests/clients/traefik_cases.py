@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from ingress.control import VERSION
-from pyswarm.dev.image import built_from_busybox
+from pyswarm.tools.dev.image import built_from_busybox
 from tests.clients.run import FOLDER, PROJECT, TRAEFIK
 from tests.packaging.wheel_contents import PACKAGES
 from tests.support.images import EXAMPLES

@@ -13,9 +13,9 @@ import aiohttp
 import pytest
 
 from core.model import Availability, ServiceSpec
+from pyswarm.daemon.api.ports import InitRequest, JoinRequest
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.views.buttons import fingerprint
-from pyswarm.engineapi.ports import InitRequest, JoinRequest
 from tests.support.api_server import serve
 from tests.support.dashboards import Dashboard, run_dashboard
 from tests.support.fake_node import FakeNode

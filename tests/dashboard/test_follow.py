@@ -7,11 +7,11 @@ import pytest
 
 from core.errors import Unavailable
 from core.model import ContainerSpec, LogLine, ServiceSpec, TaskSpec
+from pyswarm.daemon.api.ports import InitRequest
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.follow import Follower
 from pyswarm.dashboard.logs import read_log
-from pyswarm.engineapi.ports import InitRequest
 from tests.support.dashboards import run_dashboard
 from tests.support.waiting import eventually
 

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from pyswarm.dev import Lab, LabError
+from pyswarm.tools.dev import Lab, LabError
 from tests.support.lab import NUMBER
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 NAME = f"psdem{NUMBER}"
-DEMO = [sys.executable, "-m", "pyswarm.dev.demo"]
+DEMO = [sys.executable, "-m", "pyswarm.tools.dev.demo"]
 
 
 @pytest.fixture

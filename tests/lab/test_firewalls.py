@@ -6,7 +6,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from core.nftables import Nftables
+from core.linux.nftables import Nftables
 from tests.support.namespaces import Hosts, Namespace, run, udp_client, udp_server
 from worker.network.firewalls import firewalls
 from worker.network.needs import between_nodes, unmet

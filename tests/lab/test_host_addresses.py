@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pyswarm.dev import Host
+from pyswarm.tools.dev import Host
 from tests.support.lab import PATIENT, SERVE, Cluster, accepts, fetch, new_hosts
 from tests.support.versions import LAST_RELEASE, PROJECT, unpack
 from tests.support.waiting import wait_for

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyswarm.dev.hardened import REAL_SERVER
+from pyswarm.tools.dev.hardened import REAL_SERVER
 from tests.support.containers import containers
 from tests.support.lab import PATIENT, Cluster, new_hosts, patiently
 from tests.support.waiting import wait_for

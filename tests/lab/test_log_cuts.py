@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from core.clock import MILLISECOND, SECOND
-from pyswarm.dev.network import Direction
+from pyswarm.tools.dev.network import Direction
 from tests.support.member_process import Process, Refused
 from tests.support.raft_member import unpacked
 from tests.support.raft_processes import TIMING, World, processes

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from pyswarm.dev import Host
+from pyswarm.tools.dev import Host
 from tests.support.containers import ANSWER, SERVER, Container, containers, python
 from tests.support.lab import PATIENT, Cluster, new_hosts, patiently
 from tests.support.name_lookups import ASK, SERVE, Question, Reply, name_server, replies

@@ -13,8 +13,8 @@ from contextlib import ExitStack, closing
 import pytest
 
 from ingress.plan import START_TIME
-from pyswarm.dev import Host
-from pyswarm.node.config import DEFAULT_SOCKET
+from pyswarm.daemon.node.config import DEFAULT_SOCKET
+from pyswarm.tools.dev import Host
 from tests.support.containers import ANSWER, ASK, ECHO, SERVER, TIMED_OUT, Talk, containers
 from tests.support.lab import PATIENT, Cluster, new_hosts
 from tests.support.pyswarm_here import pyswarm

@@ -9,7 +9,7 @@ import signal
 
 import pytest
 
-from pyswarm.dev.shell import LabError
+from pyswarm.tools.dev.shell import LabError
 from tests.support.lab import PATIENT, Cluster, patiently
 from tests.support.waiting import wait_for
 

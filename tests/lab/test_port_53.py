@@ -11,8 +11,8 @@ import dns.message
 import dns.query
 import pytest
 
-from core.names_link import NAMES_LINK
-from pyswarm.dev import Host
+from core.linux.dns_link import NAMES_LINK
+from pyswarm.tools.dev import Host
 from tests.support.containers import Container, containers
 from tests.support.lab import PATIENT, Cluster, accepts, end, new_hosts
 from tests.support.versions import LAST_RELEASE, unpack

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from core.model import NetworkService
-from pyswarm.node.repairs import PAUSE
+from pyswarm.daemon.node.repairs import PAUSE
 from tests.support.firewall_host import (
     BACK,
     FORWARDED,

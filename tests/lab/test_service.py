@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from pyswarm.dev import Host
+from pyswarm.tools.dev import Host
 from tests.support.containers import Container, containers, python
 from tests.support.lab import PATIENT, Cluster, fetch, patiently, port_in_use
 from tests.support.namespaces import ask, ask_again, udp_client

@@ -7,8 +7,8 @@ import signal
 import pytest
 
 from core.model import Availability
-from manager.dispatcher.change_log import LARGE_CLUSTER
-from pyswarm.node.join import _request_certificate
+from manager.distribution.change_log import LARGE_CLUSTER
+from pyswarm.daemon.node.join import _request_certificate
 from tests.support.lab import PATIENT, Cluster, new_hosts, patiently
 from tests.support.waiting import wait_for
 

@@ -16,9 +16,9 @@ import pytest
 from core.errors import PyswarmError
 from core.socket_mounts import LABEL
 from identity.files import Locked
-from pyswarm.cli.client import Client
-from pyswarm.dev.init import ENGINE_SOCKET
-from pyswarm.node.keychain import load_keychain
+from pyswarm.client.connection import Client
+from pyswarm.daemon.node.keychain import load_keychain
+from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.lab import HOST_NETWORK, PATIENT, Cluster, new_hosts, patiently
 from tests.support.versions import LAST_RELEASE, unpack
 from tests.support.waiting import wait_for

@@ -11,7 +11,7 @@ from threading import Event, Lock
 import pytest
 
 from core.errors import PyswarmError
-from pyswarm.dev import Host
+from pyswarm.tools.dev import Host
 from tests.support.lab import Cluster, new_hosts, patiently
 from tests.support.load import load_on
 from tests.support.versions import FIRST_RELEASE, LAST_RELEASE, RELEASES, unpack

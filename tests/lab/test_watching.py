@@ -16,7 +16,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from pyswarm.dev import Host
+from pyswarm.tools.dev import Host
 from tests.support.lab import HOST_NETWORK, PYSWARM, Cluster, end, fetch, patiently
 from tests.support.namespaces import thread_in
 from tests.support.waiting import wait_for

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from pyswarm.dev.image import built_from_busybox
+from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.cgroups import SEPARATE_CONTROLLERS
 from tests.support.debian_machine import ADDRESS, RECIPE, DebianMachine
 from tests.support.engine import PrivateEngine

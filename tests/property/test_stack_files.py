@@ -8,11 +8,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from core.errors import InvalidArgument
-from pyswarm.stack.document import Items, Place, StackError, Table, parse
-from pyswarm.stack.interpolation import Interpolation
-from pyswarm.stack.load import load
-from pyswarm.stack.merge import merged
-from pyswarm.stack.output import compose_file
+from pyswarm.client.compose.document import Items, Place, StackError, Table, parse
+from pyswarm.client.compose.interpolation import Interpolation
+from pyswarm.client.compose.load import load
+from pyswarm.client.compose.merge import merged
+from pyswarm.client.compose.output import compose_file
 from tests.api.stack_forms import FORMS
 from tests.unit.stack.test_errors import convert
 

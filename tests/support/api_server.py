@@ -6,9 +6,9 @@ from pathlib import Path
 
 import aiohttp
 
-from pyswarm.engineapi.app import make_app
-from pyswarm.engineapi.ports import NodeApi
-from pyswarm.engineapi.server import Server
+from pyswarm.daemon.api.app import make_app
+from pyswarm.daemon.api.ports import NodeApi
+from pyswarm.daemon.api.server import Server
 
 
 @asynccontextmanager

@@ -9,8 +9,8 @@ from typing import Any, TypeVar
 from core.ids import new_id
 from core.model import Task
 from manager.attachments import AttachmentsServicer
-from pyswarm.engineapi.engine import LocalEngine
-from pyswarm.node.attachments import NodeAttachments
+from pyswarm.daemon.api.engine import LocalEngine
+from pyswarm.daemon.node.attachments import NodeAttachments
 from tests.support.certificates import Issuer
 from tests.support.memory_cluster import MemoryCluster
 from worker.network import Attachment, NoNetworks

@@ -7,7 +7,7 @@ from urllib.request import urlopen
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
 
-from pyswarm.dev import Host
+from pyswarm.tools.dev import Host
 
 BLOG = "http://blog.example:8080"
 PASSWORD = "correct horse battery staple"

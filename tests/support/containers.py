@@ -5,7 +5,7 @@ import sys
 from collections.abc import Iterable
 from pathlib import Path
 
-from pyswarm.dev import Host
+from pyswarm.tools.dev import Host
 from tests.support.lab import Cluster, patiently
 from tests.support.waiting import wait_for
 

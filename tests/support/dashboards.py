@@ -7,10 +7,10 @@ from pathlib import Path
 
 from aiohttp.test_utils import TestServer
 
+from pyswarm.daemon.api.ports import InitRequest
 from pyswarm.dashboard.access import Access
 from pyswarm.dashboard.app import make_app
 from pyswarm.dashboard.daemon import Daemon
-from pyswarm.engineapi.ports import InitRequest
 from tests.support.api_server import serve
 from tests.support.fake_node import FakeNode
 from tests.support.memory_cluster import MemoryCluster

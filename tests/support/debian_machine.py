@@ -4,7 +4,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from pyswarm.dev.cgroups import HostCgroup
+from pyswarm.tools.dev.cgroups import HostCgroup
 from tests.support.cgroups import occupy_controllers
 from tests.support.images import build_images
 from tests.support.lab import CONFIG

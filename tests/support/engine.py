@@ -15,8 +15,8 @@ from typing import Any
 import psutil
 import pytest
 
-from pyswarm.dev.cgroups import remove_group
-from pyswarm.dev.image import built_from_busybox
+from pyswarm.tools.dev.cgroups import remove_group
+from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.engine_api import EngineApi
 from tests.support.waiting import wait_for
 

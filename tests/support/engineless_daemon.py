@@ -9,8 +9,12 @@ from typing import Any
 
 from core.model import IngressAck
 from pyswarm.cli.main import main
-from pyswarm.node import member
 from worker.executor.fake import FakeExecutor
+
+try:
+    from pyswarm.daemon.node import member
+except ModuleNotFoundError:  # up to version 0.2.0
+    from pyswarm.node import member
 
 
 class NoRelay:

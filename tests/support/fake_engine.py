@@ -10,7 +10,7 @@ from typing import Any
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from pyswarm.engineapi.versions import number
+from pyswarm.daemon.api.versions import number
 
 
 class FakeEngine:

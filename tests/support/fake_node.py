@@ -14,7 +14,7 @@ from manager.ca import new_cluster
 from manager.control import ControlApi
 from manager.store import View
 from manager.streams import Streams
-from pyswarm.engineapi.ports import (
+from pyswarm.daemon.api.ports import (
     AlreadyInSwarm,
     Attachments,
     InitRequest,

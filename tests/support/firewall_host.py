@@ -6,10 +6,10 @@ import subprocess
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 
-from core.host_changes import HostChanges, Part
+from core.linux.host_changes import HostChanges, Part
 from core.model import Backend, NetworkPeer, NetworkService, NetworkSettings, Protocol, PublishedPort, Subnet
 from ingress.kernel.ports import KernelPorts
-from pyswarm.node.repairs import HostRepairs
+from pyswarm.daemon.node.repairs import HostRepairs
 from tests.support.namespaces import Hosts, Namespace, run, serve, thread_in
 from tests.support.waiting import wait_for
 from worker.network.kernel import Kernel

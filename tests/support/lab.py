@@ -18,10 +18,10 @@ from typing import Any
 import psutil
 
 from core.errors import PyswarmError
-from pyswarm.cli.client import Client
-from pyswarm.dev import Host, Lab, LabConfig, LabError
-from pyswarm.dev.init import ENGINE_SOCKET
-from pyswarm.node.config import DEFAULT_SOCKET
+from pyswarm.client.connection import Client
+from pyswarm.daemon.node.config import DEFAULT_SOCKET
+from pyswarm.tools.dev import Host, Lab, LabConfig, LabError
+from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.engine_api import EngineApi
 from tests.support.pyswarm_here import pyswarm
 from tests.support.waiting import wait_for
@@ -115,7 +115,8 @@ class Cluster:
 
     def start_daemon_from(self, source: Path, name: str) -> None:
         """Start the host's daemon with the code in the folder `source`, and wait until it answers."""
-        start = f"from pyswarm.node.launch import detached; detached({DEFAULT_SOCKET!r})"
+        package = "pyswarm.node" if (source / "pyswarm/node").exists() else "pyswarm.daemon.node"  # moved after 0.2.0
+        start = f"from {package}.launch import detached; detached({DEFAULT_SOCKET!r})"
         self.host(name).run("env", f"PYTHONPATH={source}", sys.executable, "-P", "-c", start)
         wait_for(f"the daemon of {name} answers", self.api(name).is_up)
 

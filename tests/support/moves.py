@@ -8,7 +8,7 @@ from typing import Any
 
 import psutil
 
-from pyswarm.dev import Host
+from pyswarm.tools.dev import Host
 from tests.support.lab import Cluster, patiently
 from tests.support.waiting import PATIENCE, wait_for
 from worker.volumes.disk import COPIES

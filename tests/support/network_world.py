@@ -21,7 +21,7 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
-from manager.dispatcher.network_state import Effect, NetworkTable, NodeNetworks
+from manager.distribution.network_state import Effect, NetworkTable, NodeNetworks
 from manager.store import KINDS, Kind, Store
 
 OVERLAY = NodeDescription("host", network_features=("overlay",))

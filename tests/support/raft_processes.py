@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from core.ids import new_id
-from pyswarm.dev.network import Switch
-from pyswarm.dev.shell import run
+from pyswarm.tools.dev.network import Switch
+from pyswarm.tools.dev.shell import run
 from raft import Timing, wipe
 from tests.support.lab import CONFIG
 from tests.support.managers import Authority

@@ -16,11 +16,11 @@ from identity.channels import SERVER_OPTIONS
 from manager.streams import Streams
 from proto.streams_pb2 import StreamInvitation
 from proto.streams_pb2_grpc import add_StreamsServicer_to_server
-from pyswarm.engineapi.engine import LocalEngine
-from pyswarm.engineapi.ports import InitRequest
-from pyswarm.remote.cleanup import Cleanup
-from pyswarm.remote.container_processes import is_in_container
-from pyswarm.remote.serving import EngineCalls
+from pyswarm.daemon.api.engine import LocalEngine
+from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.remote.cleanup import Cleanup
+from pyswarm.daemon.remote.container_processes import is_in_container
+from pyswarm.daemon.remote.serving import EngineCalls
 from tests.support.certificates import Issuer
 from tests.support.engine import PrivateEngine
 from tests.support.fake_node import FakeNode

@@ -6,7 +6,7 @@ from contextlib import ExitStack, suppress
 from typing import Any
 
 from core.errors import PyswarmError
-from pyswarm.dev import Host
+from pyswarm.tools.dev import Host
 from tests.support.engine_api import EngineApi
 from tests.support.lab import ENGINE_SOCKET, Cluster, new_hosts, patiently
 from tests.support.volumes import volumes

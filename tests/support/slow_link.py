@@ -18,7 +18,7 @@ import sys
 import time
 from collections.abc import Iterator
 
-from pyswarm.dev import Lab
+from pyswarm.tools.dev import Lab
 
 TUNSETIFF, IFF_TAP, IFF_NO_PI, IFF_VNET_HDR = 0x400454CA, 0x0002, 0x1000, 0x4000
 SOL_PACKET, PACKET_VNET_HDR, ETH_P_ALL, PACKET_OUTGOING = 263, 15, 0x0003, 4

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from core.errors import PyswarmError
-from pyswarm.cli.client import Client
+from pyswarm.client.connection import Client
 from tests.support.waiting import wait_for
 
 PROJECT = Path(__file__).parents[2]

@@ -13,8 +13,8 @@ from manager.control.kinds import CONTROLLED
 from manager.store import STORED
 from manager.store.level import level_for
 from proto import level_pb2, store_pb2
-from pyswarm.engineapi import routes
-from pyswarm.engineapi.wire.kinds import SHOWN
+from pyswarm.daemon.api import routes
+from pyswarm.daemon.api.wire.kinds import SHOWN
 
 WITHOUT_EVENTS = {Cluster, Task, AttachedContainer}
 """Kinds that users do not create, and that have no entry in the API's table."""
@@ -44,9 +44,9 @@ def missing_parts(kind: Any) -> Iterator[str]:
     if is_generic and STORED[kind].name is None:
         yield "manager/store/kinds.py"
     if kind not in WITHOUT_EVENTS and (kind not in SHOWN or (is_generic and SHOWN[kind].codec is None)):
-        yield "pyswarm/engineapi/wire/kinds.py"
+        yield "pyswarm/daemon/api/wire/kinds.py"
     if is_generic and not _has_routes(key):
-        yield "pyswarm/engineapi/routes.py"
+        yield "pyswarm/daemon/api/routes.py"
 
 
 def _stored_spec(kind: Any) -> set[str]:
@@ -84,7 +84,7 @@ def test_tables_and_messages_have_no_other_kinds() -> None:
     [
         (STORED, "manager/store/kinds.py"),
         (CONTROLLED, "manager/control/kinds.py"),
-        (SHOWN, "pyswarm/engineapi/wire/kinds.py"),
+        (SHOWN, "pyswarm/daemon/api/wire/kinds.py"),
     ],
 )
 def test_missing_entry_is_detected(monkeypatch: pytest.MonkeyPatch, table: dict[Any, Any], file: str) -> None:
@@ -95,4 +95,4 @@ def test_missing_entry_is_detected(monkeypatch: pytest.MonkeyPatch, table: dict[
 def test_missing_route_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     others = [route for route in routes.ROUTES if route[2] != "objects.of.backup_target.remove"]
     monkeypatch.setattr(routes, "ROUTES", others)
-    assert list(missing_parts(BackupTarget)) == ["pyswarm/engineapi/routes.py"]
+    assert list(missing_parts(BackupTarget)) == ["pyswarm/daemon/api/routes.py"]

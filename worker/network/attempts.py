@@ -8,7 +8,7 @@ Half-closed connections are tracked as long as open ones. By default, the kernel
 and then cannot translate the addresses of a late response or route it to the entry node.
 """
 
-from core.filter_tables import Table
+from core.linux.filter_tables import Table
 from worker.network.plan import BRIDGE_PREFIX
 
 _HALF_CLOSED = f"close_wait : {5 * 24 * 3600}"

@@ -5,9 +5,9 @@ import socket
 import struct
 from contextlib import ExitStack, closing, suppress
 
-from core.filter_events import FilterEvents, Subscription, first_name
-from core.host_changes import HostChanges
-from core.iptables import legacy_sizes
+from core.linux.filter_events import FilterEvents, Subscription, first_name
+from core.linux.host_changes import HostChanges
+from core.linux.iptables import legacy_sizes
 from worker.network.plan import BRIDGE_PREFIX, DEVICE_PREFIX, ROUTE_PROTOCOL
 
 CHECK_PERIOD = 60.0

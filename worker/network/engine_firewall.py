@@ -14,11 +14,11 @@ import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 
-from core import iptables
 from core.errors import FailedPrecondition
-from core.host_changes import Part
-from core.iptables import USER_CHAIN, OwnChain
-from core.nftables import Nftables
+from core.linux import iptables
+from core.linux.host_changes import Part
+from core.linux.iptables import USER_CHAIN, OwnChain
+from core.linux.nftables import Nftables
 from worker.network.plan import BRIDGE_PREFIX
 
 GRACE = 2.0

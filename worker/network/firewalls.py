@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from core.errors import PyswarmError
-from core.nftables import Nftables
+from core.linux.nftables import Nftables
 from worker.network.rulesets import Ruleset, from_iptables, from_nftables
 
 _IPTABLES = {"ip filter": "iptables", "ip6 filter": "ip6tables"}

@@ -5,16 +5,17 @@ import threading
 from collections.abc import Mapping
 from contextlib import suppress
 
-from core.conntrack import Connections
 from core.errors import FailedPrecondition, PyswarmError
-from core.filter_tables import FilterTables, OptionalTable
-from core.host_changes import HostChanges, Part
+from core.linux.conntrack import Connections
+from core.linux.dns_link import NAMES_LINK
+from core.linux.filter_tables import FilterTables, OptionalTable
+from core.linux.host_changes import HostChanges, Part
+from core.linux.nftables import Nftables
 from core.logs import logger
-from core.names_link import NAMES_LINK
-from core.nftables import Nftables
 from worker.network import bridges
 from worker.network.attempts import ATTEMPTS
 from worker.network.engine_firewall import EngineFirewall
+from worker.network.fast_path import SHORTCUTS, shortcuts
 from worker.network.firewalls import firewalls, published_ports
 from worker.network.links import Links, adapt_ports
 from worker.network.needs import for_published, of_networks, unmet
@@ -23,7 +24,6 @@ from worker.network.probe import prepare, small_mtu, wrong_settings
 from worker.network.queries import QUERIES, queries
 from worker.network.routes import diverted
 from worker.network.rules import MARK, TABLE, backends, rules
-from worker.network.shortcuts import SHORTCUTS, shortcuts
 from worker.network.state import Networks
 from worker.network.strays import strays
 from worker.network.uplink import link_with

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from core.errors import PyswarmError
 from core.faults import describe
-from core.host_changes import HostChanges, Part
+from core.linux.host_changes import HostChanges, Part
 from core.logs import logger
 from core.model import DNSConfig, Names, NetworkAck, NetworkError, NetworkUpdate, Task
 from core.model.ingress import IngressNetwork

@@ -7,8 +7,8 @@ port 53 of the host sees these packets.
 
 from collections.abc import Mapping
 
-from core.filter_tables import Table
-from core.names_link import NAMES_LINK, NAMES_MAC
+from core.linux.dns_link import NAMES_LINK, NAMES_MAC
+from core.linux.filter_tables import Table
 from core.ports import NAMES_PORT
 from worker.network.names import gateway
 from worker.network.plan import bridge_name

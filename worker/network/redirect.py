@@ -4,7 +4,7 @@ A container's list of DNS servers is set when the container is created. So the l
 that the container joins later.
 """
 
-from core.nftables import Nftables
+from core.linux.nftables import Nftables
 from worker.network.namespace import call_inside
 
 TABLE = "inet pyswarm_names"

@@ -14,11 +14,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from string import Template
 
-from core.filter_tables import Table
+from core.linux.filter_tables import Table
 from core.model.network import NetworkPeer, node_mac_address
+from worker.network.fast_path import CLIENT_PORTS
 from worker.network.plan import BRIDGE_PREFIX, DEFAULT_PORT, bridge_name
 from worker.network.queries import QUERY
-from worker.network.shortcuts import CLIENT_PORTS
 from worker.network.state import KnownNetwork, Networks, has_way_out, memberships
 
 TABLE = "inet pyswarm"

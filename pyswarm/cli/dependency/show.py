@@ -8,13 +8,13 @@ from typing import Any
 
 import click
 
-from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import Command, command
 from pyswarm.cli.completion import complete_configs, complete_secrets
 from pyswarm.cli.options import filters_of, inspect_format_option, listing_flags, pretty_option
 from pyswarm.cli.output import Listing, inspect_each, label_lines, print_listing
 from pyswarm.cli.template import Row
-from pyswarm.cli.words import ago, go_time, natural_sort_key
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.words import ago, go_time, natural_sort_key
 
 _SECRETS = "{{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.CreatedAt}}\t{{.UpdatedAt}}"
 _CONFIGS = "{{.ID}}\t{{.Name}}\t{{.CreatedAt}}\t{{.UpdatedAt}}"

@@ -8,12 +8,12 @@ import sys
 
 import click
 
-from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import Command, command
 from pyswarm.cli.dependency.show import one, several
 from pyswarm.cli.node.change import change_labels
 from pyswarm.cli.options import LABEL, mapping
 from pyswarm.cli.output import remove_each
+from pyswarm.client.connection import Client, Json, path_to
 
 _STDIN = "-"
 _MAX_READ = 1000 << 10

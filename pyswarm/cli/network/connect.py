@@ -7,10 +7,10 @@ from typing import Any
 import click
 
 from core.errors import InvalidArgument
-from pyswarm.cli.client import Client, path_to
 from pyswarm.cli.commands import command
 from pyswarm.cli.completion import complete_containers, complete_networks
 from pyswarm.cli.options import LIST, NUMBER, Parsed
+from pyswarm.client.connection import Client, path_to
 
 
 def parse_link(text: str) -> str:

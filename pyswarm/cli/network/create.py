@@ -5,11 +5,11 @@ from typing import Any
 
 import click
 
-from pyswarm.cli.client import Client, Json
 from pyswarm.cli.commands import command
 from pyswarm.cli.network.ipam import subnet_configs
 from pyswarm.cli.options import LABEL, LIST, Switch, mapping
 from pyswarm.cli.output import print_text
+from pyswarm.client.connection import Client, Json
 
 
 @command("create", "Create a network. In an overlay network, tasks on different nodes can reach each other.")

@@ -5,7 +5,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_interface, ip_network
 from itertools import combinations
 
 from core.errors import InvalidArgument
-from pyswarm.cli.client import Json
+from pyswarm.client.connection import Json
 
 Network = IPv4Network | IPv6Network
 

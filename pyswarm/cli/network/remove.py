@@ -4,11 +4,11 @@ import sys
 
 import click
 
-from pyswarm.cli.client import Client, path_to
 from pyswarm.cli.commands import command, fail_if, for_each
-from pyswarm.cli.errors import NOT_FOUND, ApiError
 from pyswarm.cli.network.show import networks_argument
 from pyswarm.cli.options import FILTER, filters_of
+from pyswarm.client.connection import Client, path_to
+from pyswarm.client.errors import NOT_FOUND, ApiError
 
 _INGRESS_WARNING = (
     "WARNING! Before removing the routing-mesh network, make sure all the nodes in your swarm run the same pyswarm "

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from pyswarm.cli.client import Client, Json
 from pyswarm.cli.output import print_warnings
+from pyswarm.client.connection import Client, Json
 
 
 def check_services(client: Client, specs: Sequence[Json]) -> None:

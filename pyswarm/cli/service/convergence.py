@@ -9,7 +9,6 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from core.words import agreeing
-from pyswarm.cli.client import Json
 from pyswarm.cli.service.rejections import Rejections
 from pyswarm.cli.service.report import (
     ENDED,
@@ -25,7 +24,8 @@ from pyswarm.cli.service.report import (
     Report,
     one_line,
 )
-from pyswarm.cli.words import natural_sort_key, seconds_of, short_id
+from pyswarm.client.connection import Json
+from pyswarm.client.words import natural_sort_key, seconds_of, short_id
 
 _DEFAULT_MONITOR = 5.0
 _SECOND = 1e9

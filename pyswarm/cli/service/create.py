@@ -7,7 +7,6 @@ from typing import Any
 
 import click
 
-from pyswarm.cli.client import Client, Json
 from pyswarm.cli.commands import command
 from pyswarm.cli.explain import print_explanation
 from pyswarm.cli.options import ENV, ENV_FILE, LABEL, MOUNT, PUBLISH, Choice, mapping
@@ -24,7 +23,8 @@ from pyswarm.cli.service.mode import MODES, new_mode
 from pyswarm.cli.service.networks import NETWORK, change_networks
 from pyswarm.cli.service.progress import follow_change
 from pyswarm.cli.volume.notes import print_plan
-from pyswarm.cli.words import tagged_image_name
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.words import tagged_image_name
 
 _ADJECTIVES = "brave calm clever eager fair gentle happy keen kind lively merry nimble proud quick sharp steady wise"
 _NOUNS = "badger crane falcon ferret finch gecko heron ibex koala lemur lynx marten otter owl puffin raven seal wren"

@@ -7,8 +7,8 @@ import click
 
 from core.errors import InvalidArgument
 from pyswarm.cli.arguments import fields
-from pyswarm.cli.client import Client, Json
 from pyswarm.cli.options import Parsed
+from pyswarm.client.connection import Client, Json
 
 NOUNS = ("secret", "config")
 _FILE = {"target": "Name", "uid": "UID", "gid": "GID"}

@@ -5,7 +5,6 @@ from typing import Any, TypeVar
 
 import click
 
-from pyswarm.cli.client import Json
 from pyswarm.cli.completion import complete_services
 from pyswarm.cli.options import (
     COMMAND,
@@ -22,6 +21,7 @@ from pyswarm.cli.options import (
     Switch,
     mapping,
 )
+from pyswarm.client.connection import Json
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -2,7 +2,7 @@
 
 from core.errors import FailedPrecondition
 from core.host_addresses import SINCE
-from pyswarm.cli.client import Client, Json
+from pyswarm.client.connection import Client, Json
 
 
 def check_host_addresses(client: Client, spec: Json) -> None:

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from urllib.parse import quote
 
-from pyswarm.cli.client import Client, Json
-from pyswarm.cli.errors import ApiError
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.errors import ApiError
 
 
 def registry_path(image: str) -> str:

@@ -7,10 +7,10 @@ pyswarm reports an error.
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from pyswarm.cli.client import Json
 from pyswarm.cli.service.rejections import Rejections
 from pyswarm.cli.service.report import JOB, MAX_BARS, MAX_IDLE_POLLS, RANK, STATE_WIDTH, Line, Report, one_line
-from pyswarm.cli.words import natural_sort_key, short_id
+from pyswarm.client.connection import Json
+from pyswarm.client.words import natural_sort_key, short_id
 
 _COMPLETE = RANK["complete"]
 

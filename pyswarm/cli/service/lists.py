@@ -9,8 +9,8 @@ from typing import Any, TypeVar
 import click
 
 from core.errors import InvalidArgument
-from pyswarm.cli.client import Json
 from pyswarm.cli.options import LABEL, Parsed, mapping
+from pyswarm.client.connection import Json
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import click
 
-from pyswarm.cli.client import Json
+from pyswarm.client.connection import Json
 
 MODES = ("replicated", "global", "replicated-job", "global-job")
 

@@ -6,10 +6,10 @@ import click
 
 from core.errors import InvalidArgument
 from pyswarm.cli.arguments import fields
-from pyswarm.cli.client import Client, Json, path_to
-from pyswarm.cli.errors import NOT_FOUND, ApiError
 from pyswarm.cli.options import Parsed
 from pyswarm.cli.service.change import removed_nothing
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import NOT_FOUND, ApiError
 
 _EXAMPLE = "write it like backend or name=backend,alias=db"
 

@@ -10,14 +10,14 @@ from typing import Protocol
 import click
 
 from core.text import printable
-from pyswarm.cli.client import Client, Json, path_to
-from pyswarm.cli.errors import unless_not_found
-from pyswarm.cli.findings import VOLUME, attention, findings_of, labelled
 from pyswarm.cli.output import print_text
 from pyswarm.cli.retry import INTERVAL, ask_again
 from pyswarm.cli.service.report import VERIFY, WARNING, Line, Report
 from pyswarm.cli.service.verification import PATIENCE, Verification
 from pyswarm.cli.volume.notes import print_problems_of
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import unless_not_found
+from pyswarm.client.findings import VOLUME, attention, findings_of, labelled
 
 _BAR = 50
 _UP, _CLEAR_DOWN = "\x1b[{}A", "\x1b[J"

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 
 from core.limits import MAX_FAILURES
-from pyswarm.cli.client import Json
-from pyswarm.cli.words import seconds_of
+from pyswarm.client.connection import Json
+from pyswarm.client.words import seconds_of
 
 _MIN_SECONDS = 30
 """The minimum time from the first to the last rejected task. Rejections within a shorter time can have a brief cause,

@@ -4,7 +4,6 @@ from typing import Any
 
 import click
 
-from pyswarm.cli.client import Client, path_to
 from pyswarm.cli.commands import command
 from pyswarm.cli.options import COMMAND, CONFIG_NAME, ENV, LABEL, MOUNT, NETWORK_NAME, PUBLISH, SECRET_NAME
 from pyswarm.cli.output import print_text
@@ -17,6 +16,7 @@ from pyswarm.cli.service.lists import add_and_remove, update_lists
 from pyswarm.cli.service.networks import NETWORK, change_networks
 from pyswarm.cli.service.progress import follow_change
 from pyswarm.cli.service.simple import send_update
+from pyswarm.client.connection import Client, path_to
 
 _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
 

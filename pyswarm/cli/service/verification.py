@@ -7,9 +7,9 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 
-from pyswarm.cli.client import Json
-from pyswarm.cli.findings import ERROR, NOTE, VOLUME, lines_of, problems_in
 from pyswarm.cli.service.report import VERIFY, WARNING, Line, Report
+from pyswarm.client.connection import Json
+from pyswarm.client.findings import ERROR, NOTE, VOLUME, lines_of, problems_in
 
 PATIENCE = 300.0
 """Seconds after which a command stops waiting for a service whose tasks keep failing."""

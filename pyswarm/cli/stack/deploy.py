@@ -7,9 +7,7 @@ from typing import Any
 import click
 
 from core.errors import PyswarmError
-from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command, fail_if
-from pyswarm.cli.mounts import named_volumes
 from pyswarm.cli.output import print_text
 from pyswarm.cli.stack.flags import deploy_options
 from pyswarm.cli.stack.history import Specs, read_record, recorded_deployment, services_by_name, write_record
@@ -28,7 +26,9 @@ from pyswarm.cli.stack.wanted import (
     wanted_objects,
 )
 from pyswarm.cli.volume.notes import print_problems_of
-from pyswarm.stack.plan import changes, other_versions
+from pyswarm.client.compose.plan import changes, other_versions
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.mounts import named_volumes
 
 _IN_BACKGROUND = (
     "Since --detach=false was not specified, tasks will be created in the background.\n"

@@ -5,15 +5,15 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command
-from pyswarm.cli.errors import unless_not_found
-from pyswarm.cli.findings import NOTE, VOLUME, attention, findings_of, indented, problems_in
 from pyswarm.cli.output import print_text
 from pyswarm.cli.service.verification import NOT_AS_SPECIFIED
 from pyswarm.cli.stack.reasons import reasons
 from pyswarm.cli.stack.wanted import services_of, stack_argument
-from pyswarm.cli.words import natural_sort_key
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import unless_not_found
+from pyswarm.client.findings import NOTE, VOLUME, attention, findings_of, indented, problems_in
+from pyswarm.client.words import natural_sort_key
 
 if TYPE_CHECKING:
     from pyswarm.cli.stack.progress import ServiceProgress

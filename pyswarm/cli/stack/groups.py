@@ -3,9 +3,9 @@
 import time
 from collections.abc import Iterator, Mapping, Sequence
 
-from pyswarm.cli.client import Client, Json, path_to
-from pyswarm.stack.port_order import has_released_ports, port_holders
-from pyswarm.stack.start_order import independent_groups
+from pyswarm.client.compose.port_order import has_released_ports, port_holders
+from pyswarm.client.compose.start_order import independent_groups
+from pyswarm.client.connection import Client, Json, path_to
 
 _MAX_POLLS = 50
 _POLL = 0.1

@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 import click
 
 from core.errors import PyswarmError
-from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.stack.wanted import objects_of
-from pyswarm.stack.names import labelled
+from pyswarm.client.compose.names import labelled
+from pyswarm.client.connection import Client, Json, path_to
 
 _MAX_NAME = 64
 _SUFFIX = ".before-last-change"

@@ -6,7 +6,6 @@ from typing import Any
 import click
 
 from core.socket_mounts import service_notes
-from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command
 from pyswarm.cli.output import print_text
 from pyswarm.cli.stack.flags import deploy_options
@@ -24,7 +23,8 @@ from pyswarm.cli.stack.wanted import (
     with_placeholder_ids,
 )
 from pyswarm.cli.volume.notes import print_plan
-from pyswarm.stack.plan import FieldChange, changes, other_versions
+from pyswarm.client.compose.plan import FieldChange, changes, other_versions
+from pyswarm.client.connection import Client, Json, path_to
 
 CHANGES = 2
 """The exit code if `deploy` would change anything."""

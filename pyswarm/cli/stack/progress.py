@@ -6,12 +6,12 @@ A service counts as failed if it needs the user's help to reach its goal.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from pyswarm.cli.client import Json
-from pyswarm.cli.findings import attention
 from pyswarm.cli.service.convergence import Convergence
 from pyswarm.cli.service.job import JobProgress
 from pyswarm.cli.service.report import MAX_IDLE_POLLS, Line, Report
 from pyswarm.cli.service.verification import Verification
+from pyswarm.client.connection import Json
+from pyswarm.client.findings import attention
 
 _ROLLED_BACK = "rollback_completed"
 

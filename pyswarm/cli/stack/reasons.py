@@ -2,8 +2,8 @@
 
 from collections.abc import Collection, Sequence
 
-from pyswarm.cli.client import Json
-from pyswarm.cli.findings import indented, lines_of
+from pyswarm.client.connection import Json
+from pyswarm.client.findings import indented, lines_of
 
 _MAX_HINTS = 5
 _MAX_HOSTS = 3

@@ -5,9 +5,7 @@ from typing import NamedTuple
 
 import click
 
-from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import fail_if
-from pyswarm.cli.errors import unless_not_found
 from pyswarm.cli.service.convergence import PAUSED
 from pyswarm.cli.stack.history import Specs, services_by_name
 from pyswarm.cli.stack.planned import lines_for, network_names
@@ -22,8 +20,10 @@ from pyswarm.cli.stack.sending import (
     without_restarts,
 )
 from pyswarm.cli.stack.waiting import wait_for_services
-from pyswarm.stack.plan import changes, other_versions
-from pyswarm.stack.port_order import port_holders
+from pyswarm.client.compose.plan import changes, other_versions
+from pyswarm.client.compose.port_order import port_holders
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import unless_not_found
 
 
 class Restoration(NamedTuple):

@@ -2,7 +2,6 @@
 
 import click
 
-from pyswarm.cli.client import Client
 from pyswarm.cli.commands import command
 from pyswarm.cli.output import print_text
 from pyswarm.cli.service.flags import detach_option
@@ -18,6 +17,7 @@ from pyswarm.cli.stack.restore import plan_restoration, restore, wait_until_rest
 from pyswarm.cli.stack.waiting import wait_options
 from pyswarm.cli.stack.wanted import services_of, stack_argument
 from pyswarm.cli.volume.notes import print_problems_of
+from pyswarm.client.connection import Client
 
 
 @command("rollback", "Return all services of the stack to their state before the last `stack deploy`.")

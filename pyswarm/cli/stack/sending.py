@@ -6,14 +6,14 @@ from typing import Any
 
 import click
 
-from pyswarm.cli.client import Client, Json, path_to
-from pyswarm.cli.errors import ApiError
 from pyswarm.cli.output import print_once, print_text
 from pyswarm.cli.registry_auth import auth_headers
 from pyswarm.cli.service.image import pin_image
 from pyswarm.cli.service.simple import send_update
 from pyswarm.cli.stack.groups import groups_to_send
-from pyswarm.stack.plan import keep_pinned_image
+from pyswarm.client.compose.plan import keep_pinned_image
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import ApiError
 
 Headers = Mapping[str, str]
 

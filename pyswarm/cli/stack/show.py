@@ -6,7 +6,6 @@ from typing import Any
 import click
 
 from core.labels import STACK
-from pyswarm.cli.client import Client
 from pyswarm.cli.commands import command
 from pyswarm.cli.node.listing import resolve as resolve_node
 from pyswarm.cli.options import filters_of, listing_flags
@@ -15,8 +14,9 @@ from pyswarm.cli.service.listing import print_services
 from pyswarm.cli.stack.wanted import files_options, objects_of, read_stack, stack_argument
 from pyswarm.cli.tasks import print_tasks, task_flags
 from pyswarm.cli.template import Row
-from pyswarm.cli.words import natural_sort_key
-from pyswarm.stack.output import compose_file
+from pyswarm.client.compose.output import compose_file
+from pyswarm.client.connection import Client
+from pyswarm.client.words import natural_sort_key
 
 LISTING = Listing(headings={"Name": "NAME", "Services": "SERVICES"}, raw={})
 

@@ -10,8 +10,6 @@ import click
 
 from core.clock import SECOND
 from core.units import format_duration
-from pyswarm.cli.client import Client, Json
-from pyswarm.cli.findings import VOLUME, attention, labelled
 from pyswarm.cli.options import POSITIVE_DURATION
 from pyswarm.cli.output import print_text
 from pyswarm.cli.retry import INTERVAL, ask_again
@@ -20,6 +18,8 @@ from pyswarm.cli.service.progress import display_for, read_findings
 from pyswarm.cli.service.report import Report
 from pyswarm.cli.service.verification import PATIENCE, Verification
 from pyswarm.cli.stack.wanted import filters_for, objects_of
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.findings import VOLUME, attention, labelled
 
 if TYPE_CHECKING:
     from pyswarm.cli.stack.progress import ServiceProgress

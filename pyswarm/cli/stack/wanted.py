@@ -11,21 +11,21 @@ import click
 from core.errors import InvalidArgument
 from core.host_addresses import PortHolders, with_address
 from core.labels import STACK
-from pyswarm.cli.client import Client, Json
 from pyswarm.cli.completion import complete_names
-from pyswarm.cli.files import read_all
 from pyswarm.cli.output import print_text
 from pyswarm.cli.service.checks import check_services
 from pyswarm.cli.service.host_addresses import check_host_addresses
-from pyswarm.stack.document import Table
-from pyswarm.stack.existing_networks import check_networks
-from pyswarm.stack.load import Stack, load
-from pyswarm.stack.names import is_external, object_name, scoped
-from pyswarm.stack.objects import file_bodies, network_bodies
-from pyswarm.stack.port_order import port_holders, published_ports
-from pyswarm.stack.section import Section
-from pyswarm.stack.services import is_on_host_network, service_body
-from pyswarm.stack.unsupported import check
+from pyswarm.client.compose.document import Table
+from pyswarm.client.compose.existing_networks import check_networks
+from pyswarm.client.compose.load import Stack, load
+from pyswarm.client.compose.names import is_external, object_name, scoped
+from pyswarm.client.compose.objects import file_bodies, network_bodies
+from pyswarm.client.compose.port_order import port_holders, published_ports
+from pyswarm.client.compose.section import Section
+from pyswarm.client.compose.services import is_on_host_network, service_body
+from pyswarm.client.compose.unsupported import check
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.files import read_all
 
 F = TypeVar("F", bound=Callable[..., Any])
 

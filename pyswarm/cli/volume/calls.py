@@ -4,10 +4,10 @@ from collections.abc import Iterable
 
 import click
 
-from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.completion import complete_names
-from pyswarm.cli.errors import unless_not_found
 from pyswarm.cli.output import print_warnings
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import unless_not_found
 
 VOLUMES, TARGETS = "/pyswarm/volumes", "/pyswarm/backup-targets"
 

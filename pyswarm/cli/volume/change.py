@@ -7,7 +7,6 @@ from typing import Any, TypeVar
 import click
 
 from core.volumes import PREFIX, BackupMode, Policy, Sharing, check_labels
-from pyswarm.cli.client import Client
 from pyswarm.cli.commands import command
 from pyswarm.cli.completion import complete_nodes
 from pyswarm.cli.node.listing import resolve
@@ -15,6 +14,7 @@ from pyswarm.cli.options import Choice, Parsed
 from pyswarm.cli.output import print_text, print_warnings
 from pyswarm.cli.volume.calls import find_volume, node_is_off_option, send, volume_argument
 from pyswarm.cli.volume.words import set_aside
+from pyswarm.client.connection import Client
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -4,7 +4,6 @@ from functools import partial
 
 import click
 
-from pyswarm.cli.client import Client
 from pyswarm.cli.commands import command
 from pyswarm.cli.completion import complete_nodes
 from pyswarm.cli.node.listing import resolve
@@ -20,7 +19,8 @@ from pyswarm.cli.volume.calls import (
 from pyswarm.cli.volume.progress import backup_report, transfer_report
 from pyswarm.cli.volume.waiting import wait_for_volume
 from pyswarm.cli.volume.words import set_aside
-from pyswarm.cli.words import local_time
+from pyswarm.client.connection import Client
+from pyswarm.client.words import local_time
 
 _detach_option = click.option("-d", "--detach", is_flag=True, help="Exit immediately instead of waiting for the end.")
 _to_option = partial(click.option, "--to", "node", default="", metavar="NODE", shell_complete=complete_nodes)

@@ -7,9 +7,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from core.units import format_size
-from pyswarm.cli.client import Json
 from pyswarm.cli.service.report import MAX_IDLE_POLLS, Line, Report
 from pyswarm.cli.volume.words import is_active
+from pyswarm.client.connection import Json
 
 _STEPS = {
     "copying": "copying to {}",

@@ -5,7 +5,6 @@ from functools import partial
 
 import click
 
-from pyswarm.cli.client import Client, Json, path_to
 from pyswarm.cli.commands import command, fail_if, for_each
 from pyswarm.cli.completion import complete_nodes
 from pyswarm.cli.node.listing import resolve
@@ -13,6 +12,7 @@ from pyswarm.cli.output import print_text
 from pyswarm.cli.volume.calls import VOLUMES, find_volume, volumes_argument
 from pyswarm.cli.volume.progress import removal_report
 from pyswarm.cli.volume.waiting import wait_for_volume
+from pyswarm.client.connection import Client, Json, path_to
 
 
 @command(

@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterable
 
 from core.words import shortened
-from pyswarm.cli.client import Json
-from pyswarm.cli.words import ago
+from pyswarm.client.connection import Json
+from pyswarm.client.words import ago
 
 _NODE_STATES = {"down": "node down", "drain": "node drained", "removed": "node removed", "": "no node"}
 _WAITS = re.compile(r"(\S+) waits for its data: (.+)", re.DOTALL)

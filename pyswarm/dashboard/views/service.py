@@ -3,7 +3,7 @@
 import shlex
 
 from core.labels import STACK
-from pyswarm.cli.words import seconds_of
+from pyswarm.client.words import seconds_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.buttons import service_buttons
 from pyswarm.dashboard.views.figures import plots

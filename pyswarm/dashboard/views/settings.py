@@ -3,11 +3,11 @@
 import re
 from collections.abc import Mapping
 
+from pyswarm.client.compose.plan import FieldChange, changes
 from pyswarm.dashboard.cluster import Json
 from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, table
 from pyswarm.dashboard.views.ports import ports_text
 from pyswarm.dashboard.views.setting_values import in_words, value_lines
-from pyswarm.stack.plan import FieldChange, changes
 
 _NOTHING: Json = {"TaskTemplate": {"ContainerSpec": {}}, "Mode": {}, "EndpointSpec": {"Mode": ""}}
 """A spec without settings."""

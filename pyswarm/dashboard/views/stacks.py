@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from urllib.parse import urlencode
 
 from core.labels import STACK
-from pyswarm.cli.words import natural_sort_key
+from pyswarm.client.words import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.home import show_troubles
 from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, cell, facts, link, missing, table, tabs

@@ -1,6 +1,6 @@
 """The page of a task: its state, why it waits or has failed, and the other tasks in its slot."""
 
-from pyswarm.cli.words import seconds_of, short_id, short_image_name
+from pyswarm.client.words import seconds_of, short_id, short_image_name
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.buttons import task_buttons
 from pyswarm.dashboard.views.figures import plots

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from pyswarm.cli.service.report import STATES
 from pyswarm.cli.tasks import task_name
-from pyswarm.cli.words import seconds_of, short_id
+from pyswarm.client.words import seconds_of, short_id
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.parts import Tone
 

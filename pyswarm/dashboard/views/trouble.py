@@ -5,9 +5,9 @@ from dataclasses import dataclass
 
 from core.labels import STACK
 from core.volumes import Policy
-from pyswarm.cli.findings import WARNING, findings_of, problems_in
 from pyswarm.cli.stack.reasons import objections
-from pyswarm.cli.words import natural_sort_key, seconds_of
+from pyswarm.client.findings import WARNING, findings_of, problems_in
+from pyswarm.client.words import natural_sort_key, seconds_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.parts import Page, Tone, cell, link
 from pyswarm.dashboard.views.reasons import split_reason, with_commands

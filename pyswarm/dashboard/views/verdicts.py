@@ -1,6 +1,6 @@
 """Which nodes can run a task, and why the others cannot."""
 
-from pyswarm.cli.words import natural_sort_key
+from pyswarm.client.words import natural_sort_key
 from pyswarm.dashboard.cluster import Json
 from pyswarm.dashboard.views.parts import Column, Context, cell, link, table
 from pyswarm.dashboard.views.reasons import split_reason

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from pyswarm.cli.volume.words import is_active, status_of
-from pyswarm.cli.words import natural_sort_key, seconds_of
+from pyswarm.client.words import natural_sort_key, seconds_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.figures import show_size
 from pyswarm.dashboard.views.parts import Column, Context, age, cell, link, table

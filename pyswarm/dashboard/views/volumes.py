@@ -3,7 +3,7 @@
 import shlex
 
 from core.units import format_duration
-from pyswarm.cli.words import seconds_of
+from pyswarm.client.words import seconds_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.home import show_troubles
 from pyswarm.dashboard.views.parts import Column, Context, age, cell, facts, missing, table

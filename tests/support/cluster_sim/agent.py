@@ -11,8 +11,8 @@ from core.model import ContainerStatus, NodeDescription, NodeVolumes, Task, Task
 from core.model.dependencies import key_of, references_of
 from manager.dispatcher import nodes
 from manager.dispatcher.assignments import NodeAssignments
-from manager.dispatcher.network_state import NodeNetworks
 from manager.dispatcher.volumes import with_volumes
+from manager.distribution.network_state import NodeNetworks
 from manager.volumes.orders import orders_for
 from proto import dispatcher_pb2 as pb
 from tests.support.cluster_sim import images

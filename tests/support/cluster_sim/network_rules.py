@@ -9,7 +9,7 @@ from itertools import combinations
 from typing import TYPE_CHECKING
 
 from core.model import NetworkPeer, NodeState, Task, TaskState
-from manager.dispatcher.acks import LIMIT
+from manager.distribution.acks import LIMIT
 from manager.store import Event, EventKind
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from core.clock import MILLISECOND, SECOND
 from core.codec import load
 from core.model import NetworkPeer, NetworkUpdate, NodeState
-from manager.dispatcher.network_state import NodeNetworks
-from manager.dispatcher.network_sync import NetworkSync
+from manager.distribution.network_state import NodeNetworks
+from manager.distribution.network_sync import NetworkSync
 
 if TYPE_CHECKING:
     from tests.support.cluster_sim.world import World

@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from pyswarm.check import machine, peer
-from pyswarm.check.findings import Port, Reply, Status
 from pyswarm.cli.main import cli
+from pyswarm.tools.check import machine, peer
+from pyswarm.tools.check.findings import Port, Reply, Status
 
 
 def test_disk_error_is_a_finding_if_no_file_can_be_written():

@@ -3,7 +3,7 @@
 import pytest
 
 from core.clock import SECOND
-from pyswarm.check.findings import (
+from pyswarm.tools.check.findings import (
     RELAY,
     Finding,
     Listener,

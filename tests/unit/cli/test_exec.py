@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from pyswarm.cli import exec as execs
-from pyswarm.cli.errors import ApiError
 from pyswarm.cli.terminal import exchange, on_terminal
+from pyswarm.client.errors import ApiError
 
 
 class Daemon:

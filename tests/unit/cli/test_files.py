@@ -7,8 +7,8 @@ import click
 import pytest
 
 from core.errors import InvalidArgument
-from pyswarm.cli.env_file import read_env_file
-from pyswarm.cli.files import read_line, read_text
+from pyswarm.client.env_file import read_env_file
+from pyswarm.client.files import read_line, read_text
 
 TEXT = "A=Größe \nB=2\n"
 SAVED = {

@@ -7,9 +7,9 @@ from hypothesis import strategies as st
 
 from core.errors import InvalidArgument
 from pyswarm.cli import options
-from pyswarm.cli.mounts import parse_mount
-from pyswarm.cli.ports import parse_publish
 from pyswarm.cli.service.lists import parse_ulimit
+from pyswarm.client.mounts import parse_mount
+from pyswarm.client.ports import parse_publish
 
 
 def port(target: int, published: int = 0, protocol: str = "tcp", mode: str = "ingress") -> dict[str, object]:

@@ -21,7 +21,7 @@ from identity.files import NodeKeys, save
 from identity.unlock import unlock_key_text
 from proto import store_pb2 as pb
 from pyswarm.cli.main import cli, main
-from pyswarm.node.state import StateDir
+from pyswarm.daemon.node.state import StateDir
 from raft import Timing, codec
 from raft.algorithm import events as ev
 from raft.storage import state as storage
@@ -184,7 +184,7 @@ def test_permission_error_suggests_root(tmp_path: Path, monkeypatch: pytest.Monk
     def refuse(path: Path) -> None:
         raise PermissionError(errno.EACCES, "Permission denied", str(path))
 
-    monkeypatch.setattr("pyswarm.node.state.StateDir", refuse)
+    monkeypatch.setattr("pyswarm.daemon.node.state.StateDir", refuse)
     assert refusal("check", tmp_path) == f"cannot read {tmp_path}: Permission denied; run this as root"
 
 

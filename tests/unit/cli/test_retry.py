@@ -2,9 +2,9 @@ import click
 import pytest
 
 from pyswarm.cli import retry
-from pyswarm.cli.client import Client
-from pyswarm.cli.errors import ApiError
 from pyswarm.cli.retry import ask_again
+from pyswarm.client.connection import Client
+from pyswarm.client.errors import ApiError
 
 
 @pytest.fixture(autouse=True)

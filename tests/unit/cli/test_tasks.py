@@ -2,8 +2,8 @@ from pathlib import Path
 
 import pytest
 
-from pyswarm.cli.client import Client
 from pyswarm.cli.tasks import Names, print_tasks
+from pyswarm.client.connection import Client
 from tests.support.dashboard_data import node, service, task
 from tests.support.recording_daemon import recording
 

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyswarm.cli.main import COMMANDS
-from pyswarm.cli.words import (
+from pyswarm.client.words import (
     capitalised,
     duration_in_words,
     ellipsis,
@@ -16,7 +16,7 @@ from pyswarm.cli.words import (
     tagged_image_name,
     with_own_commands,
 )
-from pyswarm.engineapi.ports import AlreadyInSwarm, NotManager, SwarmLocked
+from pyswarm.daemon.api.ports import AlreadyInSwarm, NotManager, SwarmLocked
 
 HOUR = 3600
 DAY = 24 * HOUR

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 import pytest
 
 from core.errors import FailedPrecondition
-from core.filter_tables import FilterTables, Table, changes, replacement
-from core.host_changes import HostChanges
-from core.nftables import Nftables
+from core.linux.filter_tables import FilterTables, Table, changes, replacement
+from core.linux.host_changes import HostChanges
+from core.linux.nftables import Nftables
 from tests.support.namespaces import Namespace
 
 

@@ -1,6 +1,6 @@
 """Small messages of a session are combined, and separated again."""
 
-from core.following import combined, separated
+from core.batching import combined, separated
 from proto import dispatcher_pb2 as pb
 
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 import pytest
 
 from core.model import ConfigReference, FileTarget, SecretReference, ServiceDependency, ServiceSpec
+from pyswarm.daemon.api.wire.service import read_service_spec, show_service_spec
 from pyswarm.dashboard.views.settings import difference
-from pyswarm.engineapi.wire.service import read_service_spec, show_service_spec
 from tests.support.dashboard_data import cluster, service
 from tests.support.spec_fields import MODE, SERVICE, SERVICE_BASE, put
 from tests.unit.dashboard.test_views import Json, rows, texts, view

@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
+from pyswarm.daemon.api.response import as_json
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.usage import Usage
 from pyswarm.dashboard.views.pages import read_page, usage_query, view_of
 from pyswarm.dashboard.views.parts import Context
-from pyswarm.engineapi.answer import as_json
 from tests.support.dashboard_data import JUST_NOW, NOW, cluster, node, service, task
 
 Json = Any

@@ -7,10 +7,10 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from pyswarm.dev import lab
-from pyswarm.dev.cgroups import HostCgroup
-from pyswarm.dev.lab import Lab, LabConfig
-from pyswarm.dev.shell import LabError
+from pyswarm.tools.dev import lab
+from pyswarm.tools.dev.cgroups import HostCgroup
+from pyswarm.tools.dev.lab import Lab, LabConfig
+from pyswarm.tools.dev.shell import LabError
 
 
 def test_environment_variables_configure_a_second_lab(monkeypatch):

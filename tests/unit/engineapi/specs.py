@@ -38,7 +38,7 @@ from core.model import (
     UpdateOrder,
     VolumeOptions,
 )
-from pyswarm.engineapi.wire.service import ROLLBACK
+from pyswarm.daemon.api.wire.service import ROLLBACK
 
 NANOSECONDS = st.integers(0, 2**63 - 1)
 TEXT = st.text(st.characters(codec="utf-8"), max_size=8)

@@ -6,8 +6,8 @@ from urllib.parse import parse_qs, urlencode
 
 import pytest
 
-from pyswarm.engineapi.compatibility import adapt, refuse_ignored_limits
-from pyswarm.engineapi.errors import ApiError
+from pyswarm.daemon.api.compatibility import adapt, refuse_ignored_limits
+from pyswarm.daemon.api.errors import ApiError
 
 
 @pytest.mark.parametrize(

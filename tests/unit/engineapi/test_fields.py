@@ -2,8 +2,8 @@ import pytest
 
 from core.errors import InvalidArgument
 from core.model import Role
-from pyswarm.engineapi.wire.fields import Fields, is_zero
-from pyswarm.engineapi.wire.names import ROLES
+from pyswarm.daemon.api.wire.fields import Fields, is_zero
+from pyswarm.daemon.api.wire.names import ROLES
 
 
 def test_keys_ignore_case_and_the_last_duplicate_wins():

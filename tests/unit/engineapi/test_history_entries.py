@@ -1,6 +1,6 @@
 from core.clock import SECOND
-from pyswarm.engineapi.history_entries import Occurrence, Place, grouped
-from pyswarm.engineapi.service_changes import Step
+from pyswarm.daemon.api.history_entries import Occurrence, Place, grouped
+from pyswarm.daemon.api.service_changes import Step
 
 FAILED, STARTED = Step("failed", "non-zero exit (1)"), Step("started")
 

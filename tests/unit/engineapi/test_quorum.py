@@ -3,7 +3,7 @@
 import pytest
 
 from core.model import ManagerStatus, Node, Reachability
-from pyswarm.engineapi.handlers.system import quorum_warnings
+from pyswarm.daemon.api.handlers.system import quorum_warnings
 
 
 def nodes(managers: int, reachable: int) -> list[Node]:

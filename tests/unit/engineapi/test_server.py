@@ -6,8 +6,8 @@ import aiohttp
 import pytest
 
 from core.errors import FailedPrecondition
-from pyswarm.engineapi.app import make_app
-from pyswarm.engineapi.server import Server
+from pyswarm.daemon.api.app import make_app
+from pyswarm.daemon.api.server import Server
 from tests.support.api_server import serve
 from tests.support.fake_node import FakeNode
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyswarm.engineapi.volume_removal import removed_volume
+from pyswarm.daemon.api.volume_removal import removed_volume
 
 
 @pytest.mark.parametrize(

@@ -26,13 +26,13 @@ from core.model import (
 )
 from manager.control import TaskCounts
 from manager.control.api import Rotations
-from pyswarm.engineapi.wire.cluster import read_update, show_cluster_spec
-from pyswarm.engineapi.wire.founding import read_init
-from pyswarm.engineapi.wire.joining import read_join
-from pyswarm.engineapi.wire.json_types import show_log_time, show_time
-from pyswarm.engineapi.wire.node import read_node_spec
-from pyswarm.engineapi.wire.service import read_service_spec, show_counts, show_service, show_service_spec
-from pyswarm.engineapi.wire.task import show_without_spec
+from pyswarm.daemon.api.wire.bootstrap import read_init
+from pyswarm.daemon.api.wire.cluster import read_update, show_cluster_spec
+from pyswarm.daemon.api.wire.joining import read_join
+from pyswarm.daemon.api.wire.json_types import show_log_time, show_time
+from pyswarm.daemon.api.wire.node import read_node_spec
+from pyswarm.daemon.api.wire.service import read_service_spec, show_counts, show_service, show_service_spec
+from pyswarm.daemon.api.wire.task import show_without_spec
 from tests.unit.engineapi.specs import ANY_JSON, FULL, damaged, every_damage, service_specs
 
 MINIMAL = {

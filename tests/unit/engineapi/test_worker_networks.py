@@ -2,8 +2,8 @@
 
 from core.codec import dump, load
 from core.model import Meta, Network, NetworkSettings, NetworkSpec, Subnet
-from manager.dispatcher.network_entries import settings_of
-from pyswarm.engineapi.wire.networks import show_network
+from manager.distribution.network_entries import settings_of
+from pyswarm.daemon.api.wire.networks import show_network
 from worker.network.state import KnownNetwork
 
 

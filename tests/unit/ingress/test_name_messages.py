@@ -15,6 +15,9 @@ from hypothesis import strategies as st
 
 from core.errors import InvalidArgument
 from core.model import Asker, NameZone
+from ingress.dns.resolvers import HostServers, nameservers
+from ingress.dns.server import NameServer
+from ingress.dns.wire import FORMAT_ERROR, NOT_IMPLEMENTED, Malformed, encoded_name, parse
 from ingress.names import (
     NO_NAMES,
     NameTable,
@@ -24,9 +27,6 @@ from ingress.names import (
     name_table,
 )
 from ingress.relay.loop import Loop
-from ingress.relay.names.resolvers import HostServers, nameservers
-from ingress.relay.names.server import NameServer
-from ingress.relay.names.wire import FORMAT_ERROR, NOT_IMPLEMENTED, Malformed, encoded_name, parse
 from tests.support.ports import free_port
 
 GATEWAY, CONTAINER = "127.0.0.70", "127.0.0.80"

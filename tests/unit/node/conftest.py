@@ -1,6 +1,6 @@
 import pytest
 
-from pyswarm.node import leaving
+from pyswarm.daemon.node import leaving
 
 
 @pytest.fixture(autouse=True)

@@ -17,8 +17,8 @@ from core.model import (
     UpdateStatus,
 )
 from manager.control.counts import count_tasks
-from pyswarm.engineapi.running import running_tasks
-from pyswarm.node.cluster_metrics import LeaderCollector, total_metrics
+from pyswarm.daemon.api.running import running_tasks
+from pyswarm.daemon.node.cluster_metrics import LeaderCollector, total_metrics
 from tests.support.small_cluster import spec
 from tests.support.volume_cluster import VolumeCluster, using
 

@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from core.model import BindOptions, ContainerSpec, Mount, MountType, Task, TaskSpec
-from pyswarm.node.kept_sockets import KeptSockets
+from pyswarm.daemon.node.kept_sockets import KeptSockets
 from tests.support.waiting import eventually
 from worker.executor import TaskError
 from worker.executor.docker.sockets import Kind, SocketMounts

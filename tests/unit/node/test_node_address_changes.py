@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from pyswarm.node import addresses
-from pyswarm.node.addresses import HostPort, listen_address, own_address, remember_interfaces
-from pyswarm.node.config import DaemonConfig
-from pyswarm.node.state import Membership, StateDir
+from pyswarm.daemon.node import addresses
+from pyswarm.daemon.node.addresses import HostPort, listen_address, own_address, remember_interfaces
+from pyswarm.daemon.node.config import DaemonConfig
+from pyswarm.daemon.node.state import Membership, StateDir
 
 Interfaces = dict[str, list[str]]
 CONFIG = DaemonConfig(Path("state"), Path("socket"), "", "", "", "human", "info")

@@ -3,7 +3,7 @@
 import pytest
 
 from core.errors import InvalidArgument
-from pyswarm.node.addresses import (
+from pyswarm.daemon.node.addresses import (
     HostPort,
     bootstrap_address,
     choose_address,

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from pyswarm.node.engine import engine_info
+from pyswarm.daemon.node.engine import engine_info
 
 
 @asynccontextmanager

@@ -10,8 +10,8 @@ import pytest
 from core.clock import MILLISECOND, SECOND
 from core.errors import InvalidArgument, Unavailable
 from core.model import ClusterSpec
-from pyswarm.engineapi.ports import InitRequest
-from pyswarm.node import member
+from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node import member
 from tests.support.local_nodes import LocalNode, local_nodes
 from worker.executor.docker import DockerExecutor
 

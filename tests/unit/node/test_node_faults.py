@@ -9,10 +9,10 @@ import pytest
 
 from core.model import Node, NodeState
 from manager.levels import LevelKeeper
-from pyswarm.engineapi.ports import JoinRequest
-from pyswarm.engineapi.wire.node import _message
-from pyswarm.node import local, member
-from pyswarm.node.role import ManagerRole
+from pyswarm.daemon.api.ports import JoinRequest
+from pyswarm.daemon.api.wire.node import _message
+from pyswarm.daemon.node import local, member
+from pyswarm.daemon.node.role import ManagerRole
 from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 from worker import node_watch

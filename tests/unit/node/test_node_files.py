@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pyswarm.cli.client import Client
+from pyswarm.client.connection import Client
 from tests.support import engineless_daemon
 from tests.support.ports import free_port
 from tests.support.waiting import wait_for

@@ -34,8 +34,8 @@ from identity.root import cross_sign, issue
 from identity.tokens import new_token
 from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import BootstrapServicer, add_BootstrapServicer_to_server
-from pyswarm.node.addresses import bootstrap_address
-from pyswarm.node.join import clock_difference, join
+from pyswarm.daemon.node.addresses import bootstrap_address
+from pyswarm.daemon.node.join import clock_difference, join
 from tests.support.certificates import DAY, Issuer
 
 NODE = "n" * 25

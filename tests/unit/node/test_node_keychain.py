@@ -14,8 +14,8 @@ from core.model import Role
 from identity.files import FILE_NAME, IN_CLEAR, Locked, load
 from identity.unlock import new_unlock_key
 from manager.logkeys import with_log_key
-from pyswarm.node import keychain as keychains
-from pyswarm.node.keychain import Keychain, load_keychain, new_keychain
+from pyswarm.daemon.node import keychain as keychains
+from pyswarm.daemon.node.keychain import Keychain, load_keychain, new_keychain
 from raft import Locked as LogLocked
 from tests.support.certificates import Issuer
 

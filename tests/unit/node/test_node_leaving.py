@@ -19,11 +19,11 @@ from identity.credentials import Credentials
 from identity.files import FILE_NAME, NodeKeys, save
 from ingress import process
 from ingress.control import Settings
-from pyswarm.node import leaving, local
-from pyswarm.node.config import DaemonConfig
-from pyswarm.node.leaving import wipe_state
-from pyswarm.node.local import LocalNodeApi
-from pyswarm.node.state import NODE_FILE, Membership, StateDir
+from pyswarm.daemon.node import leaving, local
+from pyswarm.daemon.node.config import DaemonConfig
+from pyswarm.daemon.node.leaving import wipe_state
+from pyswarm.daemon.node.local import LocalNodeApi
+from pyswarm.daemon.node.state import NODE_FILE, Membership, StateDir
 from tests.support.certificates import Issuer
 from tests.support.fake_engine import FakeEngine
 from tests.support.ports import free_port

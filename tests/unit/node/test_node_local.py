@@ -13,12 +13,13 @@ import pytest
 from core.errors import FailedPrecondition, PermissionDenied, PyswarmError, Unavailable
 from core.model import Role
 from identity.files import NodeKeys, save
-from pyswarm.engineapi.ports import AlreadyInSwarm, InitRequest, JoinRequest, LocalNode, NotInSwarm, NotManager
-from pyswarm.node import founding, local
-from pyswarm.node.addresses import HostPort
-from pyswarm.node.config import DaemonConfig
-from pyswarm.node.local import LocalNodeApi
-from pyswarm.node.state import NODE_FILE, Membership, StateDir
+from pyswarm.daemon.api.ports import AlreadyInSwarm, InitRequest, JoinRequest, LocalNode, NotInSwarm, NotManager
+from pyswarm.daemon.node import bootstrap as founding
+from pyswarm.daemon.node import local
+from pyswarm.daemon.node.addresses import HostPort
+from pyswarm.daemon.node.config import DaemonConfig
+from pyswarm.daemon.node.local import LocalNodeApi
+from pyswarm.daemon.node.state import NODE_FILE, Membership, StateDir
 from tests.support.certificates import Issuer
 
 MEMBERSHIP = Membership("192.0.2.1", "")

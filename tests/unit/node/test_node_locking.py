@@ -15,8 +15,8 @@ from identity.files import Locked, load
 from identity.unlock import unlock_key_text
 from manager.backup import sealed
 from manager.control import Rotations
-from pyswarm.engineapi.ports import InitRequest, JoinRequest, NotLocked, NotManager, RestoreRequest, SwarmLocked
-from pyswarm.node import recovery as local_recovery
+from pyswarm.daemon.api.ports import InitRequest, JoinRequest, NotLocked, NotManager, RestoreRequest, SwarmLocked
+from pyswarm.daemon.node import recovery as local_recovery
 from raft import Locked as LogLocked
 from raft import inspect_log
 from tests.support.local_nodes import LocalNode, local_nodes

@@ -12,8 +12,8 @@ import pytest
 from core.clock import SECOND
 from core.errors import FailedPrecondition, Unavailable
 from core.model import ContainerStatus, TaskState, TaskStatus
-from pyswarm.engineapi.ports import InitRequest
-from pyswarm.node.metrics import MetricsServer
+from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node.metrics import MetricsServer
 from tests.support.fake_node import FakeNode
 from tests.support.kernel_files import CONTAINER, PID, write_v2
 from tests.support.ports import free_port

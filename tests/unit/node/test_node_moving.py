@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from pyswarm.engineapi.ports import JoinRequest
-from pyswarm.node import addresses, local
+from pyswarm.daemon.api.ports import JoinRequest
+from pyswarm.daemon.node import addresses, local
 from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 

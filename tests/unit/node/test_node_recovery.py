@@ -20,9 +20,9 @@ from identity.model import PemBundle
 from identity.root import HOUR, issue
 from manager import recovery
 from manager.backup import sealed
-from pyswarm.engineapi.ports import AlreadyInSwarm, InitRequest, JoinRequest, NotManager, RestoreRequest
-from pyswarm.node import recovery as local_recovery
-from pyswarm.node.state import NODE_FILE, StateDir
+from pyswarm.daemon.api.ports import AlreadyInSwarm, InitRequest, JoinRequest, NotManager, RestoreRequest
+from pyswarm.daemon.node import recovery as local_recovery
+from pyswarm.daemon.node.state import NODE_FILE, StateDir
 from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 

@@ -29,7 +29,7 @@ from identity.model import NodeIdentity, PemBundle
 from identity.root import BACKDATE, cross_sign, issue
 from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import NodeCAServicer, add_NodeCAServicer_to_server
-from pyswarm.node.renewal import Renewer, Wanted, ask_managers, renewal_time
+from pyswarm.daemon.node.renewal import Renewer, Wanted, ask_managers, renewal_time
 from tests.support.certificates import DAY, HOUR, Issuer
 from tests.support.waiting import eventually
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from core.model import Role
-from pyswarm.node.role import ManagerRole
+from pyswarm.daemon.node.role import ManagerRole
 from tests.support.waiting import eventually
 
 STOP_SECONDS = 0.2

@@ -18,7 +18,7 @@ from identity.credentials import Credentials
 from identity.files import load_credentials
 from identity.root import create_root
 from manager.control import Rotations
-from pyswarm.engineapi.ports import JoinRequest
+from pyswarm.daemon.api.ports import JoinRequest
 from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 

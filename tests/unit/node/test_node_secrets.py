@@ -12,7 +12,7 @@ import pytest
 from core.errors import NotFound
 from core.model import Config, ConfigSpec, Secret, SecretSpec
 from manager.backup import sealed
-from pyswarm.engineapi.ports import RestoreRequest
+from pyswarm.daemon.api.ports import RestoreRequest
 from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 

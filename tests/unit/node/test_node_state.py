@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from core.errors import FailedPrecondition
-from pyswarm.node.state import NODE_FILE, Membership, StateDir
+from pyswarm.daemon.node.state import NODE_FILE, Membership, StateDir
 
 MEMBERSHIP = Membership("eth0", "0.0.0.0:2377", ("192.0.2.1:2377", "192.0.2.2:2377"))
 

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from pyswarm.cli.client import Client
-from pyswarm.node import launch
-from pyswarm.node.config import DEFAULT_SOCKET
+from pyswarm.client.connection import Client
+from pyswarm.daemon.node import launch
+from pyswarm.daemon.node.config import DEFAULT_SOCKET
 from tests.support.waiting import PATIENCE, wait_for
 
 UNIT = Path(launch.__file__).with_name("pyswarm.service")

@@ -13,7 +13,7 @@ from identity.access import Context
 from identity.credentials import Credentials
 from proto import control_pb2 as pb
 from proto.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
-from pyswarm.node.join import withdraw
+from pyswarm.daemon.node.join import withdraw
 from tests.support.certificates import Issuer
 
 UNREACHABLE = "127.0.0.1:1"

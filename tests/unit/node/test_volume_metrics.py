@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from core.clock import SECOND
 from core.model import LocalState, LocalVolume, NodeState, VolumeAction, VolumeJobKind
-from pyswarm.node.volume_metrics import volume_metrics
+from pyswarm.daemon.node.volume_metrics import volume_metrics
 from tests.support.volume_cluster import VolumeCluster, mount, using
 from tests.unit.node.test_node_metrics import observed, shown
 

@@ -7,8 +7,8 @@ import pytest
 from core.errors import PermissionDenied
 from core.model import ContainerStatus, NodeDescription, NodeState, ServiceMode, Task, TaskState, TaskStatus
 from proto.streams_pb2 import EngineCall
-from pyswarm.remote.calls import Call, parse_call, path_of
-from pyswarm.remote.search import find_task, is_exact
+from pyswarm.daemon.remote.calls import Call, parse_call, path_of
+from pyswarm.daemon.remote.search import find_task, is_exact
 from tests.support.small_cluster import SmallCluster, spec
 
 EXEC = "0123456789abcdef" * 4

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from pyswarm.engineapi.engine import LocalEngine
-from pyswarm.remote.cleanup import Cleanup
+from pyswarm.daemon.api.engine import LocalEngine
+from pyswarm.daemon.remote.cleanup import Cleanup
 from tests.support.fake_engine import FakeEngine
 from tests.support.waiting import eventually
 
@@ -44,7 +44,7 @@ async def until_all_ended(process: asyncio.subprocess.Process) -> None:
 
 
 async def test_all_processes_end_after_the_time_limit(engine, command, tmp_path, monkeypatch):
-    monkeypatch.setattr("pyswarm.remote.cleanup.HANG_UP_SECONDS", 0.3)
+    monkeypatch.setattr("pyswarm.daemon.remote.cleanup.HANG_UP_SECONDS", 0.3)
     cleanup = Cleanup(LocalEngine(engine.url), tmp_path / "execs")
     cleanup.resume()
     cleanup.started(ID)
@@ -67,8 +67,8 @@ async def test_commands_of_a_killed_daemon_end_when_it_starts_again(engine, comm
 
 @pytest.mark.parametrize("is_silent", [True, False])
 async def test_command_ends_when_the_engine_answers_again(engine, command, tmp_path, monkeypatch, is_silent):
-    monkeypatch.setattr("pyswarm.remote.cleanup.HANG_UP_SECONDS", 0.3)
-    monkeypatch.setattr("pyswarm.remote.cleanup._RETRY_SECONDS", 0.1)
+    monkeypatch.setattr("pyswarm.daemon.remote.cleanup.HANG_UP_SECONDS", 0.3)
+    monkeypatch.setattr("pyswarm.daemon.remote.cleanup._RETRY_SECONDS", 0.1)
     socket, moved = tmp_path / "engine.sock", tmp_path / "moved.sock"
     engine.silent = is_silent
     if not is_silent:

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from pyswarm.remote.container_processes import has_programs
+from pyswarm.daemon.remote.container_processes import has_programs
 
 
 @pytest.fixture

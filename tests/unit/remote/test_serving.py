@@ -10,9 +10,9 @@ import pytest
 from core.model import ContainerStatus, Task, TaskStatus
 from core.streams import Stream
 from proto.streams_pb2 import EngineCall, StreamEnd, StreamFrame
-from pyswarm.engineapi.engine import LocalEngine
-from pyswarm.remote.cleanup import Cleanup
-from pyswarm.remote.serving import EngineCalls
+from pyswarm.daemon.api.engine import LocalEngine
+from pyswarm.daemon.remote.cleanup import Cleanup
+from pyswarm.daemon.remote.serving import EngineCalls
 from tests.support.fake_engine import FakeEngine
 from worker.network.engine import engine_name
 from worker.network.state import KnownNetwork, NetworkSettings

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from pyswarm.remote.terminal_size import has_terminal, wait_for_size
+from pyswarm.daemon.remote.terminal_size import has_terminal, wait_for_size
 
 
 def request(*command: str, **options: object) -> bytes:

@@ -2,7 +2,7 @@ from itertools import pairwise
 
 import pytest
 
-from pyswarm.stack.document import MAX_DEPTH, MAX_LENGTH, Place, Reset, StackError, parse, text_of
+from pyswarm.client.compose.document import MAX_DEPTH, MAX_LENGTH, Place, Reset, StackError, parse, text_of
 
 
 def value_of(text: str):

@@ -3,10 +3,10 @@
 import pytest
 
 from core.errors import InvalidArgument
-from pyswarm.stack.load import load
-from pyswarm.stack.objects import file_bodies, network_bodies
-from pyswarm.stack.services import service_body
-from pyswarm.stack.unsupported import check
+from pyswarm.client.compose.load import load
+from pyswarm.client.compose.objects import file_bodies, network_bodies
+from pyswarm.client.compose.services import service_body
+from pyswarm.client.compose.unsupported import check
 
 
 def convert(text: str) -> None:

@@ -1,7 +1,7 @@
 import pytest
 
-from pyswarm.stack.document import MAX_LENGTH, StackError, parse
-from pyswarm.stack.interpolation import MAX_VARIABLES, Interpolation
+from pyswarm.client.compose.document import MAX_LENGTH, StackError, parse
+from pyswarm.client.compose.interpolation import MAX_VARIABLES, Interpolation
 
 VARIABLES = {"SET": "value", "EMPTY": "", "NUMBER": "3", "MODE": "0440"}
 

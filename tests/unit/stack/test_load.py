@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from core.errors import InvalidArgument
-from pyswarm.stack.document import MAX_LENGTH, StackError
-from pyswarm.stack.load import Stack, load
-from pyswarm.stack.objects import file_bodies
+from pyswarm.client.compose.document import MAX_LENGTH, StackError
+from pyswarm.client.compose.load import Stack, load
+from pyswarm.client.compose.objects import file_bodies
 
 WEB = "services:\n  web:\n    image: x\n"
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyswarm.stack.load import load
+from pyswarm.client.compose.load import load
 
 
 @pytest.mark.parametrize(

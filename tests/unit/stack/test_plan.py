@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyswarm.stack.plan import changes
+from pyswarm.client.compose.plan import changes
 
 
 def spec(container=None, template=None, **fields):

@@ -5,9 +5,9 @@ Most of these settings are ignored or refused by `docker stack deploy`.
 
 import pytest
 
-from pyswarm.stack.load import load
-from pyswarm.stack.services import service_body
-from pyswarm.stack.unsupported import check
+from pyswarm.client.compose.load import load
+from pyswarm.client.compose.services import service_body
+from pyswarm.client.compose.unsupported import check
 
 
 def secret(mode: int) -> dict[str, object]:

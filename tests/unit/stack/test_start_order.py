@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from pyswarm.stack.document import StackError
-from pyswarm.stack.load import Stack, load
-from pyswarm.stack.services import service_body
-from pyswarm.stack.start_order import independent_groups
+from pyswarm.client.compose.document import StackError
+from pyswarm.client.compose.load import Stack, load
+from pyswarm.client.compose.services import service_body
+from pyswarm.client.compose.start_order import independent_groups
 
 
 def read(folder: Path, **services: str) -> Stack:

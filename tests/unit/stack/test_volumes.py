@@ -2,11 +2,11 @@
 
 import pytest
 
-from pyswarm.stack.document import StackError
-from pyswarm.stack.load import load
-from pyswarm.stack.services import service_body
-from pyswarm.stack.start_order import independent_groups
-from pyswarm.stack.unsupported import check
+from pyswarm.client.compose.document import StackError
+from pyswarm.client.compose.load import load
+from pyswarm.client.compose.services import service_body
+from pyswarm.client.compose.start_order import independent_groups
+from pyswarm.client.compose.unsupported import check
 
 DATABASE = """services:
   db: {image: x, volumes: ["data:/d"]}

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from core.errors import InvalidArgument
-from pyswarm.stack.words import split_words
+from pyswarm.client.compose.words import split_words
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import pytest
 from core.errors import FailedPrecondition, NotFound, PermissionDenied
 from core.model import AttachedContainer, Network, NetworkAddress, NetworkReference, NetworkSpec, Node, Subnet
 from manager.attachments.changes import Reported, attach, detach, report
-from manager.dispatcher.network_entries import peers_of_container
+from manager.distribution.network_entries import peers_of_container
 from tests.support.memory_cluster import MemoryCluster
 
 SMALL = Subnet("10.8.0.0/29")

@@ -3,7 +3,7 @@
 from structlog.testing import capture_logs
 
 from core.clock import SECOND
-from manager.dispatcher.acks import GRACE, LIMIT, Acks
+from manager.distribution.acks import GRACE, LIMIT, Acks
 
 T0 = 1_000 * SECOND
 

@@ -5,9 +5,9 @@ import asyncio
 import pytest
 
 from core.model import Node
-from manager.dispatcher import ingress_broadcast
-from manager.dispatcher.ingress_broadcast import IngressBroadcast
-from manager.dispatcher.ingress_state import IngressTable, NodePorts
+from manager.distribution import ingress_broadcast
+from manager.distribution.ingress_broadcast import IngressBroadcast
+from manager.distribution.ingress_state import IngressTable, NodePorts
 from manager.store import Store
 
 

@@ -15,8 +15,8 @@ from core.model import (
     NodeState,
     TaskState,
 )
-from manager.dispatcher import change_log
-from manager.dispatcher.network_state import Effect
+from manager.distribution import change_log
+from manager.distribution.network_state import Effect
 from tests.support.instructions import count_instructions
 from tests.support.network_world import INGRESS, OVERLAY, World, node, peer, task
 

@@ -23,8 +23,8 @@ from core.model import (
     TaskState,
 )
 from core.port_table import PortTable
-from manager.dispatcher import change_log
-from manager.dispatcher.ingress_state import Change, IngressTable, NodePorts
+from manager.distribution import change_log
+from manager.distribution.ingress_state import Change, IngressTable, NodePorts
 from manager.store import Kind, Store
 from tests.support.leading import WEB, make_service, make_task
 

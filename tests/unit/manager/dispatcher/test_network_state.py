@@ -29,7 +29,7 @@ from core.model import (
     TaskSpec,
     TaskState,
 )
-from manager.dispatcher import change_log, network_log, network_state
+from manager.distribution import change_log, network_log, network_state
 from tests.support.network_world import BACK, FRONT, INGRESS, OVERLAY, World, node, peer, task
 
 

@@ -17,8 +17,8 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
-from manager.dispatcher.network_state import NodeNetworks
-from manager.dispatcher.network_sync import BROADCAST_PAUSE, NetworkSync
+from manager.distribution.network_state import NodeNetworks
+from manager.distribution.network_sync import BROADCAST_PAUSE, NetworkSync
 from manager.store import Store
 
 NODES = 500

@@ -17,7 +17,7 @@ from core.model import (
     Task,
     TaskState,
 )
-from manager.dispatcher import acks
+from manager.distribution import acks
 from manager.store import Transaction
 from proto import dispatcher_pb2 as pb
 from tests.support.leading import FakeAgent, Leader, leading, make_task

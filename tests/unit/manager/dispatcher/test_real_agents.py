@@ -25,8 +25,9 @@ from core.model import (
     Task,
     TaskState,
 )
-from manager.dispatcher import acks, info
-from manager.dispatcher.ingress_state import IngressTable
+from manager.dispatcher import info
+from manager.distribution import acks
+from manager.distribution.ingress_state import IngressTable
 from tests.support.leading import WEB, Leader, leading, make_service, make_task
 from tests.support.waiting import eventually
 from worker import agent as agent_module

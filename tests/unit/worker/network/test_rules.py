@@ -1,6 +1,6 @@
 from dataclasses import replace
 
-from core.filter_tables import changes
+from core.linux.filter_tables import changes
 from core.model import NetworkChange, NetworkPeer, NetworkService, NetworkUpdate
 from core.model.network import node_mac_address
 from tests.unit.worker.network.networks import HERE, known, network, network_id, peer

@@ -1,6 +1,6 @@
 from tests.unit.worker.network.networks import HERE, known, network, network_id, peer
+from worker.network.fast_path import shortcuts
 from worker.network.plan import bridge_name, device_name
-from worker.network.shortcuts import shortcuts
 
 BRIDGE, DEVICE = bridge_name(network_id(1)), device_name(network_id(1))
 NETWORKS = known(network(1, peer("a", "10.0.1.3"), peer("b", "10.0.1.4", "there")))

@@ -1,0 +1,1 @@
+"""Interfaces of the Linux kernel that the daemon and the relay share: nftables, iptables and netlink."""

@@ -1,0 +1,74 @@
+"""Runs nftables commands in this process. Starting a process for each change would take 20 to 60 ms."""
+
+import ctypes
+import threading
+from contextlib import closing
+from functools import cached_property
+
+from core.errors import FailedPrecondition, Unavailable
+from core.linux.filter_events import FilterEvents
+
+_LIBRARY = "libnftables.so.1"
+
+
+class Nftables:
+    """Runs nftables commands in the network namespace of the thread that creates this object.
+
+    Raises Unavailable if libnftables is not installed.
+    """
+
+    def __init__(self) -> None:
+        try:
+            library = ctypes.CDLL(_LIBRARY)
+        except OSError as error:
+            raise Unavailable(f"cannot load {_LIBRARY} ({error}): install the package libnftables1") from error
+        library.nft_ctx_new.restype = ctypes.c_void_p
+        library.nft_ctx_new.argtypes = [ctypes.c_uint32]
+        library.nft_run_cmd_from_buffer.argtypes = [ctypes.c_void_p, ctypes.c_char_p]
+        for name in ("nft_ctx_free", "nft_ctx_buffer_output", "nft_ctx_buffer_error"):
+            getattr(library, name).argtypes = [ctypes.c_void_p]
+        for name in ("nft_ctx_get_output_buffer", "nft_ctx_get_error_buffer"):
+            getattr(library, name).argtypes = [ctypes.c_void_p]
+            getattr(library, name).restype = ctypes.c_char_p
+        self._library = library
+        self._context = library.nft_ctx_new(0)
+        if not self._context:
+            raise Unavailable("cannot open a connection to nftables: the daemon needs the capability NET_ADMIN")
+        library.nft_ctx_buffer_output(self._context)
+        library.nft_ctx_buffer_error(self._context)
+        self._lock = threading.Lock()
+
+    def run(self, commands: str) -> str:
+        """Run `commands` in one transaction and return their output.
+
+        Raises FailedPrecondition after `close`, or with the kernel's message if a command fails. Then none of the
+        commands has an effect.
+        """
+        with self._lock:
+            if self._context is None:  # libnftables would crash
+                raise FailedPrecondition("the connection to nftables is closed")
+            failed = self._library.nft_run_cmd_from_buffer(self._context, commands.encode())
+            # Read both buffers after each run, because only reading empties them.
+            output: str = self._library.nft_ctx_get_output_buffer(self._context).decode()
+            error: str = self._library.nft_ctx_get_error_buffer(self._context).decode().strip()
+        if failed:
+            raise FailedPrecondition(f"nftables: {error or 'unknown error'}")
+        return output
+
+    @cached_property
+    def sender(self) -> int:
+        """The sender of this object's changes in the kernel's events. Raises FailedPrecondition and OSError."""
+        # libnftables does not expose its socket, so make a change and read its event.
+        table = f"inet pyswarm_probe_{id(self):x}"
+        with closing(FilterEvents()) as events:
+            self.run(f"add table {table}\ndelete table {table}")
+            for change in events.changes():
+                if change.table == table:
+                    return change.sender
+        raise FailedPrecondition("nftables has sent no event for a change")
+
+    def close(self) -> None:
+        with self._lock:
+            if self._context:
+                self._library.nft_ctx_free(self._context)
+                self._context = None

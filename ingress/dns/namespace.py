@@ -1,0 +1,107 @@
+"""The network namespace of the DNS server's listening sockets.
+
+There, the sockets do not occupy port 53 of the host, and the host's firewall does not filter their packets. The kernel
+deletes the namespace and its link when the relay ends.
+"""
+
+import ctypes
+import os
+import socket
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+from core.linux.dns_link import NAMES_LINK, NAMES_MAC
+
+_CLONE_NEWNET = 0x40000000
+_CURRENT = "/proc/thread-self/ns/net"
+
+# Every address is local for incoming packets and for sockets. Every outgoing packet leaves through the link.
+_ROUTING = """
+link set lo up
+rule add priority 1 iif lo lookup main
+rule add priority 2 lookup local
+rule delete priority 0
+route add local default dev lo table local
+"""
+# Nothing splits packets on their way to a container, so they must fit the MTU of any network.
+_LINK = f"""
+link set server address {NAMES_MAC} arp off up
+route add default dev server mtu lock 576
+"""
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+class ServerNamespace:
+    """All methods but `close` raise OSError if the kernel refuses a step."""
+
+    def __init__(self) -> None:
+        self._file: int | None = None
+        self._link = 0
+        """The interface number of the host's end of the link; 0 until the link is complete."""
+
+    def connect(self) -> None:
+        """Create the namespace and its link to the host, unless they exist."""
+        if self._file is None:
+            with _returning():
+                _check(_libc.unshare(_CLONE_NEWNET))
+                _ip(_ROUTING)
+                self._file = os.open(_CURRENT, os.O_RDONLY)
+        if not self._link or self._link != _link_number():
+            _delete_link()  # the kernel deletes the link of a killed relay with a delay
+            namespace = f"/proc/{os.getpid()}/fd/{self._file}"
+            _ip(f"link add {NAMES_LINK} address {NAMES_MAC} up type veth peer name server netns {namespace}")
+            with self.entered():
+                _ip(_LINK)
+            self._link = _link_number()
+
+    @contextmanager
+    def entered(self) -> Iterator[None]:
+        """Run the block in the namespace. Sockets that the block creates stay there. Call `connect` first."""
+        with _returning():
+            _check(_libc.setns(self._file, _CLONE_NEWNET))
+            yield
+
+    def close(self) -> None:
+        if self._file is not None:
+            _delete_link()
+            os.close(self._file)
+            self._file, self._link = None, 0
+
+
+@contextmanager
+def _returning() -> Iterator[None]:
+    """Move this thread back to its current namespace when the block ends."""
+    host = os.open(_CURRENT, os.O_RDONLY)
+    try:
+        yield
+    finally:
+        failed = _libc.setns(host, _CLONE_NEWNET)
+        os.close(host)
+        _check(failed)
+
+
+def _check(result: int) -> None:
+    if result:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+
+
+def _link_number() -> int:
+    try:
+        return socket.if_nametoindex(NAMES_LINK)
+    except OSError:
+        return 0
+
+
+def _delete_link() -> None:
+    if _link_number():
+        with suppress(OSError):  # the kernel was faster
+            _ip(f"link delete {NAMES_LINK}")
+
+
+def _ip(commands: str) -> None:
+    done = subprocess.run(["ip", "-batch", "-"], input=commands, capture_output=True, text=True)
+    if done.returncode:
+        raise OSError(0, f"`ip` failed: {' '.join(done.stderr.split())}")

@@ -1,0 +1,315 @@
+"""Keeps the cluster's networks, and creates the updates that nodes receive about them.
+
+A peer is a container in one network. In the ingress network, each node is a peer too: an entrance, through which
+clients reach published ports.
+"""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+
+from core.codec import dump
+from core.model import (
+    AttachedContainer,
+    Network,
+    NetworkPeer,
+    NetworkService,
+    NetworkUpdate,
+    Node,
+    Service,
+    StoreObject,
+    Task,
+    TaskState,
+)
+from manager.dispatcher.assignments import PART
+from manager.distribution import change_log
+from manager.distribution.network_entries import entries_of, peers_of, peers_of_container, reach_of, settings_of
+from manager.distribution.network_log import NetworkLog
+from manager.store import Event, EventKind, View
+
+FEATURE = "overlay"
+"""Only nodes with this network feature receive networks."""
+Networks = tuple[str, ...]
+"""The ids of a task's networks."""
+
+
+@dataclass(slots=True)
+class Effect:
+    """The effect of a commit on the networks."""
+
+    nodes: set[str] = field(default_factory=set)
+    """Nodes whose networks have changed."""
+    others: set[str] = field(default_factory=set)
+    """Nodes that only receive a change of the ingress network. Tasks do not wait until these nodes have applied it."""
+    starting: dict[Networks, list[str]] = field(default_factory=dict)
+    """Ids of tasks and containers with new addresses. The keys are their networks, without the ingress network."""
+    stopping: dict[Networks, list[str]] = field(default_factory=dict)
+    """Ids of running tasks that have to stop. The keys are the networks in which these tasks received connections."""
+
+
+class NetworkTable:
+    """The networks, kept up to date by `observe`. Versions are indexes of the Raft log."""
+
+    def __init__(self, view: View, version: int) -> None:
+        self.version = version
+        self._networks: dict[str, NetworkLog] = {}
+        self._ingress: set[str] = set()
+        """Ids of ingress networks."""
+        self._nodes: set[str] = set()
+        """Ids of nodes with FEATURE."""
+        self._peers: dict[str, dict[str, NetworkPeer]] = {}
+        """The outer keys are ids of tasks and attached containers. The inner keys are network ids."""
+        self._services: dict[str, dict[str, NetworkService]] = {}
+        """The outer keys are service ids. The inner keys are network ids."""
+        self._used: dict[str, set[str]] = {}
+        """Maps node ids to the ids of the networks in which the node has peers."""
+        objects: tuple[StoreObject, ...] = (
+            *view.networks(),
+            *view.nodes(),
+            *view.services(),
+            *(task for task in view.tasks() if task.addresses),
+            *view.attached_containers(),
+        )
+        self.begun = self.observe(view, [Event(EventKind.CREATE, item) for item in objects], version)
+        """The tasks that were already starting or stopping when this table was created."""
+
+    def observe(self, view: View, events: Iterable[Event], version: int) -> Effect:
+        """Apply the events of the log entry `version`. `view` is the state after this entry."""
+        effect = Effect()
+        changed: set[str] = set()
+        events = tuple(events)
+        ingress = set(self._ingress)
+        for event in events:
+            if isinstance(event.object, Network):
+                changed |= self._update_network(event.object, view, version, effect)
+        if not self._ingress <= ingress:
+            for node in view.nodes():
+                changed |= self._set_entrances(node, version, effect)
+        for event in events:
+            item = event.object
+            deleted = event.kind is EventKind.DELETE
+            if isinstance(item, Node):
+                tasks = self._update_node(event, item, view)
+                changed |= self._set_entrances(item, version, effect)
+                for task in tasks:
+                    changed |= self._update_task(task, view, version, effect)
+                for container in view.attached_containers_of_node(item.id):
+                    changed |= self._update_container(container, view, version, effect)
+            elif isinstance(item, Service):
+                changed |= self._update_service(item, {} if deleted else entries_of(item, self._ingress), version)
+            elif isinstance(item, Task):
+                changed |= self._update_task(item, None if deleted else view, version, effect)
+            elif isinstance(item, AttachedContainer):
+                changed |= self._update_container(item, None if deleted else view, version, effect)
+        if changed:
+            self.version = version
+            effect.nodes |= self._users_of(changed - self._ingress)
+            for network_id in changed & self._ingress:
+                network = self._networks[network_id]
+                is_shared = network.shared_at == version or not self._is_large
+                concerned = self._nodes if is_shared else self._nodes & network.users.keys()
+                effect.others |= concerned - effect.nodes
+        for network_id in changed:
+            if self._networks[network_id].is_unused:
+                del self._networks[network_id]
+        effect.nodes &= self._nodes
+        return effect
+
+    def nodes_of(self, network_ids: Iterable[str]) -> set[str]:
+        """Return the nodes that receive changes of these networks."""
+        found = [network_id for network_id in network_ids if self._is_ready(network_id)]
+        return self._users_of(found) & self._nodes
+
+    def has_networks(self, node_id: str) -> bool:
+        """Return whether the node supports networks."""
+        return node_id in self._nodes
+
+    def networks_of(self, node_id: str) -> list[str]:
+        used = self._ingress | self._used.get(node_id, set())
+        return [network_id for network_id in sorted(used) if self._is_ready(network_id)]
+
+    def needs_entrances(self, node_id: str, network_id: str) -> bool:
+        """Return whether the node receives all entrances of the network."""
+        return not self._is_large or node_id in self._networks[network_id].users
+
+    def changes_since(self, network_id: str, version: int, entrances: int | None, node_id: str) -> list[bytes]:
+        """See NetworkLog.changes_since."""
+        return self._networks[network_id].changes_since(network_id, version, entrances, node_id)
+
+    @property
+    def _is_large(self) -> bool:
+        return len(self._nodes) >= change_log.LARGE_CLUSTER
+
+    def _network(self, network_id: str) -> NetworkLog:
+        network = self._networks.get(network_id)
+        if network is None:
+            network = self._networks[network_id] = NetworkLog()
+        return network
+
+    def _is_ready(self, network_id: str) -> bool:
+        network = self._networks.get(network_id)
+        return network is not None and network.settings is not None
+
+    def _users_of(self, network_ids: Iterable[str]) -> set[str]:
+        found: set[str] = set()
+        for network_id in network_ids:
+            if network_id in self._ingress:
+                return set(self._nodes)
+            found |= self._networks[network_id].users.keys()
+        return found
+
+    def _update_network(self, item: Network, view: View, version: int, effect: Effect) -> set[str]:
+        """Return the network's id if its settings have changed."""
+        deleted = view.network(item.id) is None
+        network = self._network(item.id)
+        effect.nodes |= self._users_of([item.id]) if deleted else set()
+        if item.spec.ingress and not deleted:
+            self._ingress.add(item.id)
+        else:
+            self._ingress.discard(item.id)
+            network.entrances.clear()
+        settings = None if deleted or not item.subnets else settings_of(item, view.cluster)
+        if settings == network.settings and not deleted:
+            return set()
+        network.settings, network.set_at = settings, version
+        network.changed(version)
+        return {item.id}
+
+    def _update_node(self, event: Event, node: Node, view: View) -> Iterable[Task]:
+        """Return the tasks whose peers may have changed."""
+        description = node.description
+        supported = description is not None and FEATURE in description.network_features
+        (self._nodes.add if supported and event.kind is not EventKind.DELETE else self._nodes.discard)(node.id)
+        if event.kind is EventKind.UPDATE and isinstance(event.old, Node) and reach_of(event.old) == reach_of(node):
+            return ()
+        return tuple(view.tasks_of_node(node.id))
+
+    def _update_service(self, service: Service, entries: dict[str, NetworkService], version: int) -> set[str]:
+        """Return the ids of changed networks."""
+        old = self._services.pop(service.id, {})
+        if entries:
+            self._services[service.id] = entries
+        changed = {key for key in old.keys() | entries.keys() if old.get(key) != entries.get(key)}
+        for network_id in changed:
+            network = self._network(network_id)
+            network.services.put(service.id, entries.get(network_id), version)
+            network.changed(version)
+        return changed
+
+    def _update_task(self, task: Task, view: View | None, version: int, effect: Effect) -> set[str]:
+        """Return the ids of changed networks. Without `view`, remove the task's peers."""
+        if not task.addresses and task.id not in self._peers:
+            return set()
+        node = view.node(task.node_id) if view is not None else None
+        peers = peers_of(task, node, self._ingress) if node is not None else {}
+        self._note_progress(task, self._peers.get(task.id, {}), peers, effect)
+        return self._set_peers(task.id, task.node_id, peers, version, effect)
+
+    def _update_container(
+        self, container: AttachedContainer, view: View | None, version: int, effect: Effect
+    ) -> set[str]:
+        """Return the ids of changed networks. Without `view`, remove the container's peers."""
+        node = view.node(container.node_id) if view is not None else None
+        peers = peers_of_container(container, node) if node is not None else {}
+        new = tuple(sorted(peers.keys() - self._peers.get(container.id, {}).keys()))
+        if new:
+            effect.starting.setdefault(new, []).append(container.id)
+        return self._set_peers(container.id, container.node_id, peers, version, effect)
+
+    def _set_entrances(self, node: Node, version: int, effect: Effect) -> set[str]:
+        """Make the node an entrance of the ingress network if it supports networks. Return the ids of changed networks.
+
+        Clients can connect to published ports through any node.
+        """
+        supported = node.id in self._nodes
+        entrance = NetworkPeer(node.id, node_id=node.id, node_addr=reach_of(node)[0]) if supported else None
+        changed = {key for key in self._ingress if self._network(key).set_entrance(node.id, entrance, version)}
+        for network_id in changed:
+            self._networks[network_id].changed(version)
+            effect.nodes.add(node.id)
+        return changed
+
+    def _set_peers(
+        self, peer_id: str, node_id: str, peers: dict[str, NetworkPeer], version: int, effect: Effect
+    ) -> set[str]:
+        """Return the ids of changed networks."""
+        old = self._peers.pop(peer_id, {})
+        if peers:
+            self._peers[peer_id] = peers
+        changed = {key for key in old.keys() | peers.keys() if old.get(key) != peers.get(key)}
+        for network_id in changed:
+            network = self._network(network_id)
+            network.peers.put(peer_id, peers.get(network_id), version)
+            network.changed(version)
+            effect.nodes.add(node_id)
+            if network_id not in old:
+                network.add_user(node_id, version)
+                self._used.setdefault(node_id, set()).add(network_id)
+            elif network_id not in peers:
+                network.remove_user(node_id, version)
+                if node_id not in network.users:
+                    self._used[node_id].discard(network_id)
+        return changed
+
+    def _note_progress(
+        self, task: Task, old: dict[str, NetworkPeer], peers: dict[str, NetworkPeer], effect: Effect
+    ) -> None:
+        if not old and task.status.state < TaskState.RUNNING:
+            new = tuple(sorted(peers.keys() - self._ingress))
+            if new:
+                effect.starting.setdefault(new, []).append(task.id)
+        elif task.status.state is TaskState.RUNNING and task.desired_state >= TaskState.SHUTDOWN:
+            served = tuple(sorted(key for key in peers if key not in old or old[key].serving))
+            if served:
+                effect.stopping.setdefault(served, []).append(task.id)
+
+
+class NodeNetworks:
+    """Creates the updates for one connection of a node. The first update contains all networks."""
+
+    def __init__(self, node_id: str) -> None:
+        self._node_id = node_id
+        self._held: set[str] = set()
+        self._with_entrances: set[str] = set()
+        """The networks for which the node has received all entrances."""
+        self._version: int | None = None
+        """The version of the last update."""
+
+    def next(self, table: NetworkTable) -> list[bytes]:
+        """Return the changes since the last call as serialized NetworkUpdates."""
+        if not table.has_networks(self._node_id):
+            return []
+        needed = table.networks_of(self._node_id)
+        changes = []
+        for network_id in needed:
+            known = self._version if self._version is not None and network_id in self._held else -1
+            entrances: int | None = None
+            if table.needs_entrances(self._node_id, network_id):
+                entrances = known if network_id in self._with_entrances else -1
+                self._with_entrances.add(network_id)
+            elif network_id in self._with_entrances:
+                known = -1  # send the whole network again, because the node's copy contains all entrances
+                self._with_entrances.discard(network_id)
+            changes += table.changes_since(network_id, known, entrances, self._node_id)
+        removed = sorted(self._held.difference(needed))
+        if not (self._version is None or changes or removed):
+            return []
+        last = NetworkUpdate(table.version, complete=self._version is None, removed=tuple(removed))
+        self._held, self._version = set(needed), table.version
+        self._with_entrances &= self._held
+        return list(_in_parts(last, changes))
+
+
+def _in_parts(last: NetworkUpdate, changes: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the changes in messages of limited size. `last` is the header of the last message.
+
+    The header and the changes are serialized separately. Protobuf reads them as one message.
+    """
+    part: list[bytes] = []
+    size = 0
+    for change in changes:
+        if part and size + len(change) > PART:
+            yield dump(NetworkUpdate(last.version, last.complete, more=True)) + b"".join(part)
+            part, size = [], 0
+        part.append(change)
+        size += len(change)
+    yield dump(last) + b"".join(part)

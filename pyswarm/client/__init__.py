@@ -1,0 +1,1 @@
+"""A client of the daemon's API, which the command line and the dashboard share. It needs no code of the daemon."""

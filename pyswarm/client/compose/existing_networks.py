@@ -1,0 +1,43 @@
+"""Compares the networks in a stack's files with those in the cluster. The settings of a network cannot change."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from pyswarm.client.compose.load import Stack
+from pyswarm.client.compose.names import is_external, object_name
+from pyswarm.client.compose.section import Section
+
+Json = Any
+
+_FLAGS = {"internal": "Internal", "attachable": "Attachable", "enable_ipv6": "EnableIPv6"}
+
+
+def check_networks(stack: Stack, name: str, existing: Sequence[Json]) -> Iterator[str]:
+    """Yield a warning for each setting that an existing network does not have.
+
+    Raises StackError if a network must be internal, but is not.
+    """
+    networks = {network["Name"]: network for network in existing if network.get("Scope") == "swarm"}
+    for key, table in stack.networks.items():
+        definition = Section(table, f"networks.{key}")
+        network = networks.get(object_name(name, key, definition))
+        if network is None:
+            continue
+        advice = (
+            "a network cannot be changed: give it another name in the file, or remove its services and run "
+            f"`pyswarm network rm {network['Name']}`"
+        )
+        if definition.flag("internal") and not network["Internal"]:
+            definition.fail("internal", f"network {network['Name']} exists and is not internal; {advice}")
+        if not is_external(definition) and (different := ", ".join(_differences(definition, network))):
+            yield f"{table.place}: {definition.path}: the existing network differs in {different}; {advice}\n"
+
+
+def _differences(definition: Section, network: Json) -> Iterator[str]:
+    yield from (key for key, field in _FLAGS.items() if bool(definition.flag(key)) != network[field])
+    if not definition.mapping("driver_opts").items() <= network["Options"].items():
+        yield "driver_opts"
+    subnets = {config.get("Subnet") for config in network["IPAM"]["Config"]}
+    stated = {config.text("subnet").lower() for config in definition.section("ipam").sections("config")}
+    if stated - subnets - {""}:
+        yield "ipam"

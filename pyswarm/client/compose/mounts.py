@@ -1,0 +1,114 @@
+"""Converts the volumes of a service to the mounts of an API call."""
+
+from typing import Any
+
+from core.errors import InvalidArgument
+from core.units import parse_size
+from core.volumes import check_labels, own_labels
+from pyswarm.client.compose.document import StackError
+from pyswarm.client.compose.load import Stack
+from pyswarm.client.compose.names import is_external, labelled, object_name, undefined
+from pyswarm.client.compose.section import Section
+
+Json = dict[str, Any]
+
+_OPTIONS = ("bind", "volume", "tmpfs", "image")
+_TMPFS_OPTIONS = ("size", "mode", "rw", "noexec", "nosuid", "nodev")
+"""The tmpfs options that all engines support. Engines always set `rw`, `noexec`, `nosuid` and `nodev`, so
+pyswarm does not send these."""
+
+
+def mounts(service: Section, stack: Stack, name: str) -> list[Json]:
+    """Return the mounts of a service in the stack called `name`.
+
+    A tmpfs with `unknown_options` is left out, and `unsupported.py` warns the user.
+    """
+    found = [_mount(volume, stack, name) for volume in service.sections("volumes")]
+    try:
+        return found + [_tmpfs(text) for text in service.texts("tmpfs") if not unknown_options(text)]
+    except (InvalidArgument, ValueError) as error:
+        service.fail("tmpfs", str(error))
+
+
+def unknown_options(text: str) -> list[str]:
+    """Return the tmpfs options that engines before version 27 do not support. `text` is like `/tmp:exec,size=64m`."""
+    options = text.partition(":")[2].split(",")
+    return [option for option in options if option and option.partition("=")[0] not in _TMPFS_OPTIONS]
+
+
+def _mount(volume: Section, stack: Stack, name: str) -> Json:
+    kind = volume.text("type") or "volume"
+    for other in _OPTIONS:
+        if other in volume and other != kind:
+            volume.fail(other, f"these options are not possible with type {kind}")
+    source = volume.text("source")
+    if kind in ("bind", "image", "npipe") and not source:
+        volume.fail("", f"the source of a {kind} mount is missing")
+    mount: Json = {"Type": kind, "Source": source, "Target": volume.text("target")}
+    mount |= {"ReadOnly": True} if volume.flag("read_only") else {}
+    mount |= {"Consistency": volume.text("consistency")} if "consistency" in volume else {}
+    options = volume.section(kind)
+    if kind == "bind" and "bind" in volume:
+        mount["BindOptions"] = {"Propagation": options.text("propagation")}
+        if options.flag("create_host_path"):
+            mount["BindOptions"]["CreateMountpoint"] = True
+        if options.text("recursive") == "readonly":
+            options.fail(
+                "recursive", "readonly is not supported: use `disabled` to leave out the mounts below the source"
+            )
+        if options.text("recursive") == "disabled":
+            mount["BindOptions"]["NonRecursive"] = True
+    elif kind == "tmpfs" and "tmpfs" in volume:
+        mount["TmpfsOptions"] = {"SizeBytes": options.size("size") or 0, "Mode": options.whole("mode") or 0}
+    elif kind == "volume" and source:
+        mount |= _volume(volume, options, stack, name)
+    elif kind in ("cluster", "npipe", "image"):
+        volume.fail("type", f"pyswarm does not support mounts of type {kind}")
+    return mount
+
+
+def _volume(volume: Section, options: Section, stack: Stack, name: str) -> Json:
+    """Return the name and the options of a named volume. A node creates the volume for the first task that uses it."""
+    key = volume.text("source")
+    if key not in stack.volumes:
+        volume.fail("source", undefined(key, "volumes", stack.volumes))
+    definition = Section(stack.volumes[key], f"volumes.{key}")
+    chosen: Json = {"NoCopy": True} if options.flag("nocopy") else {}
+    if options.text("subpath"):
+        chosen["Subpath"] = options.text("subpath")
+    if not is_external(definition):
+        chosen["Labels"] = labelled(name, _labels(definition))
+        if "driver" in definition or "driver_opts" in definition:
+            driver_options = definition.mapping("driver_opts") if "driver_opts" in definition else None
+            chosen["DriverConfig"] = {"Name": definition.text("driver"), "Options": driver_options}
+    elif mixed := [key for key in ("driver", "driver_opts", "labels") if definition.table.get(key)]:
+        advice = (
+            "; use `pyswarm volume update` instead"
+            if mixed == ["labels"] and own_labels(definition.mapping("labels"))
+            else ""
+        )
+        definition.fail(mixed[0], f"an external volume exists already, so it cannot have this key{advice}")
+    return {"Source": object_name(name, key, definition), "VolumeOptions": chosen}
+
+
+def _labels(definition: Section) -> dict[str, str]:
+    """Return the labels of a volume. Raises StackError for an unknown setting or an invalid value."""
+    labels = definition.mapping("labels")
+    for key, value in labels.items():
+        try:
+            check_labels({key: value})
+        except InvalidArgument as error:
+            place = definition.section("labels").table.place_of(key)
+            raise StackError(place, f"{definition.path}.labels", error.message) from None
+    return labels
+
+
+def _tmpfs(text: str) -> Json:
+    """Convert a path like `/tmp` or `/tmp:size=64m,mode=1777`. Raises InvalidArgument."""
+    path, _, options = text.partition(":")
+    mount: Json = {"Type": "tmpfs", "Source": "", "Target": path}
+    given = dict(option.partition("=")[::2] for option in options.split(",") if option)
+    if given.keys() & {"size", "mode"}:
+        size, mode = given.get("size", "0"), given.get("mode", "0")
+        mount["TmpfsOptions"] = {"SizeBytes": parse_size(size), "Mode": int(mode, 8) if mode.isdigit() else 0}
+    return mount

@@ -1,0 +1,176 @@
+"""Compares the services in a stack's files with the services in the cluster."""
+
+import json
+from collections.abc import Iterator, Mapping
+from itertools import takewhile
+from operator import eq
+from typing import Any, NamedTuple
+
+from core.host_addresses import with_address
+from core.volumes import PREFIX, own_labels
+from pyswarm.client.compose.names import IMAGE
+
+Json = Any
+
+_IGNORED = ("TaskTemplate.ForceUpdate", "TaskTemplate.Runtime", "TaskTemplate.Placement.Platforms")
+"""Fields that a stack's files do not have."""
+_EMPTY: tuple[Json, ...] = (None, "", 0, False, [], {})
+_TEXTS = ("Env", "Labels", "Options", "DriverOpts", "Sysctls")
+"""Mappings with keys of the user's choice. There, an empty text is different from a missing key."""
+_ZERO_IS_NOT_DEFAULT = ("StopGracePeriod", "Delay", "Init", "SwapBytes", "MemorySwappiness")
+_UPDATE = {"FailureAction": "pause", "Order": "stop-first"}
+"""Defaults of UpdateConfig and RollbackConfig."""
+_RESTARTING = ("TaskTemplate.", "EndpointSpec.Ports")
+_WITHOUT_RESTART = ("TaskTemplate.Placement.", "TaskTemplate.RestartPolicy.")
+_MAX_SHOWN = 100
+"""The maximum length of a value in `FieldChange.values`. Longer values are cut."""
+_CONTEXT = 30
+"""The number of equal characters that are shown before the first difference of two long values."""
+
+
+class FieldChange(NamedTuple):
+    field: str
+    before: Json
+    """None if the field is new."""
+    after: Json
+
+    @property
+    def restarts_tasks(self) -> bool:
+        return self.field.startswith(_RESTARTING) and not self.field.startswith(_WITHOUT_RESTART)
+
+    @property
+    def values(self) -> str:
+        """A text such as `3 -> 5`. Of long values, it shows the place where they begin to differ."""
+        texts = ["(none)" if item is None else json.dumps(item, ensure_ascii=False) for item in self[1:]]
+        equal = len(list(takewhile(bool, map(eq, *texts))))
+        start = max(0, equal - _CONTEXT) if max(map(len, texts)) > _MAX_SHOWN else 0
+        return " -> ".join(_part(text, start) for text in texts)
+
+
+def changes(current: Json, wanted: Json, network_names: Mapping[str, str]) -> list[FieldChange]:
+    """Return the fields that differ between the two specs. `network_names` maps ids to names."""
+    before, after = (dict(_fields(_comparable(spec, network_names), "")) for spec in (current, wanted))
+    return [
+        FieldChange(field, before.get(field), after.get(field))
+        for field in sorted(before.keys() | after.keys())
+        if before.get(field) != after.get(field) and not field.startswith(_IGNORED)
+    ]
+
+
+def other_versions(current: Json, wanted: Json) -> list[tuple[str, str]]:
+    """Return the kind and name of each secret and config that has different ids in the two specs.
+
+    An example is `("secret", "db_password")`.
+    """
+    before, after = _versions(current), _versions(wanted)
+    return sorted(item for item in before.keys() & after.keys() if before[item] != after[item])
+
+
+def _versions(spec: Json) -> dict[tuple[str, str], str]:
+    container = spec["TaskTemplate"]["ContainerSpec"]
+    return {
+        (kind.lower(), item[f"{kind}Name"]): item[f"{kind}ID"]
+        for kind in ("Secret", "Config")
+        for item in container.get(f"{kind}s") or ()
+    }
+
+
+def keep_pinned_image(current: Json, wanted: Json) -> bool:
+    """If the image's name has not changed, copy the image's digest and platforms to `wanted`, and return True."""
+    if (current.get("Labels") or {}).get(IMAGE) != wanted["Labels"][IMAGE]:
+        return False
+    template = current["TaskTemplate"]
+    wanted["TaskTemplate"]["ContainerSpec"]["Image"] = template["ContainerSpec"]["Image"]
+    if platforms := (template.get("Placement") or {}).get("Platforms"):
+        wanted["TaskTemplate"].setdefault("Placement", {})["Platforms"] = platforms
+    return True
+
+
+def _comparable(spec: Json, network_names: Mapping[str, str]) -> Json:
+    """Return `spec` with Docker's defaults, and with names instead of ids for networks, secrets and configs.
+
+    The settings of volumes move from the mounts to the field `Volumes`, because their change restarts no task.
+    """
+    template = spec["TaskTemplate"]
+    container = dict(template["ContainerSpec"])
+    for kind in ("Secret", "Config"):
+        files: dict[str, dict[str, Json]] = {}
+        for reference in container.get(f"{kind}s") or ():
+            file = reference.get("File") or {}
+            files.setdefault(reference[f"{kind}Name"], {})[file.get("Name", "")] = {**file, "Joined": True}
+        container[f"{kind}s"] = files
+    if container.get("Isolation") == "default":
+        del container["Isolation"]
+    mounts = container.get("Mounts") or ()
+    container["Mounts"] = [_without_settings(mount) for mount in mounts]
+    volumes = {mount.get("Source"): {"Labels": own_labels(_labels(mount))} for mount in mounts}
+    variables = [variable.partition("=") for variable in container.get("Env") or ()]
+    # An entry without "=" removes the image's variable.
+    container["Env"] = {name: value if sign else {"Removed": True} for name, sign, value in variables}
+    networks = {
+        network_names.get(item["Target"], item["Target"]): {**item, "Target": None, "Joined": True}
+        for item in template.get("Networks") or spec.get("Networks") or ()
+    }
+    mode = {"Replicated": {"Replicas": 1}} if spec["Mode"] == {"Replicated": {}} else spec["Mode"]
+    endpoint = {"Mode": "vip", **(spec.get("EndpointSpec") or {})}
+    endpoint["Ports"] = [_short_port(port) for port in endpoint.get("Ports") or ()]
+    updates = {key: {**_UPDATE, **spec[key]} for key in ("UpdateConfig", "RollbackConfig") if spec.get(key) is not None}
+    restart = template.get("RestartPolicy")
+    restart = None if restart is None else {"Condition": "any", **restart}
+    return {
+        **spec,
+        **updates,
+        "Networks": None,
+        "Volumes": volumes,
+        "Mode": mode,
+        "EndpointSpec": endpoint,
+        "TaskTemplate": {**template, "ContainerSpec": container, "Networks": networks, "RestartPolicy": restart},
+    }
+
+
+def _short_port(port: Json) -> str:
+    """Return a text like `127.0.0.1:8080:80/tcp`, so that several ports fit into one line."""
+    published = with_address(port.get("HostIP", ""), port.get("PublishedPort", 0))
+    mode = " in mode host" if port.get("PublishMode") == "host" else ""
+    name = f" ({port['Name']})" if port.get("Name") else ""
+    return f"{published}:{port.get('TargetPort', 0)}/{port.get('Protocol') or 'tcp'}{mode}{name}"
+
+
+def _labels(mount: Json) -> Mapping[str, str]:
+    return (mount.get("VolumeOptions") or {}).get("Labels") or {}
+
+
+def _without_settings(mount: Json) -> Json:
+    labels = {key: value for key, value in _labels(mount).items() if not key.startswith(PREFIX)}
+    return {**mount, "VolumeOptions": {**(mount.get("VolumeOptions") or {}), "Labels": labels}}
+
+
+def _fields(value: Json, path: str, parent: str = "", name: str = "") -> Iterator[tuple[str, Json]]:
+    """Yield the path and value of each field that is set. A list is yielded as a whole, not item by item.
+
+    `value` is the field `name` of the mapping `parent`.
+    """
+    if isinstance(value, dict):
+        for key, item in value.items():
+            yield from _fields(item, f"{path}.{key}" if path else str(key), name, str(key))
+    elif _is_set(value, parent, name):
+        yield path, _without_empty_fields(value, name)
+
+
+def _is_set(value: Json, parent: str, name: str) -> bool:
+    """Return whether the field `name` of the mapping `parent` has a value other than the API's default."""
+    if value not in _EMPTY:
+        return True
+    return (value == "" and parent in _TEXTS) or (value is not None and name in _ZERO_IS_NOT_DEFAULT)
+
+
+def _without_empty_fields(value: Json, name: str) -> Json:
+    if isinstance(value, dict):
+        inner = {key: _without_empty_fields(item, key) for key, item in value.items()}
+        return {key: item for key, item in inner.items() if _is_set(item, name, key)}
+    return [_without_empty_fields(item, name) for item in value] if isinstance(value, list) else value
+
+
+def _part(text: str, start: int) -> str:
+    end = start + _MAX_SHOWN
+    return f"{'...' if start else ''}{text[start:end]}{'...' if end < len(text) else ''}"

@@ -1,0 +1,321 @@
+"""Converts the services of a stack to the bodies that `docker stack deploy` would send."""
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from core.images import is_image_name
+from pyswarm.client.compose.load import Stack
+from pyswarm.client.compose.mounts import mounts
+from pyswarm.client.compose.names import IMAGE, is_external, labelled, object_name, undefined
+from pyswarm.client.compose.section import Section
+from pyswarm.client.compose.start_order import dependencies, must_complete
+from pyswarm.client.words import tagged_image_name
+
+Json = dict[str, Any]
+
+DEFAULT_NETWORK = "default"
+"""The network of services without the key `networks`."""
+HOST_MODE = "host"
+"""The only supported value of `network_mode`. Docker's command ignores this key."""
+NO_NEW_PRIVILEGES = frozenset({"no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"})
+"""The only supported values in `security_opt`. Docker's command ignores this key."""
+_NODE_NETWORKS = ("host", "bridge")
+_NO_NETWORK = "none"
+_NETWORK_NEEDED = "a service needs a network: to isolate it, use a network with `internal: true`"
+_RESTART = re.compile(r"(no|always|unless-stopped|on-failure)(?::([0-9]+))?")
+_CONDITIONS = {"always": "any", "unless-stopped": "any", "on-failure": "on-failure", "no": "none"}
+_READABLE_BY_ALL = 0o444
+
+
+def service_body(stack: Stack, name: str, key: str) -> Json:
+    """Return the body for the service `key` of the stack `name`.
+
+    The body refers to secrets and configs by name. The caller adds their ids.
+    """
+    service = Section(stack.services[key], f"services.{key}")
+    deploy = service.section("deploy")
+    image = service.text("image")
+    if not image:
+        service.fail("", "the service has no image: add `image:`; pyswarm does not build images")
+    if not is_image_name(tagged_image_name(image)):
+        service.fail("image", f"invalid image {image!r}: write it like nginx:1.27 or registry.example:5000/team/web:2")
+    template = {
+        "ContainerSpec": _container(service, stack, name),
+        "Resources": _resources(service, deploy),
+        "RestartPolicy": _restart_policy(service, deploy, must_end=must_complete(key, stack.services)),
+        "Placement": _placement(deploy.section("placement")),
+        "Networks": _networks(service, stack, name, key),
+        "LogDriver": _log_driver(service),
+    }
+    body = {
+        "Name": f"{name}_{key}",
+        "Labels": labelled(name, deploy.mapping("labels")) | {IMAGE: image},
+        "TaskTemplate": _present(template),
+        "Mode": _mode(service, deploy),
+        "UpdateConfig": _update_config(deploy, "update_config"),
+        "RollbackConfig": _update_config(deploy, "rollback_config"),
+        "DependsOn": dependencies(service, stack.services, name),
+        "EndpointSpec": _endpoint(service, deploy, has_ports=not is_on_host_network(service, stack)),
+    }
+    return _present(body)
+
+
+def _present(values: Mapping[str, Any]) -> Json:
+    return {key: value for key, value in values.items() if value is not None}
+
+
+def _filled(values: Mapping[str, Any]) -> Json:
+    return {key: value for key, value in values.items() if value or value is False}
+
+
+def _container(service: Section, stack: Stack, name: str) -> Json:
+    added, dropped = _capabilities(service)
+    return _filled(
+        {
+            "Image": tagged_image_name(service.text("image")),
+            "Labels": labelled(name, service.mapping("labels")),
+            "Command": service.texts("entrypoint"),
+            "Args": service.texts("command"),
+            "Hostname": service.text("hostname"),
+            "Env": _environment(service),
+            "Dir": service.text("working_dir"),
+            "User": service.text("user"),
+            "Groups": service.texts("group_add"),
+            "StopSignal": service.text("stop_signal"),
+            "Mounts": mounts(service, stack, name),
+            "Init": service.flag("init"),
+            "Isolation": service.text("isolation"),
+            "TTY": service.flag("tty") or None,
+            "OpenStdin": service.flag("stdin_open") or None,
+            "ReadOnly": service.flag("read_only") or None,
+            "Hosts": [" ".join(reversed(host.split(":", 1))) for host in service.texts("extra_hosts") if ":" in host],
+            "DNSConfig": _dns(service),
+            "Healthcheck": _health_check(service),
+            "Secrets": _references(service, stack, name, "secrets"),
+            "Configs": _references(service, stack, name, "configs"),
+            "Sysctls": service.mapping("sysctls"),
+            # Docker's command also sends this field. Without it, pyswarm would change the specs of services that
+            # Docker's command has created, and restart their tasks.
+            "Privileges": {"NoNewPrivileges": not NO_NEW_PRIVILEGES.isdisjoint(service.texts("security_opt"))},
+            "CapabilityAdd": added,
+            "CapabilityDrop": dropped,
+            "Ulimits": _ulimits(service.section("ulimits")),
+            "OomScoreAdj": service.whole("oom_score_adj"),
+        }
+    ) | _present({"StopGracePeriod": service.duration("stop_grace_period")})
+
+
+def _environment(service: Section) -> list[str]:
+    variables: Mapping[str, str | None] = service.table.get("environment") or {}
+    return sorted(key if value is None else f"{key}={value}" for key, value in variables.items())
+
+
+def _capabilities(service: Section) -> tuple[list[str], list[str]]:
+    """Return the capabilities to add and the capabilities to drop. `cap_add` overrides `cap_drop`."""
+
+    def names(key: str) -> set[str]:
+        found = {text.strip().upper() for text in service.texts(key)}
+        return {"ALL"} if "ALL" in found else {text if text.startswith("CAP_") else f"CAP_{text}" for text in found}
+
+    added = names("cap_add")
+    return sorted(added), sorted(names("cap_drop") - added)
+
+
+def _dns(service: Section) -> Json:
+    keys = {"Nameservers": "dns", "Search": "dns_search", "Options": "dns_opt"}
+    return _filled({name: service.texts(key) for name, key in keys.items()})
+
+
+def _health_check(service: Section) -> Json:
+    if "healthcheck" not in service:
+        return {}
+    check = service.section("healthcheck")
+    if check.flag("disable"):
+        if "test" in check:
+            check.fail("disable", "a disabled health check cannot have a test")
+        return {"Test": ["NONE"]}
+    return {
+        "Test": check.texts("test"),
+        **_filled(
+            {
+                "Interval": check.duration("interval"),
+                "Timeout": check.duration("timeout"),
+                "StartPeriod": check.duration("start_period"),
+                "StartInterval": check.duration("start_interval"),
+                "Retries": check.whole("retries"),
+            }
+        ),
+    }
+
+
+def _ulimits(limits: Section) -> list[Json]:
+    found = [(name, limits.section(name)) for name in sorted(limits.table)]
+    return [{"Name": name, "Soft": limit.whole("soft"), "Hard": limit.whole("hard")} for name, limit in found]
+
+
+def _references(service: Section, stack: Stack, name: str, kind: str) -> list[Json]:
+    prefix = "Secret" if kind == "secrets" else "Config"
+    definitions = getattr(stack, kind)
+    found = []
+    for reference in service.sections(kind):
+        source = reference.text("source")
+        if source not in definitions:
+            reference.fail("", undefined(source, kind, definitions))
+        file = {
+            "Name": reference.text("target") or source,
+            "UID": reference.text("uid") or "0",
+            "GID": reference.text("gid") or "0",
+            "Mode": _READABLE_BY_ALL if (mode := reference.file_mode("mode")) is None else mode,
+        }
+        scoped = object_name(name, source, Section(definitions[source], f"{kind}.{source}"))
+        found.append({f"{prefix}Name": scoped, "File": file})
+    return sorted(found, key=lambda item: str(item[f"{prefix}Name"]))
+
+
+def _resources(service: Section, deploy: Section) -> Json:
+    resources = deploy.section("resources")
+    limits, reservations = resources.section("limits"), resources.section("reservations")
+    limit = {
+        "NanoCPUs": limits.cpus("cpus") or service.cpus("cpus"),
+        "MemoryBytes": limits.size("memory") or service.size("mem_limit"),
+        "Pids": limits.whole("pids") or service.whole("pids_limit"),
+    }
+    reservation = {
+        "NanoCPUs": reservations.cpus("cpus"),
+        "MemoryBytes": reservations.size("memory") or service.size("mem_reservation"),
+        "GenericResources": [
+            {"DiscreteResourceSpec": {"Kind": item.text("kind"), "Value": item.whole("value")}}
+            for resource in reservations.sections("generic_resources")
+            for item in [resource.section("discrete_resource_spec")]
+        ],
+    }
+    if "devices" in reservations:
+        reservations.fail("devices", "a cluster reserves devices as generic resources: use generic_resources")
+    found = {"Limits": _filled(limit), "Reservations": _filled(reservation)}
+    stated = {"Limits": "limits" in resources, "Reservations": "reservations" in resources}
+    return {key: value for key, value in found.items() if value or stated[key]}
+
+
+def _restart_policy(service: Section, deploy: Section, must_end: bool) -> Json | None:
+    """Return None for the default, which restarts all tasks that end.
+
+    If `must_end` is true, other services wait until this service has completed. In this case, a service that sets no
+    restart policy restarts only failed tasks.
+    """
+    if "restart_policy" in deploy:
+        policy = deploy.section("restart_policy")
+        return _filled({"Condition": policy.text("condition")}) | _present(
+            {
+                "Delay": policy.duration("delay"),
+                "MaxAttempts": policy.whole("max_attempts"),
+                "Window": policy.duration("window"),
+            }
+        )
+    if not (text := service.text("restart")):
+        return {"Condition": "on-failure"} if must_end else None
+    match = _RESTART.fullmatch(text)
+    if match is None:
+        service.fail("restart", f"must be no, always, unless-stopped or on-failure, not {text!r}")
+    attempts = {"MaxAttempts": int(match[2] or 0)} if match[1] == "on-failure" else {}
+    return {"Condition": _CONDITIONS[match[1]], **attempts}
+
+
+def _placement(placement: Section) -> Json:
+    return _filled(
+        {
+            "Constraints": placement.texts("constraints"),
+            "Preferences": [
+                {"Spread": {"SpreadDescriptor": item.text("spread")}} for item in placement.sections("preferences")
+            ],
+            "MaxReplicas": placement.whole("max_replicas_per_node"),
+        }
+    )
+
+
+def networks_of(service: Section) -> list[str]:
+    if service.text("network_mode") == HOST_MODE:
+        return []
+    return list(service.table.get("networks") or [DEFAULT_NETWORK])
+
+
+def is_on_host_network(service: Section, stack: Stack) -> bool:
+    """Return whether the service uses the nodes' own network. Such a service needs no published ports."""
+    definitions = {key: Section(stack.networks[key], "") for key in networks_of(service) if key in stack.networks}
+    external = {object_name("", key, item) for key, item in definitions.items() if is_external(item)}
+    return "host" in external or service.text("network_mode") == HOST_MODE
+
+
+def _networks(service: Section, stack: Stack, name: str, key: str) -> list[Json]:
+    if service.text("network_mode") == HOST_MODE:
+        return [{"Target": HOST_MODE}]
+    if service.text("network_mode") == _NO_NETWORK:
+        service.fail("network_mode", _NETWORK_NEEDED)
+    found = []
+    for network in networks_of(service):
+        if network not in stack.networks and network != DEFAULT_NETWORK:
+            service.fail("networks", undefined(network, "networks", stack.networks))
+        own = service.section("networks").section(network)
+        definition = Section(stack.networks.get(network) or type(own.table)(own.table.place), f"networks.{network}")
+        target = object_name(name, network, definition)
+        if target == _NO_NETWORK:
+            service.fail("networks", _NETWORK_NEEDED)
+        aliases = own.texts("aliases") + ([] if target in _NODE_NETWORKS else [key])
+        found.append(_filled({"Target": target, "Aliases": aliases, "DriverOpts": own.mapping("driver_opts")}))
+    return sorted(found, key=lambda item: str(item["Target"]))
+
+
+def _log_driver(service: Section) -> Json | None:
+    if "logging" not in service:
+        return None
+    logging = service.section("logging")
+    return _filled({"Name": logging.text("driver"), "Options": logging.mapping("options")})
+
+
+def _mode(service: Section, deploy: Section) -> Json:
+    mode = deploy.text("mode") or "replicated"
+    replicas = deploy.whole("replicas") if "replicas" in deploy else service.whole("scale")
+    if mode in ("global", "global-job"):
+        if replicas is not None:
+            deploy.fail("replicas", f"a service with the mode {mode} has one task on each node: remove `replicas`")
+        return {"Global" if mode == "global" else "GlobalJob": {}}
+    if mode == "replicated-job":
+        return {"ReplicatedJob": _present({"MaxConcurrent": replicas, "TotalCompletions": replicas})}
+    if mode != "replicated":
+        deploy.fail("mode", f"must be replicated, global, replicated-job or global-job, not {mode!r}")
+    return {"Replicated": _present({"Replicas": replicas})}
+
+
+def _update_config(deploy: Section, key: str) -> Json | None:
+    if key not in deploy:
+        return None
+    config = deploy.section(key)
+    parallelism = config.whole("parallelism")
+    return {"Parallelism": 1 if parallelism is None else parallelism} | _filled(
+        {
+            "Delay": config.duration("delay"),
+            "FailureAction": config.text("failure_action"),
+            "Monitor": config.duration("monitor"),
+            "MaxFailureRatio": config.number("max_failure_ratio"),
+            "Order": config.text("order"),
+        }
+    )
+
+
+def _endpoint(service: Section, deploy: Section, has_ports: bool) -> Json:
+    ports = [
+        _filled(
+            {
+                "Name": port.text("name"),
+                "Protocol": port.text("protocol").lower(),
+                "TargetPort": port.whole("target"),
+                "PublishedPort": port.whole("published"),
+                "PublishMode": port.text("mode"),
+                "HostIP": port.host_address("host_ip"),
+            }
+        )
+        for port in service.sections("ports")
+        if has_ports
+    ]
+    ports.sort(key=lambda port: port.get("PublishedPort", 0))
+    return _filled({"Mode": deploy.text("endpoint_mode").lower(), "Ports": ports})

@@ -1,0 +1,14 @@
+"""Names the user who changes a service."""
+
+from aiohttp import web
+
+from pyswarm.daemon.api.request import NODE
+from pyswarm.daemon.remote.search import hostname
+from pyswarm.daemon.remote.users import sender
+
+
+def author(request: web.Request) -> str:
+    """Return the user, this manager and the client program, for `Service.changed_by`."""
+    node = request.app[NODE]
+    view, node_id = node.view(), node.status().node_id
+    return sender(request, hostname(view, node_id) if view is not None else node_id)

@@ -1,0 +1,60 @@
+"""Changes of secrets and configs. `objects` lists and inspects them."""
+
+from collections.abc import Callable
+
+from aiohttp import web
+
+from core.ids import is_id
+from core.model import Config, DependencyKind, DependencySpec, Secret
+from pyswarm.daemon.api.author import author
+from pyswarm.daemon.api.errors import ask
+from pyswarm.daemon.api.request import control, new_request_id, read_body, version
+from pyswarm.daemon.api.response import answer, done
+from pyswarm.daemon.api.wire.dependencies import read_config_spec, read_new_data, read_secret_spec
+
+
+class _Writes:
+    """The calls that change or compare objects of one kind: secrets or configs."""
+
+    def __init__(self, kind: DependencyKind, read_spec: Callable[[object], DependencySpec]) -> None:
+        self._kind = kind
+        self._spec = read_spec
+        self._noun = kind.__name__.lower()
+
+    async def create(self, request: web.Request) -> web.Response:
+        cluster = control(request)
+        spec = self._spec(await read_body(request))
+        return answer({"ID": await ask(cluster.create_dependency(spec, new_request_id()))}, status=201)
+
+    async def update(self, request: web.Request) -> web.Response:
+        """Change the labels. Nothing else can be changed."""
+        cluster, ref = control(request), request.match_info["ref"]
+        wanted = version(request, self._noun)
+        spec = self._spec(await read_body(request))
+        item_id = ref if is_id(ref) else (await ask(cluster.get_object(self._kind, ref))).id
+        await ask(cluster.update_dependency(item_id, wanted, spec))
+        return done()
+
+    async def add_version(self, request: web.Request) -> web.Response:
+        cluster, ref = control(request), request.match_info["ref"]
+        data, keep_services = read_new_data(await read_body(request))
+        version_id = await ask(
+            cluster.add_dependency_version(
+                self._kind, ref, data, new_request_id(), keep_services=keep_services, by=author(request)
+            )
+        )
+        return answer({"ID": version_id}, status=201)
+
+    async def compare(self, request: web.Request) -> web.Response:
+        """Return whether the newest version of the secret or config has the data of the request."""
+        cluster = control(request)
+        data, _ = read_new_data(await read_body(request))
+        is_same = await ask(cluster.has_data(self._kind, request.match_info["ref"], data))
+        return answer({"Same": is_same})
+
+    async def remove(self, request: web.Request) -> web.Response:
+        await ask(control(request).remove_dependency(self._kind, request.match_info["ref"]))
+        return done(204)
+
+
+secrets, configs = _Writes(Secret, read_secret_spec), _Writes(Config, read_config_spec)

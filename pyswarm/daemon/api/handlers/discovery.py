@@ -1,0 +1,84 @@
+"""The calls of the discovery socket: the cluster's services, tasks, networks and nodes, without confidential fields."""
+
+from collections.abc import Callable
+
+from aiohttp import web
+
+from core.model import Network, Node, Service, Task
+from manager.control import TaskCounts
+from pyswarm.daemon.api.errors import ask
+from pyswarm.daemon.api.request import JSON_CACHE, control, filters, flag
+from pyswarm.daemon.api.response import answer, answer_list, as_json, merge
+from pyswarm.daemon.api.wire.discovery import NETWORK, NODE, SERVICE, TASK, only
+from pyswarm.daemon.api.wire.json_types import Json
+from pyswarm.daemon.api.wire.networks import show_network
+from pyswarm.daemon.api.wire.node import show_node
+from pyswarm.daemon.api.wire.service import show_counts, show_service
+from pyswarm.daemon.api.wire.task import show_spec, show_without_spec
+from pyswarm.daemon.api.wire.tls import Roots
+
+
+async def list_services(request: web.Request) -> web.StreamResponse:
+    with_counts = flag(request, "status")
+
+    def show(listed: tuple[Service, TaskCounts]) -> bytes:
+        service, counts = listed
+        data = _service(request, service)
+        return merge(data, as_json({"ServiceStatus": show_counts(counts)})) if with_counts else data
+
+    return await answer_list(request, await ask(control(request).list_services(filters(request))), show)
+
+
+async def inspect_service(request: web.Request) -> web.Response:
+    return answer(_service(request, await ask(control(request).get_service(request.match_info["ref"]))))
+
+
+async def list_tasks(request: web.Request) -> web.StreamResponse:
+    tasks = await ask(control(request).list_tasks(filters(request)))
+    return await answer_list(request, tasks, await _task_converter(request))
+
+
+async def inspect_task(request: web.Request) -> web.Response:
+    task = await ask(control(request).get_object(Task, request.match_info["ref"]))
+    return answer((await _task_converter(request))(task))
+
+
+async def list_networks(request: web.Request) -> web.StreamResponse:
+    return await answer_list(request, await ask(control(request).list_objects(Network, filters(request))), _network)
+
+
+async def inspect_network(request: web.Request) -> web.Response:
+    return answer(_network(await ask(control(request).get_object(Network, request.match_info["ref"]))))
+
+
+async def list_nodes(request: web.Request) -> web.StreamResponse:
+    return await answer_list(request, await ask(control(request).list_nodes(filters(request))), _node)
+
+
+async def inspect_node(request: web.Request) -> web.Response:
+    return answer(_node(await ask(control(request).get_node(request.match_info["ref"]))))
+
+
+def _service(request: web.Request, service: Service) -> bytes:
+    return request.app[JSON_CACHE].get(service.id, service, lambda: only(SERVICE, show_service(service)))
+
+
+async def _task_converter(request: web.Request) -> Callable[[Task], bytes]:
+    cache = request.app[JSON_CACHE]
+    networks = {network.id: network for network in await ask(control(request).list_objects(Network, {}))}
+
+    def show(task: Task) -> bytes:
+        spec = cache.get((task.service_id, task.spec_version), task.spec, lambda: only(TASK, show_spec(task)))
+        return merge(as_json(only(TASK, show_without_spec(task, networks))), spec)
+
+    return show
+
+
+def _network(network: Network) -> Json:
+    shown: Json = only(NETWORK, show_network(network))
+    return shown
+
+
+def _node(node: Node) -> Json:
+    shown: Json = only(NODE, show_node(node, Roots({}, {})))
+    return shown

@@ -1,0 +1,73 @@
+"""What happened to a service, from the changes that this manager keeps."""
+
+from time import time_ns
+
+from aiohttp import web
+
+from core.clock import SECOND
+from core.errors import NotFound
+from core.model import Network, Node, Service, Task, Volume
+from manager.control.api import ControlApi
+from manager.watch import Selector
+from pyswarm.daemon.api.errors import ask
+from pyswarm.daemon.api.history_entries import Entry
+from pyswarm.daemon.api.request import control, moment
+from pyswarm.daemon.api.response import answer
+from pyswarm.daemon.api.service_history import Stored, history
+from pyswarm.daemon.api.wire.json_types import Json, omit_zero, show_time
+from pyswarm.daemon.api.wire.network_references import NODE_NETWORKS, network_id
+
+DEFAULT_AGE = 3600 * SECOND
+"""How far the history reaches back without `since`, in nanoseconds."""
+
+
+async def service_history(request: web.Request) -> web.Response:
+    """Return what happened to a service since `since`; by default, in the last hour. This also works for a service that
+    has been removed since then."""
+    cluster, now = control(request), time_ns()
+    since = moment(request, "since")
+    since = now - DEFAULT_AGE if since is None else since
+    return answer(await _history(cluster, request.match_info["ref"], since, now))
+
+
+async def _history(cluster: ControlApi, ref: str, since: int, now: int) -> Json:
+    service_id, service = await _find(cluster, ref, since)
+    selectors = [
+        Selector(kinds=frozenset({Service}), id=service_id),
+        Selector(kinds=frozenset({Task}), service_id=service_id),
+        Selector(kinds=frozenset({Node, Volume})),
+    ]
+    changes, _ = await ask(cluster.past(selectors, since))
+    tasks = await ask(cluster.list_tasks({"service": [service_id]})) if service is not None else []
+    names = {network.id: network.spec.name for network in await ask(cluster.list_objects(Network, {}))}
+    names |= {network_id(name): name for name in NODE_NETWORKS}
+    nodes, volumes = await ask(cluster.list_nodes({})), await ask(cluster.list_objects(Volume, {}))
+    stored = Stored(service, tasks, nodes, volumes, names)
+    complete_since = min(await cluster.complete_since(selectors), now)
+    return {
+        **omit_zero(CompleteSince=complete_since > since and show_time(complete_since)),
+        "Events": [_show(entry) for entry in history(service_id, changes, stored, since)],
+    }
+
+
+async def _find(cluster: ControlApi, ref: str, since: int) -> tuple[str, Service | None]:
+    """Return the id of a service, and the service itself unless it was removed."""
+    try:
+        service = await cluster.get_service(ref)
+    except NotFound:
+        kinds = frozenset[type[Service]]({Service})
+        changes, _ = await ask(cluster.past([Selector(kinds=kinds, name=ref), Selector(kinds=kinds, id=ref)], since))
+        if not changes:
+            raise
+        return changes[-1].events[-1].object.id, None
+    return service.id, service
+
+
+def _show(entry: Entry) -> Json:
+    return {
+        "Time": show_time(entry.at),
+        "LastTime": show_time(entry.last_at),
+        "Event": entry.step.event,
+        "Details": entry.details,
+        **omit_zero(Tasks=[place.task_id for place in entry.places if place.task_id]),
+    }

@@ -1,0 +1,17 @@
+"""Join and leave a cluster. This module does not load the manager's modules, because workers use it too."""
+
+from aiohttp import web
+
+from pyswarm.daemon.api.request import NODE, flag, read_body
+from pyswarm.daemon.api.response import done
+from pyswarm.daemon.api.wire.joining import read_join
+
+
+async def join(request: web.Request) -> web.Response:
+    await request.app[NODE].join(read_join(await read_body(request)))
+    return done()
+
+
+async def leave(request: web.Request) -> web.Response:
+    await request.app[NODE].leave(flag(request, "force"))
+    return done()

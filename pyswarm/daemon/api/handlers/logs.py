@@ -1,0 +1,94 @@
+"""Logs of services and tasks."""
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+
+from aiohttp import web
+
+from core.errors import InvalidArgument, NotFound, PyswarmError
+from core.logs import logger
+from core.model import LogLine, LogOptions, Task
+from pyswarm.daemon.api.errors import ask
+from pyswarm.daemon.api.request import control, filters, flag, moment
+from pyswarm.daemon.api.wire.log_frames import Stream, error_text, framed, log_data, unframed
+
+log = logger("pyswarm.engineapi")
+
+_FRAMES = "application/vnd.docker.multiplexed-stream"
+_RAW = "application/vnd.docker.raw-stream"
+_MAX_TAIL = 2**31 - 1
+
+
+async def service_logs(request: web.Request) -> web.StreamResponse:
+    cluster, options = control(request), _read_options(request)
+    service = await ask(cluster.get_service(request.match_info["ref"]))
+    return await _stream(request, cluster.logs([service.id], [], options), service.spec.task.container.tty)
+
+
+async def logs_of_several_services(request: web.Request) -> web.StreamResponse:
+    """Send the logs of all services that match the filters, sorted by time. Each line has a frame (see log_frames).
+
+    Docker does not have this call.
+    """
+    cluster, options = control(request), _read_options(request)
+    service_ids = [service.id for service, _ in await ask(cluster.list_services(filters(request)))]
+    if not service_ids:
+        raise NotFound("no service matches the filters")
+    return await _stream(request, cluster.logs(service_ids, [], options))
+
+
+async def task_logs(request: web.Request) -> web.StreamResponse:
+    cluster, options = control(request), _read_options(request)
+    task = await ask(cluster.get_object(Task, request.match_info["ref"]))
+    return await _stream(request, cluster.logs([], [task.id], options), task.spec.container.tty)
+
+
+async def _stream(
+    request: web.Request, batches: AsyncGenerator[Sequence[LogLine], None], is_raw: bool = False
+) -> web.StreamResponse:
+    """Send the lines, each with a frame. `is_raw` omits the frames, as Docker does for containers with a terminal.
+
+    The headers are sent at once, so that clients do not wait for the first line.
+    """
+    timestamps, details = flag(request, "timestamps"), flag(request, "details")
+    kind, pack = (_RAW, unframed) if is_raw else (_FRAMES, framed)
+    response = web.StreamResponse(headers={"Content-Type": kind})
+    await response.prepare(request)
+    try:
+        try:
+            async with aclosing(batches):
+                async for lines in batches:
+                    await response.write(log_data(lines, pack, timestamps=timestamps, details=details))
+        except PyswarmError as error:
+            await response.write(pack(Stream.SYSTEM, error_text(error.message)))
+        await response.write_eof()
+    except ConnectionResetError:
+        log.debug("the client closed its connection to a log", path=request.path)
+    return response
+
+
+def _read_options(request: web.Request) -> LogOptions:
+    stdout, stderr = flag(request, "stdout"), flag(request, "stderr")
+    if not (stdout or stderr):
+        raise InvalidArgument("Bad parameters: you must choose at least one stream")
+    if request.query.get("until", "0") not in ("", "0"):
+        raise InvalidArgument("until is not supported for the logs of services and tasks")
+    return LogOptions(
+        stdout=stdout,
+        stderr=stderr,
+        follow=flag(request, "follow"),
+        since=moment(request, "since") or 0,
+        tail=_read_tail(request.query.get("tail", "")),
+        details=flag(request, "details"),
+    )
+
+
+def _read_tail(text: str) -> int:
+    """Return the number of lines, or -1 for all."""
+    if text in ("", "all"):
+        return -1
+    if text.startswith("-"):
+        raise InvalidArgument("negative tail values not supported: give a number of lines, or all")
+    if not (text.isascii() and text.isdigit() and len(text) <= 10 and int(text) <= _MAX_TAIL):
+        raise InvalidArgument(f"invalid tail {text!r}: give a number of lines, or all")
+    return int(text)

@@ -1,0 +1,238 @@
+"""The networks of the cluster and of the node's Docker Engine."""
+
+import json
+from contextlib import suppress
+from difflib import get_close_matches
+from urllib.parse import urlencode
+
+from aiohttp import web
+
+from core.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unavailable
+from core.model import AttachedContainer, Network
+from manager.attachments.changes import not_attachable
+from manager.control.filters import filter_networks
+from manager.control.lookup import find_network_in
+from manager.control.networks import uses
+from pyswarm.daemon.api.attaching import attach_error, connect_container, disconnect_container
+from pyswarm.daemon.api.engine_networks import (
+    PREDEFINED,
+    find_engine_network,
+    list_engine_networks,
+    local_containers,
+)
+from pyswarm.daemon.api.errors import ApiError, ask
+from pyswarm.daemon.api.handlers.engine import pass_on, pass_on_read
+from pyswarm.daemon.api.ports import NotManager
+from pyswarm.daemon.api.prune_filter import PruneFilter
+from pyswarm.daemon.api.request import ENGINE, NODE, control, filters, flag, new_request_id, parse_json, read_body
+from pyswarm.daemon.api.response import answer, done
+from pyswarm.daemon.api.wire.fields import Fields
+from pyswarm.daemon.api.wire.json_types import Json
+from pyswarm.daemon.api.wire.network_references import NODE_NETWORKS
+from pyswarm.daemon.api.wire.networks import read_network_spec, show_known_users, show_network, show_users
+from worker.network.engine import LABEL
+
+
+async def list_networks(request: web.Request) -> web.Response:
+    """Return the networks of this node's engine and of the cluster.
+
+    If the cluster's state cannot be read, as on workers, leave out the cluster's networks that this node does
+    not use.
+    """
+    wanted = filters(request)
+    shown: list[Json] = []
+    if "local" in (wanted.get("scope") or ["local"]):
+        shown = await list_engine_networks(request, wanted)
+    try:
+        found = await control(request).list_objects(Network, wanted)
+    except Unavailable:
+        used = (network.as_object() for network in request.app[NODE].networks())
+        found = filter_networks(used, wanted, is_used=lambda _: True)
+    return answer(shown + [show_network(network) for network in found])
+
+
+async def inspect(request: web.Request) -> web.StreamResponse:
+    """Return a network. With `?scope=swarm`, find only networks that a service can use."""
+    ref, scope = request.match_info["ref"], request.query.get("scope", "")
+    network = await _find(request, ref) if scope in ("", "swarm") else None
+    if network is None:
+        return answer(await _find_for_services(request, ref)) if scope == "swarm" else await pass_on(request)
+    shown = show_network(network)
+    if flag(request, "verbose"):
+        shown |= await _show_users(request, network)
+    if not scope:
+        shown["Containers"] = await local_containers(request, network.id)
+    return answer(shown)
+
+
+async def create(request: web.Request) -> web.StreamResponse:
+    """Create a network. Overlay networks, ingress networks and networks with the scope `swarm` belong to the
+    cluster, all others to the engine."""
+    body = await request.read()
+    asked = parse_json(body, "the request body")
+    fields = Fields(asked)
+    name = fields.text("Name")
+    if fields.text("Driver") != "overlay" and fields.text("Scope") != "swarm" and not fields.flag("Ingress"):
+        existing = await _find(request, name) if name else None
+        if existing is not None and existing.spec.name == name:
+            raise _name_in_use(name)
+        return await pass_on_read(request, body)
+    cluster, spec = control(request), read_network_spec(asked)
+    if await _is_local(request, name):
+        raise _name_in_use(name)
+    network = await ask(cluster.create_network(spec, new_request_id()))
+    return answer({"Id": network.id, "Warning": ""}, status=201)
+
+
+async def remove(request: web.Request) -> web.StreamResponse:
+    network = await _find(request, request.match_info["ref"])
+    if network is None:
+        return await pass_on(request)
+    await ask(_remove(request, network.id))
+    return done(204)
+
+
+async def _remove(request: web.Request, network_id: str) -> None:
+    try:
+        await control(request).remove_network(network_id)
+    except FailedPrecondition:
+        # Perhaps this node has not reported yet that the network's last container was removed.
+        if (attachments := request.app[NODE].attachments()) is None:
+            raise
+        await attachments.refresh()
+        await control(request).remove_network(network_id)
+
+
+async def connect(request: web.Request) -> web.StreamResponse:
+    """Connect a container to a network, or disconnect it."""
+    network = await _find(request, request.match_info["ref"])
+    if network is None:
+        response = await pass_on(request)
+        # An attached container can have gained or lost its way to outside DNS servers.
+        if (attachments := request.app[NODE].attachments()) is not None:
+            await attachments.refresh()
+        return response
+    asked = await read_body(request)
+    if not isinstance(asked, dict):
+        raise InvalidArgument("the request body must be a JSON object")
+    if request.path.endswith("/disconnect"):
+        return await disconnect_container(request, network, asked)
+    if not network.spec.attachable:
+        raise attach_error(network.spec.name, not_attachable(network))
+    return await connect_container(request, network, asked)
+
+
+async def prune(request: web.Request) -> web.StreamResponse:
+    """Remove the engine's unused networks, and on a manager also the cluster's unused networks."""
+    wanted = filters(request)
+    # Keep the engine's networks with this label: they are this node's parts of the cluster's networks.
+    engine_filters = {**wanted, "label!": [*wanted.get("label!", ()), LABEL]}
+    path = f"/networks/prune?{urlencode({'filters': json.dumps(engine_filters)})}"
+    async with request.app[ENGINE].ask("POST", path, request.match_info.get("version")) as asked:
+        result = await asked.json()
+    if asked.status != 200:
+        return answer(result, asked.status)
+    deleted = result.get("NetworksDeleted") or []
+    matches = PruneFilter(wanted).matches
+    with suppress(Unavailable):
+        cluster = control(request)
+        for network in await cluster.list_objects(Network, {"dangling": ["true"]}):
+            if not network.spec.ingress and matches(network.spec.labels, network.meta.created_at):
+                with suppress(NotFound, FailedPrecondition):  # The network was removed, or is now in use.
+                    await cluster.remove_network(network.id)
+                    deleted.append(network.spec.name)
+    return answer({"NetworksDeleted": deleted or None})
+
+
+async def _find(request: web.Request, ref: str) -> Network | None:
+    """Return the cluster's network `ref` (a name, an id or the beginning of an id), or None.
+
+    The engine's network `ref` takes precedence over a network of the cluster whose id only begins with `ref`.
+    """
+    try:
+        network = await _find_in_cluster(request, ref)
+    except NotFound:
+        return await _find_from_worker(request, ref)
+    except InvalidArgument:
+        if await find_engine_network(request, ref) is not None:
+            return None
+        raise
+    if ref in (network.id, network.spec.name) or await find_engine_network(request, ref) is None:
+        return network
+    return None
+
+
+async def _find_in_cluster(request: web.Request, ref: str) -> Network:
+    """Return the network of the cluster. If the cluster's state cannot be read, search only the networks that this node
+    uses.
+
+    Raise NotFound or InvalidArgument. Without a leader, a search for a service's network (`?scope=swarm`) raises
+    Unavailable instead of NotFound, because the network may exist.
+    """
+    try:
+        return await control(request).get_object(Network, ref)
+    except Unavailable as error:
+        try:
+            return find_network_in((network.as_object() for network in request.app[NODE].networks()), ref)
+        except NotFound:
+            if request.query.get("scope") == "swarm" and not isinstance(error, NotManager):
+                raise error from None
+            raise
+
+
+async def _find_from_worker(request: web.Request, ref: str) -> Network | None:
+    """Ask the managers for an attachable network that this worker does not use yet. Return None if there is none."""
+    node = request.app[NODE]
+    attachments = node.attachments()
+    if attachments is None or node.status().is_manager or await find_engine_network(request, ref) is not None:
+        return None
+    with suppress(NotFound, PermissionDenied, Unavailable):
+        return await attachments.find_network(ref)
+    return None
+
+
+async def _show_users(request: web.Request, network: Network) -> Json:
+    try:
+        cluster = control(request)
+        services = [service for service, _ in await cluster.list_services({}) if uses(service.spec, network)]
+    except Unavailable:
+        return next((show_known_users(known) for known in request.app[NODE].networks() if known.id == network.id), {})
+    wanted = {"service": [service.id for service in services], "desired-state": ["running"]}
+    tasks = await ask(cluster.list_tasks(wanted)) if services else ()
+    containers = sorted(await ask(cluster.list_objects(AttachedContainer, {})), key=lambda container: container.name)
+    return show_users(network, services, tasks, containers, await ask(cluster.list_nodes({})))
+
+
+async def _find_for_services(request: web.Request, ref: str) -> Json:
+    """Return the network `bridge` or `host`, which exist on every node. Raise ApiError for any other `ref`."""
+    usable = [network for network in PREDEFINED if network["Name"] in NODE_NETWORKS]
+    same = [network for network in usable if ref in (network["Name"], network["Id"])]
+    for network in same or [network for network in usable if network["Id"].startswith(ref)]:
+        return network
+    if await _is_local(request, ref):
+        raise ApiError(
+            404,
+            f"network {ref} not found in the cluster: services cannot use a node's own network {ref}. "
+            "Create a network with --driver overlay",
+        )
+    suggestion = "".join(f": did you mean {name}?" for name in await _similar_names(request, ref))
+    raise ApiError(404, f"network {ref} not found{suggestion}")
+
+
+async def _similar_names(request: web.Request, name: str) -> list[str]:
+    """Return the name of the cluster's network that is most similar to `name`, if any. Return [] on workers."""
+    try:
+        networks = await control(request).list_objects(Network, {})
+    except Unavailable:
+        return []
+    return get_close_matches(name, [network.spec.name for network in networks if not network.spec.ingress], 1)
+
+
+async def _is_local(request: web.Request, name: str) -> bool:
+    """Return whether this node's engine has a network with this name. Networks that every engine has do not count."""
+    found = {network["Name"] for network in await list_engine_networks(request, {"name": [name]})}
+    return name in found - {network["Name"] for network in PREDEFINED}
+
+
+def _name_in_use(name: str) -> ApiError:
+    return ApiError(409, f"network with name {name} already exists")

@@ -1,0 +1,50 @@
+"""Nodes."""
+
+from collections.abc import Callable
+
+from aiohttp import web
+
+from core.ids import is_id
+from core.model import Node
+from manager.control.cluster import read_cluster, without_keys
+from pyswarm.daemon.api.errors import ask
+from pyswarm.daemon.api.listed_nodes import take_node
+from pyswarm.daemon.api.request import JSON_CACHE, NODE, control, filters, flag, read_body, version
+from pyswarm.daemon.api.response import answer, answer_list, done
+from pyswarm.daemon.api.wire.node import read_node_spec, show_node
+from pyswarm.daemon.api.wire.tls import Roots, roots_of
+
+
+async def list_nodes(request: web.Request) -> web.StreamResponse:
+    nodes = await ask(control(request).list_nodes(filters(request)))
+    return await answer_list(request, nodes, _shower(request))
+
+
+async def inspect(request: web.Request) -> web.Response:
+    ref = request.match_info["ref"]
+    node = take_node(request, ref) or await ask(control(request).get_node(ref))
+    return answer(_shower(request)(node))
+
+
+async def update(request: web.Request) -> web.Response:
+    cluster, ref = control(request), request.match_info["ref"]
+    wanted, spec = version(request, "node"), read_node_spec(await read_body(request))
+    node_id = ref if is_id(ref) else (await ask(cluster.get_node(ref))).id
+    await ask(cluster.update_node(node_id, wanted, spec))
+    return done()
+
+
+async def remove(request: web.Request) -> web.Response:
+    await ask(control(request).remove_node(request.match_info["ref"], flag(request, "force")))
+    return done()
+
+
+def _shower(request: web.Request) -> Callable[[Node], bytes]:
+    """Return the function that converts a node to JSON.
+
+    Call this after reading the nodes. Reading them waits until this manager has all changes, also those of the
+    cluster's root certificates.
+    """
+    cache, view = request.app[JSON_CACHE], request.app[NODE].view()
+    roots = roots_of(without_keys(read_cluster(view)).root_ca) if view is not None else Roots({}, {})
+    return lambda node: cache.get(node.id, node, lambda: show_node(node, roots), context=roots)

@@ -1,0 +1,41 @@
+"""List, inspect, create and remove for each kind of object that has a codec in `wire.kinds`.
+
+Only pyswarm's own kinds use `create` and `remove`, so their errors lack Docker's prefix (see `errors`).
+"""
+
+from types import SimpleNamespace
+from typing import Any
+
+from aiohttp import web
+
+from manager.store import STORED, Kind
+from pyswarm.daemon.api.errors import ask
+from pyswarm.daemon.api.request import control, filters, new_request_id, read_body
+from pyswarm.daemon.api.response import answer, answer_list, done
+from pyswarm.daemon.api.wire.kinds import SHOWN, Codec
+
+
+class _Handlers:
+    def __init__(self, kind: Kind, codec: Codec[Any]) -> None:
+        self._kind: type[Any] = kind
+        self._codec = codec
+
+    async def list_all(self, request: web.Request) -> web.StreamResponse:
+        items = await ask(control(request).list_objects(self._kind, filters(request)))
+        return await answer_list(request, items, self._codec.show)
+
+    async def inspect(self, request: web.Request) -> web.Response:
+        return answer(self._codec.show(await ask(control(request).get_object(self._kind, request.match_info["ref"]))))
+
+    async def create(self, request: web.Request) -> web.Response:
+        cluster = control(request)
+        item = self._kind(spec=self._codec.read_spec(await read_body(request)))
+        return answer({"ID": await cluster.create_object(item, new_request_id())}, status=201)
+
+    async def remove(self, request: web.Request) -> web.Response:
+        await control(request).remove_object(self._kind, request.match_info["ref"])
+        return done(204)
+
+
+of = SimpleNamespace(**{STORED[kind].key: _Handlers(kind, shown.codec) for kind, shown in SHOWN.items() if shown.codec})
+"""The handlers by the kinds' keys, such as `of.secret.inspect`."""

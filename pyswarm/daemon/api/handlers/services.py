@@ -1,0 +1,155 @@
+"""Services: Docker's calls, and pyswarm's own calls to check, dry-run and rebalance services."""
+
+from dataclasses import replace
+from functools import lru_cache
+
+from aiohttp import web
+
+from core.errors import InvalidArgument
+from core.ids import is_id
+from core.model import MountType, Service, ServiceSpec
+from core.socket_mounts import service_notes
+from manager.control import TaskCounts, ambiguous_names
+from manager.control.address_warnings import address_warnings
+from manager.control.validation import validate_service_spec
+from manager.scheduler.unknown_keys import warnings_on
+from manager.volumes import problems
+from pyswarm.daemon.api.author import author
+from pyswarm.daemon.api.errors import ask
+from pyswarm.daemon.api.kept_addresses import with_kept_addresses
+from pyswarm.daemon.api.registry_auth import with_credentials
+from pyswarm.daemon.api.request import JSON_CACHE, NODE, control, filters, flag, new_request_id, read_body, version
+from pyswarm.daemon.api.response import answer, answer_list, as_json, done, merge
+from pyswarm.daemon.api.wire.endpoint import stated_host_addresses
+from pyswarm.daemon.api.wire.explanation import show_explanation
+from pyswarm.daemon.api.wire.json_types import omit_zero
+from pyswarm.daemon.api.wire.service import (
+    has_dependencies,
+    read_rebalance,
+    read_service_spec,
+    show_counts,
+    show_rebalance,
+    show_service,
+)
+from pyswarm.daemon.remote.users import log_change
+
+
+async def list_services(request: web.Request) -> web.StreamResponse:
+    cache, with_counts = request.app[JSON_CACHE], flag(request, "status")
+
+    def show(listed: tuple[Service, TaskCounts]) -> bytes:
+        service, counts = listed
+        data = cache.get(service.id, service, lambda: show_service(service))
+        return merge(data, _status(counts)) if with_counts else data
+
+    return await answer_list(request, await ask(control(request).list_services(filters(request))), show)
+
+
+@lru_cache(maxsize=1024)
+def _status(counts: TaskCounts) -> bytes:
+    """Return the field with the task counts. The result is cached because many services have equal counts."""
+    return as_json({"ServiceStatus": show_counts(counts)})
+
+
+async def create(request: web.Request) -> web.Response:
+    cluster = control(request)
+    spec = with_credentials(read_service_spec(await read_body(request)), request)
+    service = await ask(cluster.create_service(spec, new_request_id(), by=author(request)))
+    log_change(request, service.spec.name, "create")
+    return answer(
+        {"ID": service.id, **omit_zero(Warnings=[*_warnings(request, spec), *_socket_notes(spec)])}, status=201
+    )
+
+
+async def inspect(request: web.Request) -> web.Response:
+    service = await ask(control(request).get_service(request.match_info["ref"]))
+    defaults = flag(request, "insertDefaults")
+    key = (service.id, "defaults") if defaults else service.id
+    return answer(request.app[JSON_CACHE].get(key, service, lambda: show_service(service, defaults=defaults)))
+
+
+async def update(request: web.Request) -> web.Response:
+    """Update or roll back a service. A rollback ignores the body, because the previous spec is stored."""
+    cluster, ref = control(request), request.match_info["ref"]
+    wanted = version(request, "service")
+    rollback = request.query.get("rollback", "")
+    if rollback not in ("", "none", "previous"):
+        raise InvalidArgument(f"invalid rollback {rollback!r}: use none or previous")
+    warnings: list[str] = []
+    if rollback == "previous":
+        service_id = ref if is_id(ref) else (await ask(cluster.get_service(ref))).id
+        service = await ask(cluster.rollback_service(service_id, wanted, by=author(request)))
+        log_change(request, service.spec.name, "rollback")
+    else:
+        body = await read_body(request)
+        spec = read_service_spec(body)
+        # If the service changes after this read, the leader refuses the update.
+        current = await ask(cluster.get_service(ref))
+        if not has_dependencies(body):
+            spec = replace(spec, depends_on=current.spec.depends_on)
+        spec = with_kept_addresses(spec, stated_host_addresses(body), current.spec)
+        spec = with_credentials(spec, request, current)
+        await ask(cluster.update_service(current.id, wanted, spec, by=author(request)))
+        log_change(request, current.spec.name, "update")
+        known = _socket_notes(current.spec)
+        warnings = [*_warnings(request, spec), *(note for note in _socket_notes(spec) if note not in known)]
+    return answer({"Warnings": warnings or None})
+
+
+def _warnings(request: web.Request, spec: ServiceSpec) -> list[str]:
+    """Return the warnings about a stored spec. There is no read barrier, whose failure would hide the success."""
+    view = request.app[NODE].view()
+    of_cluster = (
+        (*problems.of_spec(view, spec), *address_warnings(view, spec), *ambiguous_names.of_specs(view, [spec]))
+        if view is not None
+        else ()
+    )
+    return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in of_cluster)]
+
+
+def _socket_notes(spec: ServiceSpec) -> list[str]:
+    container = spec.task.container
+    sources = [mount.source for mount in container.mounts if mount.type is MountType.BIND]
+    return service_notes(spec.name, container.labels, sources)
+
+
+async def remove(request: web.Request) -> web.Response:
+    cluster = control(request)
+    service = await ask(cluster.get_service(request.match_info["ref"]))
+    await ask(cluster.remove_service(service.id, by=author(request)))
+    log_change(request, service.spec.name, "remove")
+    return done()
+
+
+async def rebalance(request: web.Request) -> web.Response:
+    """Start a rebalance: tasks of the service move until they are spread evenly over the nodes."""
+    cluster = control(request)
+    max_unavailable, order = read_rebalance(await read_body(request))
+    service = await ask(cluster.rebalance_service(request.match_info["ref"], max_unavailable, order))
+    assert service.rebalance is not None, "a successful call sets `rebalance`"
+    return answer(show_rebalance(service.rebalance))
+
+
+async def check(request: web.Request) -> web.Response:
+    """Check the specs of several services without creating the services, and return warnings about their names.
+
+    Raises InvalidArgument for an invalid spec.
+    """
+    cluster = control(request)
+    body = await read_body(request)
+    if not isinstance(body, list) or not body:
+        raise InvalidArgument("give a list with at least one service")
+    specs = [read_service_spec(item) for item in body]
+    for spec in specs:
+        try:
+            validate_service_spec(spec)
+        except InvalidArgument as error:
+            raise InvalidArgument(f"service {spec.name}: {error.message}") from None
+    view, _ = await cluster.read_state()
+    return answer({"Warnings": ambiguous_names.of_specs(view, specs)})
+
+
+async def dry_run(request: web.Request) -> web.Response:
+    cluster = control(request)
+    spec = read_service_spec(await read_body(request))
+    return answer(show_explanation(await ask(cluster.dry_run_service(spec))))

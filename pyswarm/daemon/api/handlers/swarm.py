@@ -1,0 +1,46 @@
+"""The cluster: init, settings, join tokens and the unlock key."""
+
+from dataclasses import replace
+
+from aiohttp import web
+
+from identity.unlock import unlock_key_text
+from pyswarm.daemon.api.errors import ask
+from pyswarm.daemon.api.request import NODE, control, flag, read_body, version
+from pyswarm.daemon.api.response import answer, done
+from pyswarm.daemon.api.wire.bootstrap import read_init
+from pyswarm.daemon.api.wire.cluster import read_update, show_swarm
+from pyswarm.daemon.api.wire.fields import Fields
+
+
+async def init(request: web.Request) -> web.Response:
+    return answer(await request.app[NODE].init(read_init(await read_body(request))))
+
+
+async def inspect(request: web.Request) -> web.Response:
+    return answer(show_swarm(await ask(control(request).get_cluster())))
+
+
+async def update(request: web.Request) -> web.Response:
+    cluster = control(request)
+    current = (await ask(cluster.get_cluster())).spec
+    spec, rotations = read_update(await read_body(request), current)
+    rotations = replace(
+        rotations,
+        worker_token=flag(request, "rotateWorkerToken"),
+        manager_token=flag(request, "rotateManagerToken"),
+        unlock_key=flag(request, "rotateManagerUnlockKey"),
+    )
+    await ask(cluster.update_cluster(version(request, "swarm"), spec, rotations))
+    return done()
+
+
+async def unlock_key(request: web.Request) -> web.Response:
+    """Return the unlock key; empty if autolock is off. No other response contains it."""
+    return answer({"UnlockKey": unlock_key_text(await ask(control(request).get_unlock_key()))})
+
+
+async def unlock(request: web.Request) -> web.Response:
+    key = Fields(await read_body(request)).text("UnlockKey")
+    await request.app[NODE].unlock(key)
+    return done()

@@ -1,0 +1,128 @@
+"""Ping, version, and information about the node."""
+
+import os
+import platform
+import socket
+from collections.abc import Iterable
+from typing import Any
+
+from aiohttp import web
+
+from core import engine_swarm
+from core.errors import PyswarmError
+from core.late_imports import import_late
+from core.levels import LEVEL, LEVEL_HEADER
+from core.model import Node, Reachability, Role
+from pyswarm.daemon.api.ports import NodeApi
+from pyswarm.daemon.api.request import ENGINE, NODE
+from pyswarm.daemon.api.response import answer
+from pyswarm.daemon.api.versions import MIN_API_VERSION, PYSWARM_VERSION
+from pyswarm.daemon.api.wire.json_types import Json, omit_zero
+
+_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+_TWO_MANAGERS = (
+    "WARNING: two managers tolerate no failure: if either fails, the cluster cannot be changed. "
+    "Add a third, or demote one."
+)
+
+
+async def ping(request: web.Request) -> web.Response:
+    """Answer a ping. The response's headers include the API version that the client should use."""
+    await request.app[ENGINE].find_api_version()
+    headers = {"Cache-Control": "no-cache, no-store, must-revalidate", LEVEL_HEADER: str(LEVEL)}
+    return web.Response(text="OK", headers=headers)
+
+
+async def version(request: web.Request) -> web.Response:
+    details = {
+        "ApiVersion": await request.app[ENGINE].find_api_version(),
+        "MinAPIVersion": MIN_API_VERSION,
+        "Os": "linux",
+        "Arch": _ARCHITECTURES.get(platform.machine(), platform.machine()),
+        "KernelVersion": platform.release(),
+        "GitCommit": "",
+        "GoVersion": "",
+        "BuildTime": "",
+    }
+    engine = {"Name": "Engine", "Version": PYSWARM_VERSION, "Details": {**details, "Experimental": "false"}}
+    return answer({"Platform": {"Name": "pyswarm"}, "Components": [engine], "Version": PYSWARM_VERSION, **details})
+
+
+async def info(request: web.Request) -> web.Response:
+    """Return the engine's information, with pyswarm's cluster in the field `Swarm`.
+
+    `docker info` does not show the warnings in `Swarm`. So the engine's field `Warnings` contains these warnings too.
+    """
+    node = request.app[NODE]
+    engine = await node.engine_info() or _without_engine()
+    swarm = await _show_local_swarm(node)
+    texts = (*node.status().warnings, engine_swarm.warning(engine, node.engine_url))
+    own = (f"WARNING: {text}" for text in texts if text)
+    warnings = dict.fromkeys([*(engine.get("Warnings") or ()), *own, *swarm.get("Warnings", ())])
+    return answer({**engine, "Swarm": swarm, "Warnings": list(warnings) or None})
+
+
+async def _show_local_swarm(node: NodeApi) -> Json:
+    """Return the node's membership. If the cluster's state cannot be read, include the error instead."""
+    status = node.status()
+    peers = [{"NodeID": peer.node_id, "Addr": peer.addr} for peer in status.remote_managers]
+    local: Json = {
+        "NodeID": status.node_id,
+        "NodeAddr": status.addr,
+        "LocalNodeState": status.state,
+        "ControlAvailable": status.is_manager,
+        "Error": status.error,
+        "RemoteManagers": peers or None,
+    }
+    if not status.is_manager:
+        return local
+    try:
+        return {**local, **await _show_membership(node)}
+    except PyswarmError as error:
+        return {**local, "Error": status.error or error.message}
+
+
+async def _show_membership(node: NodeApi) -> Json:
+    await import_late("pyswarm.daemon.api.wire.cluster")  # it loads some of the manager's modules
+    from pyswarm.daemon.api.wire.cluster import show_cluster
+    from pyswarm.daemon.api.wire.tls import rotation_warnings
+
+    control = node.control()
+    cluster, nodes = await control.get_cluster(), await control.list_nodes({})
+    managers = sum(member.spec.role is Role.MANAGER for member in nodes)
+    shown: Json = {"Nodes": len(nodes), "Managers": managers, "Cluster": show_cluster(cluster)}
+    problems = (
+        f"WARNING: {problem}"
+        for member in nodes
+        if member.id == node.status().node_id and member.description is not None
+        for problem in member.description.network_problems
+    )
+    warnings = [*quorum_warnings(nodes), *rotation_warnings(cluster.root_ca, nodes), *problems]
+    return {**shown, **omit_zero(Warnings=warnings)}
+
+
+def _without_engine() -> dict[str, Any]:
+    return {
+        "ID": "",
+        "Name": socket.gethostname(),
+        "ServerVersion": PYSWARM_VERSION,
+        "OSType": "linux",
+        "Architecture": platform.machine(),
+        "NCPU": os.cpu_count(),
+        "Warnings": ["WARNING: this node's Docker Engine does not answer, so this node cannot run tasks"],
+    }
+
+
+def quorum_warnings(nodes: Iterable[Node]) -> list[str]:
+    """Return a warning if the failure of one more manager would end the quorum. A single manager causes no warning."""
+    managers = [node.manager for node in nodes if node.manager is not None]
+    reachable = sum(manager.reachability is Reachability.REACHABLE for manager in managers)
+    if len(managers) < 2 or reachable > len(managers) // 2 + 1:
+        return []
+    if reachable == len(managers):
+        return [_TWO_MANAGERS]
+    return [
+        f"WARNING: {reachable} of {len(managers)} managers can be reached: one more failure stops all changes. "
+        "Restart the unreachable managers, or remove them with `pyswarm node demote` and `pyswarm node rm` and "
+        "add new ones."
+    ]

@@ -1,0 +1,40 @@
+"""Tasks. Clients can read them, but not change them."""
+
+from collections.abc import Callable, Iterable
+
+from aiohttp import web
+
+from core.model import Network, Task
+from pyswarm.daemon.api.errors import ask
+from pyswarm.daemon.api.listed_nodes import remember_nodes
+from pyswarm.daemon.api.request import JSON_CACHE, control, filters
+from pyswarm.daemon.api.response import answer, answer_list, as_json, merge
+from pyswarm.daemon.api.wire.task import show_spec, show_without_spec
+
+
+async def list_tasks(request: web.Request) -> web.StreamResponse:
+    tasks = await ask(control(request).list_tasks(filters(request)))
+    response = await answer_list(request, tasks, await _shower(request, tasks))
+    remember_nodes(request, tasks)
+    return response
+
+
+async def inspect(request: web.Request) -> web.Response:
+    task = await ask(control(request).get_object(Task, request.match_info["ref"]))
+    return answer((await _shower(request, [task]))(task))
+
+
+async def _shower(request: web.Request, tasks: Iterable[Task]) -> Callable[[Task], bytes]:
+    """Return the function that converts one of `tasks` to JSON.
+
+    Only the JSON of the specs is cached: many tasks share a spec, and the spec is the largest part of a task.
+    """
+    cache, networks = request.app[JSON_CACHE], dict[str, Network]()
+    if any(task.addresses for task in tasks):
+        networks = {network.id: network for network in await ask(control(request).list_objects(Network, {}))}
+
+    def show(task: Task) -> bytes:
+        key = (task.service_id, task.spec_version)
+        return merge(as_json(show_without_spec(task, networks)), cache.get(key, task.spec, lambda: show_spec(task)))
+
+    return show

@@ -1,0 +1,101 @@
+"""The volumes that the cluster keeps track of. Docker's calls for volumes go to the node's engine instead."""
+
+from collections.abc import Iterator
+
+from aiohttp import web
+
+from core.errors import NotFound
+from core.model import LocalState, Node, Service, Volume, VolumeAction, VolumeCommand, VolumeSpec
+from manager.control.filters import filter_volumes
+from manager.control.validation import validate_service_spec
+from manager.store import View, lookup
+from manager.store.level import level_for, level_of
+from manager.volumes import binding, homes, problems
+from pyswarm.daemon.api.request import control, filters, flag, read_body
+from pyswarm.daemon.api.response import answer, answer_list, done
+from pyswarm.daemon.api.wire.json_types import Json
+from pyswarm.daemon.api.wire.service import read_service_spec
+from pyswarm.daemon.api.wire.volumes import read_command, show_unbound, show_volume
+
+
+async def list_volumes(request: web.Request) -> web.StreamResponse:
+    """Return the bound volumes. With `all`, add the other named volumes of each node."""
+    view, now = await control(request).read_state()
+    volumes, matches = filter_volumes(view, filters(request))
+    if flag(request, "all"):
+        volumes += _unbound(view)
+
+    def show(volume: Volume) -> Json:
+        return show_volume(view, volume, now) if volume.id else show_unbound(view, volume)
+
+    return await answer_list(request, list(filter(matches, volumes)), show)
+
+
+async def inspect(request: web.Request) -> web.Response:
+    return await _answer_volume(request, request.match_info["ref"])
+
+
+async def command(request: web.Request) -> web.Response:
+    """Store the command that the path's last word names, and return the volume. The work continues afterwards."""
+    cluster, action = control(request), VolumeAction[request.path.rpartition("/")[2].upper()]
+    wanted = read_command(action, request.match_info["ref"], await read_body(request))
+    await cluster.command_volume(wanted)
+    return await _answer_volume(request, wanted.new_name or wanted.name)
+
+
+async def remove(request: web.Request) -> web.Response:
+    """Request the removal of a volume, or of one copy. The nodes delete the data afterwards."""
+    wanted = VolumeCommand(
+        VolumeAction.REMOVE,
+        request.match_info["ref"],
+        node=request.query.get("node", ""),
+        copy_id=request.query.get("copy", ""),
+        force=flag(request, "force"),
+    )
+    await control(request).command_volume(wanted)
+    return done(204)
+
+
+async def of_service(request: web.Request) -> web.Response:
+    """Return the problems with a service's volumes. This is much cheaper than an explanation."""
+    view, now = await control(request).read_state()
+    return answer({"Problems": problems.of_service(view, lookup(view, Service, request.match_info["ref"]), now)})
+
+
+async def of_spec(request: web.Request) -> web.Response:
+    """Return where the volumes of a service with this spec are, and the warnings that its creation would give."""
+    cluster, spec = control(request), read_service_spec(await read_body(request))
+    validate_service_spec(spec)
+    view, _ = await cluster.read_state()
+    return answer({"Plan": problems.plan_of(view, spec), "Warnings": problems.of_spec(view, spec)})
+
+
+async def of_node(request: web.Request) -> web.Response:
+    """Return what a drain of the node means for its volumes."""
+    view, _ = await control(request).read_state()
+    return answer({"Drain": problems.of_drain(view, lookup(view, Node, request.match_info["ref"]))})
+
+
+async def _answer_volume(request: web.Request, ref: str) -> web.Response:
+    view, now = await control(request).read_state()
+    if level_of(view) < level_for(Volume):
+        raise NotFound(f"volume {ref} not found: the cluster has no volumes until all managers run pyswarm 0.3")
+    try:
+        volume = lookup(view, Volume, ref)
+    except NotFound:
+        if hosts := ", ".join(sorted(homes.hostname_of(node) for node, _ in binding.present(view, ref))):
+            raise NotFound(
+                f"volume {ref} has no home in the cluster; it exists on {hosts}. Use `docker volume` there, or give "
+                f"it a home with `pyswarm volume adopt {ref} --node NODE`"
+            ) from None
+        raise
+    return answer(show_volume(view, volume, now))
+
+
+def _unbound(view: View) -> Iterator[Volume]:
+    """Yield each engine's volume that is not a bound volume on its home, as an object without an id."""
+    for node in view.nodes():
+        for local in node.volumes.volumes if node.volumes is not None else ():
+            bound = view.named(Volume, local.name)
+            if local.state is LocalState.PRESENT and (bound is None or bound.node_id != node.id):
+                yield Volume(spec=VolumeSpec(local.name), node_id=node.id)

@@ -1,0 +1,204 @@
+"""Chooses the addresses on which a node listens and which it advertises."""
+
+import ipaddress
+import socket
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from core.errors import InvalidArgument
+from core.ports import JOINING_OFFSET, MANAGER_PORT
+from pyswarm.daemon.node.config import DaemonConfig
+from pyswarm.daemon.node.state import Membership, StateDir
+from worker.network import netlink
+from worker.network.routes import is_engine_bridge
+
+_CONTAINER_INTERFACES = ("docker", "veth", "psw", "pvx")
+_ANY_ADDRESS = "0.0.0.0:2377"
+_CHOSEN = ""
+"""The key in interfaces.json for an interface that the node chose itself."""
+
+
+@dataclass(frozen=True)
+class HostPort:
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+def parse_host_port(text: str, default_port: int = MANAGER_PORT) -> HostPort:
+    """Parse `host`, `host:port`, `[v6]` or `[v6]:port`. Raises InvalidArgument."""
+    host, port = text, ""
+    if text.startswith("["):
+        host, bracket, rest = text[1:].partition("]")
+        port = rest.removeprefix(":")
+        if not bracket or (rest and not rest.startswith(":")):
+            raise InvalidArgument(f"invalid address {text!r}: write it like [2001:db8::1]:2377")
+    elif text.count(":") == 1:
+        host, port = text.split(":")
+    if not host or any(c.isspace() or c == "/" for c in host):
+        raise InvalidArgument(f"invalid address {text!r}: write it like 192.0.2.1:{default_port}")
+    if not port:
+        return HostPort(host, default_port)
+    if not (port.isascii() and port.isdigit() and 0 < int(port) < 65536):
+        raise InvalidArgument(f"invalid port {port!r} in {text!r}: use a number from 1 to 65535")
+    return HostPort(host, int(port))
+
+
+def bootstrap_address(manager: str) -> str:
+    """Return the address (host:port) for certificate requests of new nodes. `manager` is the manager's main address."""
+    address = parse_host_port(manager)
+    return str(HostPort(address.host, address.port + JOINING_OFFSET))
+
+
+def interface_addresses() -> dict[str, list[str]]:
+    """Return this machine's addresses by interface, without link-local addresses.
+
+    IPv4 addresses come first. For each IP version, the interface's main address comes before additional ones.
+    """
+    ranked: dict[str, list[tuple[tuple[int, bool, bool], str]]] = {}
+    for address, interface in _addresses():
+        rank = address.local.version, address.label != interface.name, not address.is_primary
+        ranked.setdefault(interface.name, []).append((rank, str(address.local)))
+    return {name: [text for _, text in sorted(own, key=lambda item: item[0])] for name, own in ranked.items()}
+
+
+def without_alias(wanted: str) -> str:
+    """Replace an address label (`eth0:1`) by its address, and an interface's altname by the interface's name.
+
+    `wanted` can end with a port. If an address has the label `eth0:1`, this text does not mean port 1 on eth0.
+    """
+    aliases: dict[str, str] = {}
+    for address, interface in _addresses():
+        if address.label not in ("", interface.name):
+            aliases.setdefault(address.label, str(address.local))
+        aliases |= dict.fromkeys(interface.altnames, interface.name)
+    name, _, port = wanted.rpartition(":")
+    return aliases.get(wanted) or (f"{aliases[name]}:{port}" if name in aliases else wanted)
+
+
+def _addresses() -> Iterator[tuple[netlink.Address, netlink.Interface]]:
+    for address in netlink.addresses():
+        if not address.local.is_link_local and (interface := netlink.interface(address.interface)) is not None:
+            yield address, interface
+
+
+def choose_address(wanted: str, interfaces: Mapping[str, Sequence[str]], default_port: int = MANAGER_PORT) -> HostPort:
+    """Return the address to advertise to other nodes.
+
+    `wanted` is an IP address or an interface, with or without a port. If it is empty, use the address of
+    the only interface that connects the machine to others.
+    Raises InvalidArgument if no address can be chosen.
+    """
+    if not wanted:
+        return HostPort(_only_address(interfaces), default_port)
+    given = parse_host_port(wanted, default_port)
+    if given.host in interfaces:
+        return HostPort(interfaces[given.host][0], given.port)
+    try:
+        address = ipaddress.ip_address(given.host)
+    except ValueError:
+        known = ", ".join(sorted(interfaces))
+        raise InvalidArgument(
+            f"cannot advertise {given.host!r}: it is neither an IP address nor an interface of this machine ({known})"
+        ) from None
+    if address.is_unspecified or address.is_multicast:
+        raise InvalidArgument(f"cannot advertise {given.host}: give an address at which other nodes reach this node")
+    return given
+
+
+def source_address(remote: str) -> str:
+    """Return the local IP address from which the kernel reaches `remote` (host:port); empty if there is no route."""
+    target = parse_host_port(remote)
+    try:
+        family, _, _, _, address = socket.getaddrinfo(target.host, target.port, type=socket.SOCK_DGRAM)[0]
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.connect(address)
+            host: str = probe.getsockname()[0]
+            return host
+    except OSError:
+        return ""
+
+
+def _only_address(interfaces: Mapping[str, Sequence[str]]) -> str:
+    usable = {
+        name: addresses
+        for name, addresses in interfaces.items()
+        if name != "lo" and not name.startswith(_CONTAINER_INTERFACES) and not is_engine_bridge(name)
+    }
+    # A bridge like br-lan can be the machine's link, or a network of the engine with a name that a user has chosen.
+    own = {name: addresses for name, addresses in usable.items() if not name.startswith("br-")} or usable
+    if not own:
+        raise InvalidArgument("this machine has no address that other nodes could reach; set one with --advertise-addr")
+    if len(own) > 1:
+        found = " and ".join(f"{addresses[0]} on {name}" for name, addresses in sorted(own.items()))
+        raise InvalidArgument(
+            "could not choose an IP address to advertise since this system has multiple addresses on different "
+            f"interfaces ({found}) - specify one with --advertise-addr"
+        )
+    return next(iter(own.values()))[0]
+
+
+def listen_address(config: DaemonConfig, state: StateDir, membership: Membership) -> HostPort:
+    return _current_address(_configured_listen_address(config, membership), state)
+
+
+def own_address(config: DaemonConfig, state: StateDir, membership: Membership) -> HostPort:
+    """Return the address that this node advertises now.
+
+    Blocks while a manager's host name is looked up. Raises InvalidArgument if no address can be chosen.
+    """
+    port = _configured_listen_address(config, membership).port
+    if not membership.advertise:
+        for manager in membership.managers:
+            if host := source_address(manager):
+                return HostPort(host, port)
+    interfaces = interface_addresses()
+    interface = state.interfaces().get(_CHOSEN, "")
+    if not membership.advertise and interface in interfaces:
+        return HostPort(interfaces[interface][0], port)
+    return _current_address(choose_address(membership.advertise, interfaces, port), state)
+
+
+def data_path_address(membership: Membership) -> str:
+    """Return the configured address for VXLAN packets, if any. Raises InvalidArgument."""
+    return choose_address(membership.data_path, interface_addresses()).host if membership.data_path else ""
+
+
+def remember_interfaces(config: DaemonConfig, state: StateDir, membership: Membership, chosen: HostPort) -> None:
+    """Save which interfaces have the listen address and the advertised address.
+
+    If the machine loses such an address, the node uses another address of the same interface. `chosen` is the
+    address that the node advertises if none is configured. Raises OSError.
+    """
+    known = state.interfaces()
+    wanted = {_configured_listen_address(config, membership).host}
+    if membership.advertise:
+        wanted.add(parse_host_port(membership.advertise).host)
+    by_address = {address: name for name, own in interface_addresses().items() for address in own}
+    found = {address: by_address[address] for address in wanted & by_address.keys()}
+    if not membership.advertise and _CHOSEN not in known and chosen.host in by_address:
+        found[_CHOSEN] = by_address[chosen.host]
+    if not found.items() <= known.items():
+        state.save_interfaces(known | found)
+
+
+def _configured_listen_address(config: DaemonConfig, membership: Membership) -> HostPort:
+    return parse_host_port(config.listen_addr or membership.listen or _ANY_ADDRESS)
+
+
+def _current_address(address: HostPort, state: StateDir) -> HostPort:
+    """Return `address`, or another address of its saved interface if the machine no longer has `address`."""
+    interfaces = interface_addresses()
+    interface = state.interfaces().get(address.host)
+    if interface is None or any(address.host in own for own in interfaces.values()):
+        return address
+    present = [own for own in interfaces.get(interface, ()) if _kind(own) == _kind(address.host)]
+    return HostPort(present[0], address.port) if present else address
+
+
+def _kind(host: str) -> tuple[int, bool]:
+    """Return the IP version, and whether the address is a loopback address, which other machines cannot reach."""
+    address = ipaddress.ip_address(host)
+    return address.version, address.is_loopback

@@ -1,0 +1,49 @@
+"""Create a cluster."""
+
+from dataclasses import replace
+
+from core.clock import WallClock
+from core.ids import new_id
+from core.model import NodeDescription, NodeStatus
+from core.volumes import Policy
+from identity.credentials import Credentials
+from identity.keys import new_key_and_csr
+from manager.ca import first_manager, new_cluster
+from manager.config import Founding
+from manager.control.validation import validate_cluster_spec
+from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node.addresses import data_path_address, own_address
+from pyswarm.daemon.node.config import DaemonConfig
+from pyswarm.daemon.node.entering import save_membership
+from pyswarm.daemon.node.member import Member
+from pyswarm.daemon.node.state import Membership, StateDir
+from worker.network.routes import host_routes, host_subnets
+
+
+async def create_cluster(config: DaemonConfig, state: StateDir, request: InitRequest) -> Member:
+    """Save the state of a new cluster with this node as first manager, and return a Member that is not started yet.
+
+    Raises InvalidArgument for invalid addresses or settings.
+    """
+    validate_cluster_spec(request.spec)
+    membership = Membership(request.advertise_addr, request.listen_addr, data_path=request.data_path_addr)
+    address = own_address(config, state, membership)
+    data_path_address(membership)
+    now = WallClock().now()
+    spec = replace(request.spec, volume_placement=request.spec.volume_placement or Policy.PIN.value)
+    cluster = replace(
+        new_cluster(now, new_id, spec),
+        address_pools=request.address_pools,
+        subnet_size=request.subnet_size,
+        data_path_port=request.data_path_port,
+    )
+    key, csr = new_key_and_csr()
+    node, issued = first_manager(cluster, new_id(), csr, request.availability, now)
+    # Store the host's subnets now, because the allocator needs them before this node's agent first reports them.
+    description = NodeDescription(
+        certificate_issuer=node.certificate_issuer, host_subnets=host_subnets(), host_routes=host_routes()
+    )
+    node = replace(node, status=NodeStatus(addr=address.host), description=description)
+    credentials = Credentials(key, issued.certificate, issued.root)
+    keychain = save_membership(state, membership, credentials)
+    return Member(config, state, membership, credentials, keychain, Founding(cluster, node))

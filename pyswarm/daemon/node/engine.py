@@ -1,0 +1,24 @@
+"""Gets the Docker Engine's part of the output of `pyswarm info`."""
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any
+
+import aiohttp
+
+from pyswarm.daemon.api.engine import EngineGone, LocalEngine
+
+_SECONDS = 3.0
+
+
+async def engine_info(url: str) -> Mapping[str, Any]:
+    """Return the Docker Engine's answer to GET /info, or nothing if the engine does not answer within 3 s."""
+    engine = LocalEngine(url)
+    if not await engine.is_served():
+        return {}
+    try:
+        async with asyncio.timeout(_SECONDS), engine.ask("GET", "/info", None) as answer:
+            found: Mapping[str, Any] = await answer.json() if answer.status == 200 else {}
+            return found
+    except (EngineGone, aiohttp.ClientError, TimeoutError, ValueError):
+        return {}

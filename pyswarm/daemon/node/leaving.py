@@ -1,0 +1,119 @@
+"""Cleans up a node that leaves its cluster.
+
+While the node's keys are locked or its state is damaged, its `Member` (pyswarm.daemon.node.member) cannot run. In this
+case, `take_down` removes the containers and the relay.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+from typing import TYPE_CHECKING
+
+from core.clock import SteadyClock
+from core.errors import FailedPrecondition, PyswarmError
+from core.logs import logger
+from identity.files import load_identity
+from identity.model import NodeIdentity
+from ingress.client import end_relay
+from ingress.kernel.ports import remove_from_kernel
+from pyswarm.daemon.node.config import DaemonConfig
+from pyswarm.daemon.node.state import StateDir
+from worker.database import MemoryDatabase
+from worker.dependencies import Dependencies
+from worker.executor.docker import DockerExecutor
+from worker.executor.docker.config import CLUSTER_LABEL
+from worker.executor.docker.files import TaskFiles, clear
+from worker.network.node import remove_networks
+from worker.reporter import Reporter
+from worker.worker import Worker
+
+if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
+    from manager.manager import Manager
+
+_ENGINE_SECONDS = 60.0
+
+log = logger("node")
+
+
+async def take_down(config: DaemonConfig, state: StateDir) -> None:
+    """Remove the containers, networks and relay of a node whose Member does not run."""
+    identity = _identity(state)
+    if identity is not None:
+        await wait_for_removal(_remove_containers(config, state, identity))
+    await end_relay(state.relay_socket)
+    await remove_port_rules()
+    if identity is not None:
+        await wait_for_removal(remove_networks(identity.node_id, config.engine))
+
+
+async def remove_port_rules() -> None:
+    """Call this when the relay has ended."""
+    try:
+        await asyncio.to_thread(remove_from_kernel)
+    except PyswarmError as error:
+        log.warning("the kernel's rules for published ports are not removed", reason=error.message)
+
+
+async def wait_for_removal(removal: Awaitable[None]) -> None:
+    """Wait for `removal`, but at most 60 s, because the Docker Engine may be down."""
+    try:
+        async with asyncio.timeout(_ENGINE_SECONDS):
+            await removal
+    except TimeoutError:
+        log.warning(
+            "the Docker Engine did not remove all containers and networks of the node in time",
+            seconds=_ENGINE_SECONDS,
+        )
+
+
+def wipe_state(state: StateDir) -> None:
+    """Delete the node's state, except secrets that cannot be unmounted."""
+    clear(state.mounts)
+    state.wipe()
+
+
+def leave_warning(manager: Manager) -> str:
+    """Return the warning that Docker shows if a manager leaves without `--force`."""
+    managers = len(manager.members)
+    if managers == 1:
+        return (
+            "You are attempting to leave the swarm on a node that is participating as a manager. Removing the last "
+            "manager erases all current state of the swarm. Use `--force` to ignore this message."
+        )
+    return (
+        "You are attempting to leave the swarm on a node that is participating as a manager. Removing this node "
+        f"leaves {managers - 1} managers out of {managers}. Without a Raft quorum your swarm will be inaccessible. "
+        "The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. "
+        "Use `--force` to suppress this message."
+    )
+
+
+def _identity(state: StateDir) -> NodeIdentity | None:
+    """Return the identity in the node's certificate, or log why it cannot be read."""
+    try:
+        identity, reason = load_identity(state.certificates), "there is no certificate"
+    except (FailedPrecondition, OSError) as error:
+        identity, reason = None, str(error)
+    if identity is None:
+        log.warning(
+            "cannot identify this node's containers, so they are not removed",
+            reason=reason,
+            advice=f"list the containers with `docker ps --all --filter label={CLUSTER_LABEL}`, and remove them with "
+            "`docker rm --force`",
+        )
+    return identity
+
+
+async def _remove_containers(config: DaemonConfig, state: StateDir, identity: NodeIdentity) -> None:
+    files = TaskFiles(state.mounts, Dependencies())
+    executor = DockerExecutor(identity.cluster_id, identity.node_id, files, config.engine)
+    worker = Worker(executor, MemoryDatabase(), Reporter(), SteadyClock())
+    following = asyncio.create_task(executor.run())
+    try:
+        await worker.remove_everything()
+    finally:
+        await worker.close()
+        following.cancel()
+        await asyncio.wait([following])
+        await executor.close()

@@ -1,0 +1,397 @@
+"""The node's state as the local API shows it, and the operations that change it: init, join, leave, unlock, restore.
+
+Operations that only managers need are imported when they are called, because they load the manager's modules.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterable, Awaitable, Iterator, Mapping
+from contextlib import AbstractAsyncContextManager, nullcontext
+from dataclasses import replace
+from itertools import count
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
+from core.faults import describe, keep_running
+from core.late_imports import import_late
+from core.logs import logger
+from core.model import Role
+from identity.files import Locked
+from identity.unlock import parse_unlock_key
+from pyswarm.daemon.api.ports import (
+    AlreadyInSwarm,
+    InitRequest,
+    JoinRequest,
+    LocalNode,
+    LocalState,
+    NotInSwarm,
+    NotLocked,
+    NotManager,
+    RestoreRequest,
+    SwarmLocked,
+)
+from pyswarm.daemon.node.addresses import HostPort, own_address, remember_interfaces, without_alias
+from pyswarm.daemon.node.attachments import NodeAttachments
+from pyswarm.daemon.node.config import DaemonConfig
+from pyswarm.daemon.node.engine import engine_info
+from pyswarm.daemon.node.entering import join_cluster
+from pyswarm.daemon.node.failed_start import report_failed_start
+from pyswarm.daemon.node.keychain import load_keychain
+from pyswarm.daemon.node.leaving import leave_warning, take_down, wipe_state
+from pyswarm.daemon.node.member import Member
+from pyswarm.daemon.node.state import StateDir
+from worker.network.state import KnownNetwork
+from worker.usage.meter import Meter
+
+if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
+    from manager.control.api import ControlApi
+    from manager.manager import Manager
+    from manager.store import View
+    from manager.streams import Streams
+
+_RESUME_RETRY = 5.0
+_QUIET_ATTEMPTS = 3
+"""The number of failed starts that are not reported to the managers. A report makes them replace the node's tasks."""
+_ADDRESS_SECONDS = 5.0
+"""Seconds between checks of the machine's addresses. A new address is used after two checks in a row have found it."""
+_STARTING = "the manager is starting; try again in a moment"
+
+_Request = TypeVar("_Request", InitRequest, JoinRequest)
+
+log = logger("node")
+
+
+class LocalNodeApi:
+    """Implements `api.ports.NodeApi`. In a cluster, a `Member` runs the node's agent and manager.
+
+    Operations that change the node's membership run one at a time.
+    """
+
+    def __init__(self, config: DaemonConfig, state: StateDir) -> None:
+        self._config = config
+        self._state = state
+        self._member: Member | None = None
+        self._error = ""
+        self._pending = False
+        self._locked = False
+        self._unlock_key = b""
+        """The key with which the next Member decrypts the keys on disk. Empty if `autolock` is off."""
+        self._change_lock = asyncio.Lock()
+        self._resuming: asyncio.Task[None] | None = None
+
+    @property
+    def engine_url(self) -> str:
+        return self._config.engine
+
+    @property
+    def manager(self) -> Manager | None:
+        return self._member.manager if self._member is not None else None
+
+    @property
+    def connected(self) -> bool:
+        return self._member is not None and self._member.connected
+
+    @property
+    def early_ends(self) -> Mapping[str, int]:
+        return self._member.early_ends if self._member is not None else {}
+
+    @property
+    def repairs(self) -> Mapping[str, int]:
+        return self._member.repairs.counts if self._member is not None else {}
+
+    @property
+    def meter(self) -> Meter | None:
+        return self._member.meter if self._member is not None else None
+
+    async def resume(self) -> None:
+        """Start the node's Member again after a restart of the daemon, if the node belongs to a cluster.
+
+        Retry after failures, until the node leaves its cluster. On a locked manager, return at once: `unlock` starts
+        the Member later.
+        """
+        reported = ""
+        for attempt in count():
+            async with self._change_lock:
+                try:
+                    await self._resume()
+                    self._error = ""
+                    return
+                except Locked as error:
+                    if not self._locked:
+                        log.warning("this manager is locked", advice=error.message)
+                    self._locked = True
+                    return
+                except Exception as error:
+                    reason = describe(error)
+                    if reason != self._error:
+                        bug = None if isinstance(error, PyswarmError | OSError) else error
+                        log.error("the node cannot rejoin its cluster yet; retrying", reason=reason, exc_info=bug)
+                    self._error = reason
+                is_due = attempt >= _QUIET_ATTEMPTS and reason != reported
+                if is_due and await report_failed_start(self._state, self._unlock_key, reason):
+                    reported = reason
+            await asyncio.sleep(_RESUME_RETRY)
+
+    async def _resume(self) -> None:
+        membership = self._state.load()
+        if membership is None or self._member is not None:
+            return
+        keychain = load_keychain(self._state.certificates, self._unlock_key)
+        if keychain is None:
+            raise FailedPrecondition(
+                f"{self._state.certificates} holds no certificate; run `pyswarm leave --force`, then join again"
+            )
+        self._locked = False
+        member = Member(self._config, self._state, membership, keychain.credentials, keychain)
+        await self._start(member, member.resume())
+
+    async def follow_address(self) -> None:
+        """Watch this machine's addresses until cancelled. If the node's address changes, reconnect to the cluster with
+        the new address.
+
+        Containers and published ports are not affected.
+        """
+        await keep_running("the check of the node's address", self._follow_address)
+
+    async def _follow_address(self) -> None:
+        seen: HostPort | None = None
+        while True:
+            await asyncio.sleep(_ADDRESS_SECONDS)
+            async with self._change_lock:
+                before, now = seen, await self._new_address()
+                seen = now
+                if self._member is None or now is None or now != before:
+                    continue
+                log.warning("this node's address has changed", before=str(self._member.address), now=str(now))
+                self._error = f"this node has the new address {now}; it is connecting to the cluster again"
+                await self._stop_member()
+            await self.resume()
+
+    async def _new_address(self) -> HostPort | None:
+        """Return this node's new advertised address, or None if it has not changed."""
+        if self._member is None:
+            return None
+        try:
+            membership = self._state.load()
+            if membership is None:
+                return None
+            address = self._member.address
+            await asyncio.to_thread(remember_interfaces, self._config, self._state, membership, address)
+            now = await asyncio.to_thread(own_address, self._config, self._state, membership)
+        except (PyswarmError, OSError):
+            return None  # no address is available at the moment
+        return now if now != address else None
+
+    async def init(self, request: InitRequest) -> str:
+        await import_late("pyswarm.daemon.node.bootstrap")
+        from pyswarm.daemon.node.bootstrap import create_cluster
+
+        request = _without_aliases(request)
+        async with self._change_lock:
+            if request.force_new_cluster:
+                return await self._force_new_cluster(request)
+            self._check_in_no_cluster()
+            return await self._start_new_member(create_cluster(self._config, self._state, request))
+
+    async def join(self, request: JoinRequest) -> None:
+        async with self._change_lock:
+            self._check_in_no_cluster()
+            await self._start_new_member(join_cluster(self._config, self._state, _without_aliases(request)))
+
+    async def restore(self, request: RestoreRequest, backup: AsyncIterable[bytes]) -> str:
+        """Restore the cluster from `backup` and return the new node's id.
+
+        Other operations are possible while the backup is uploaded.
+        """
+        await import_late("pyswarm.daemon.node.recovery")
+        from pyswarm.daemon.node.recovery import restore, spooled
+
+        request = replace(request, advertise_addr=without_alias(request.advertise_addr))
+        self._check_in_no_cluster()
+        try:
+            async with spooled(backup, self._state.path) as file, self._change_lock:
+                self._check_in_no_cluster()
+                return await self._start_new_member(restore(self._config, self._state, request, file))
+        except OSError as error:
+            raise self._disk_failed(error) from error
+
+    async def leave(self, force: bool) -> None:
+        async with self._change_lock:
+            if self._member is None and not self._error and not self._locked:
+                raise NotInSwarm
+            if self._locked and not force:
+                raise SwarmLocked
+            if self._member is not None:
+                if self._member.manager is not None and not force:
+                    raise Unavailable(leave_warning(self._member.manager))
+                await self._member.leave()
+                self._member = None
+            else:
+                await take_down(self._config, self._state)
+            wipe_state(self._state)
+            self._error, self._locked, self._unlock_key = "", False, b""
+            log.info("the node left its cluster")
+
+    async def stop(self) -> None:
+        """Stop the agent and the manager. Containers and published ports are not affected."""
+        if self._resuming is not None:
+            self._resuming.cancel()
+            await asyncio.gather(self._resuming, return_exceptions=True)
+        if self._member is not None:
+            await self._member.stop()
+
+    def status(self) -> LocalNode:
+        member = self._member
+        if self._locked:
+            return LocalNode(state="locked", error=SwarmLocked().message)
+        if member is None:
+            state: LocalState = "error" if self._error else "pending" if self._pending else "inactive"
+            return LocalNode(state=state, error=self._error)
+        return LocalNode(
+            node_id=member.identity.node_id,
+            addr=member.address.host,
+            state="error" if member.error else "active",
+            is_manager=member.manager is not None,
+            remote_managers=member.managers,
+            error=member.error,
+            warnings=member.warnings,
+        )
+
+    def networks(self) -> tuple[KnownNetwork, ...]:
+        return self._member.networks if self._member is not None else ()
+
+    def control(self) -> ControlApi:
+        return self._running_manager().control
+
+    def view(self) -> View | None:
+        return self.manager.store if self.manager is not None else None
+
+    def streams(self) -> Streams:
+        return self._running_manager().streams
+
+    def attachments(self) -> NodeAttachments | None:
+        return self._member.attachments if self._member is not None else None
+
+    def volume_removal(self, name: str) -> AbstractAsyncContextManager[None]:
+        return self._member.volumes.user_removal(name) if self._member is not None else nullcontext()
+
+    async def backup(self, passphrase: str) -> Iterator[bytes]:
+        return await self._running_manager().backup(passphrase)
+
+    async def unlock(self, key: str) -> None:
+        async with self._change_lock:
+            if not self._locked:
+                if self._member is not None and self._member.identity.role is Role.MANAGER:
+                    raise NotLocked
+                raise NotManager(in_swarm=self._member is not None)
+            self._unlock_key = parse_unlock_key(key)
+            try:
+                await self._resume()
+            except Locked as error:
+                raise InvalidArgument(f"swarm could not be unlocked: invalid key provided: {error.message}") from None
+            except Exception as error:
+                self._error = describe(error)
+                self._resuming = asyncio.create_task(self.resume())
+                raise
+            log.info("this manager is unlocked")
+            if self._member is not None:
+                await self._member.wait_for_role()
+
+    def _running_manager(self) -> Manager:
+        self._check_not_removed()
+        if self.manager is not None:
+            return self.manager
+        if self._locked:
+            raise SwarmLocked
+        member = self._member
+        if self._error or (member is not None and member.identity.role is Role.MANAGER):
+            raise Unavailable(f"this node cannot serve the request: {self.status().error or _STARTING}")
+        raise NotManager(in_swarm=member is not None)
+
+    async def engine_info(self) -> Mapping[str, Any]:
+        return await engine_info(self._config.engine)
+
+    def _check_not_removed(self) -> None:
+        """Raise Unavailable if the cluster has removed this node.
+
+        Without this check, requests could fail with a "no quorum" error, which hides the real reason.
+        """
+        if self._member is not None and self._member.removal:
+            raise Unavailable(f"this node cannot serve the request: {self._member.removal}")
+
+    def _check_in_no_cluster(self) -> None:
+        if self._locked:
+            raise SwarmLocked
+        if self._member is not None or self._error:
+            raise AlreadyInSwarm
+
+    async def _start_new_member(self, entering: Awaitable[Member]) -> str:
+        """Start the Member that `entering` returns, and return the node's id. After a failure, delete the state."""
+        self._pending = True
+        try:
+            wipe_state(self._state)  # a crash may have left the state of an unfinished attempt
+            member = await entering
+            await self._start(member, member.enter())
+        except OSError as error:
+            wipe_state(self._state)
+            raise self._disk_failed(error) from error
+        except BaseException:
+            wipe_state(self._state)
+            raise
+        finally:
+            self._pending = False
+        return member.identity.node_id
+
+    async def _force_new_cluster(self, request: InitRequest) -> str:
+        """Make this node the only manager of its cluster.
+
+        If that fails, start the Member again from the state on disk.
+        """
+        await import_late("pyswarm.daemon.node.recovery")
+        from pyswarm.daemon.node.recovery import force_new_cluster, has_lost_quorum
+
+        if self._locked:
+            raise SwarmLocked
+        self._check_not_removed()
+        was_running = self._member is not None
+        unlock_key = self._unlock_key if self._member is None else self._member.keychain.unlock_key
+        quorum_lost = was_running and await has_lost_quorum(lambda: self.manager)
+        try:
+            member = await force_new_cluster(
+                self._config, self._state, request, self._stop_member, quorum_lost, unlock_key
+            )
+            await self._start(member, member.enter())
+        except Exception as error:
+            if was_running and self._member is None:
+                self._error = describe(error)  # not empty, so `_check_in_no_cluster` refuses a join
+                self._resuming = asyncio.create_task(self.resume())
+            if isinstance(error, OSError):
+                raise self._disk_failed(error) from error
+            raise
+        self._error = ""
+        log.warning("this node is the only manager now: its cluster had lost its quorum")
+        return member.identity.node_id
+
+    def _disk_failed(self, error: OSError) -> Unavailable:
+        return Unavailable(f"{error}: make space on the disk that holds {self._state.path}, or repair the disk")
+
+    async def _stop_member(self) -> None:
+        if self._member is not None:
+            self._unlock_key = self._member.keychain.unlock_key
+            await self._member.stop()
+            self._member = None
+
+    async def _start(self, member: Member, starting: Awaitable[None]) -> None:
+        self._member = member
+        try:
+            await starting
+        except BaseException:
+            self._member = None
+            await member.stop()
+            raise
+
+
+def _without_aliases(request: _Request) -> _Request:
+    advertised, data_path = without_alias(request.advertise_addr), without_alias(request.data_path_addr)
+    return replace(request, advertise_addr=advertised, data_path_addr=data_path)

@@ -1,0 +1,381 @@
+"""The services of a node that belongs to a cluster: agent, manager role, certificate renewal and published ports."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine, Mapping
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from random import Random
+from typing import TYPE_CHECKING, Any
+
+from core.backoff import Backoff
+from core.clock import SteadyClock, WallClock
+from core.errors import PyswarmError, Unavailable
+from core.faults import Faults, describe, keep_running
+from core.logs import logger
+from core.model import Role
+from core.streams import Stream
+from identity.credentials import Credentials
+from identity.model import NodeIdentity
+from ingress.client import RelayPorts
+from proto import ca_pb2, dispatcher_pb2
+from proto.streams_pb2 import PortConnection
+from pyswarm.daemon.api.engine import LocalEngine
+from pyswarm.daemon.api.ports import ManagerPeer
+from pyswarm.daemon.api.versions import PYSWARM_VERSION
+from pyswarm.daemon.node.addresses import data_path_address, listen_address, own_address
+from pyswarm.daemon.node.attachments import NodeAttachments
+from pyswarm.daemon.node.config import DaemonConfig
+from pyswarm.daemon.node.join import withdraw
+from pyswarm.daemon.node.keychain import Keychain
+from pyswarm.daemon.node.leaving import remove_port_rules, wait_for_removal
+from pyswarm.daemon.node.locking import Locker
+from pyswarm.daemon.node.renewal import Renewer, Wanted, ask_managers
+from pyswarm.daemon.node.repairs import HostRepairs
+from pyswarm.daemon.node.role import ManagerRole
+from pyswarm.daemon.node.state import Membership, StateDir
+from pyswarm.daemon.node.volumes import VolumeServices
+from pyswarm.daemon.remote.cleanup import Cleanup
+from pyswarm.daemon.remote.facts import serve_facts
+from pyswarm.daemon.remote.serving import EngineCalls
+from worker.agent import Agent
+from worker.connections import Connections
+from worker.database import SqliteDatabase
+from worker.dependencies import Dependencies
+from worker.executor.docker import DockerExecutor
+from worker.executor.docker.files import TaskFiles
+from worker.executor.docker.sockets import Kind, SocketMounts
+from worker.network.node import open_networks
+from worker.network.state import KnownNetwork, attached_to
+from worker.streams import Serve, StreamServer, connect_port
+from worker.usage.meter import Meter
+from worker.usage.server import UsageServer
+
+if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
+    from manager.config import Founding
+    from manager.manager import Manager
+
+SESSION_WAIT = 5.0
+
+log = logger("node")
+
+
+def _host_sockets(config: DaemonConfig) -> dict[Kind, Path]:
+    scheme, _, place = config.engine.partition("://")
+    engine = {Kind.ENGINE: Path(place)} if scheme == "unix" else {}
+    return {**engine, Kind.API: config.socket.absolute(), Kind.DISCOVERY: config.discovery_socket.absolute()}
+
+
+class Member:
+    """Runs the node's services until `stop`, which keeps the containers, or `leave`, which removes them."""
+
+    def __init__(
+        self,
+        config: DaemonConfig,
+        state: StateDir,
+        membership: Membership,
+        credentials: Credentials,
+        keychain: Keychain,
+        founding: Founding | None = None,
+    ) -> None:
+        self.address = own_address(config, state, membership)
+        # This can fail, so it comes before anything is opened: a retry would find the host's networks still locked.
+        data_path_addr = data_path_address(membership)
+        self._faults = Faults()
+        self._reported_managers: tuple[ManagerPeer, ...] = ()
+        self._fault = ""
+        self._config = config
+        self._state = state
+        self._listen = listen_address(config, state, membership)
+        self._credentials = credentials
+        credentials.timeout_factor = config.timeout_factor
+        self.keychain = keychain
+        self._leaf = credentials.bundle.certificate
+        self._clock = SteadyClock()
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._ports = RelayPorts(state.relay_socket, credentials, on_ports=lambda ack: self._agent.ports_changed(ack))
+        dependencies = Dependencies()
+        self._database = SqliteDatabase(state.worker_database)
+        self._networks = open_networks(
+            self.identity.node_id,
+            config.engine,
+            self._ports.names,
+            self._database,
+            on_errors=lambda errors: self._agent.network_errors_changed(errors),
+            on_ingress=self._ports.use_network,
+        )
+        self.repairs = HostRepairs((self._networks.repair, self._ports.kernel.repair))
+        self.volumes = self._new_volumes()
+        self._sockets = SocketMounts(_host_sockets(config), state.sockets)
+        self._executor = self._new_executor(dependencies)
+        engine = LocalEngine(config.engine)
+        self.attachments = self._new_attachments(engine)
+        self.meter = Meter(lambda: self._agent.tasks)
+        self._cleanup = Cleanup(engine, state.execs)
+        self._connections = Connections(credentials.channel)
+        self._agent = Agent(
+            connect=self._connections.connect,
+            managers=membership.managers,
+            executor=self._executor,
+            database=self._database,
+            published_ports=self._ports,
+            clock=self._clock,
+            rng=Random(),
+            on_info=self._on_info,
+            held=self._saved_certificate,
+            addr=self.address.host,
+            dependencies=dependencies,
+            networks=self._networks,
+            data_path_addr=data_path_addr,
+            errors=lambda: (*self._problems, *self._faults.messages),
+            streams=self._stream_server(engine),
+            volumes=self.volumes,
+            version=PYSWARM_VERSION,
+            timeout_factor=credentials.timeout_factor,
+        )
+        self._locker = Locker(keychain, Backoff(Random(), first=1.0, limit=30.0))
+        self._role = self._new_role(founding)
+        self._renewer = Renewer(credentials, keychain.save, self._ask, WallClock(), Random())
+
+    def _new_executor(self, dependencies: Dependencies) -> DockerExecutor:
+        return DockerExecutor(
+            self.identity.cluster_id,
+            self.identity.node_id,
+            TaskFiles(self._state.mounts, dependencies),
+            self._config.engine,
+            generic_resources=self._config.generic_resources,
+            networks=self._networks,
+            gate=self.volumes.gate,
+            sockets=self._sockets,
+        )
+
+    def _new_volumes(self) -> VolumeServices:
+        return VolumeServices(
+            self._config.engine, self._state, self._credentials, lambda task_id: self._agent.find_task(task_id)
+        )
+
+    def _new_attachments(self, engine: LocalEngine) -> NodeAttachments:
+        return NodeAttachments(
+            self._credentials,
+            managers=lambda: self._agent.managers,
+            networks=self._networks,
+            engine=engine,
+            expected=lambda: attached_to(self.networks, self.identity.node_id),
+        )
+
+    def _stream_server(self, engine: LocalEngine) -> StreamServer:
+        calls = EngineCalls(engine, lambda: self._agent.tasks, lambda: self.networks, self._cleanup)
+        kinds: dict[str, Serve] = {
+            "engine_call": calls.serve,
+            "facts": partial(serve_facts, engine, lambda: self._agent.tasks),
+            "port_connection": self._connect_port,
+            "usage": UsageServer(self.meter).serve,
+        }
+        return StreamServer(self._credentials.channel, kinds)
+
+    def _new_role(self, founding: Founding | None) -> ManagerRole:
+        return ManagerRole(
+            self._credentials,
+            self._agent,
+            str(self.address),
+            self._new_manager,
+            self._locker.follow,
+            self._state.wipe_raft,
+            self._spawn,
+            founding,
+        )
+
+    @property
+    def identity(self) -> NodeIdentity:
+        return self._credentials.identity
+
+    @property
+    def manager(self) -> Manager | None:
+        return self._role.manager
+
+    @property
+    def managers(self) -> tuple[ManagerPeer, ...]:
+        """The cluster's managers. Workers get them from the leader, managers from the Raft configuration."""
+        if self.manager is not None:
+            return tuple(ManagerPeer(member.node_id, member.addr) for member in self.manager.members)
+        return self._reported_managers
+
+    @property
+    def connected(self) -> bool:
+        return self._agent.connected
+
+    @property
+    def early_ends(self) -> Mapping[str, int]:
+        return self._agent.early_ends
+
+    @property
+    def removal(self) -> str:
+        """The error for the user if a manager has reported that this node was removed; else empty."""
+        return self._agent.removal
+
+    @property
+    def error(self) -> str:
+        """The most important error that the user has to act on; empty if there is none."""
+        return next(filter(None, (self._agent.removal, *self._problems, self._agent.refusal)), "")
+
+    @property
+    def _problems(self) -> tuple[str, ...]:
+        return tuple(filter(None, (self._fault, self._role.problem, self._renewer.problem, self._locker.problem)))
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """Warnings for the user: an unfinished join, no leader, faults, and problems of ports, networks and sockets."""
+        outage = self._role.arrival or ("" if self.error else self._agent.outage)
+        connection = (outage,) if outage else ()
+        unserved = (error.message for error in self._ports.unserved)
+        networks = (*self._networks.problems, *self._networks.errors, *self.attachments.warnings)
+        host = (*self._ports.kernel.warnings, *self.repairs.warnings, *self._sockets.warnings)
+        return (*connection, *self._faults.messages, *unserved, *networks, *host)
+
+    @property
+    def networks(self) -> tuple[KnownNetwork, ...]:
+        """The cluster's networks that this node uses, also while no manager can be reached."""
+        return self._networks.known
+
+    async def enter(self) -> None:
+        """Start the services of a node that has just created or joined a cluster.
+
+        If the node is a manager, first wait until the manager leads the new cluster or is a Raft member of the existing
+        cluster. If the manager cannot start, remove the node from the cluster and raise the error. At the end, wait up
+        to SESSION_WAIT seconds until the managers have stored the node's description. Until then, a user's update of
+        the node can fail.
+        """
+        if self.identity.role is Role.MANAGER:
+            try:
+                await self._role.start()
+            except PyswarmError:
+                await withdraw(self._agent.managers, self._credentials)
+                raise
+        await self._run()
+        with suppress(TimeoutError):  # the agent continues to connect in the background
+            async with asyncio.timeout(SESSION_WAIT):
+                await self._agent.wait_for_first_session()
+
+    async def resume(self) -> None:
+        """Start the services after a restart of the daemon. The agent starts even if the manager cannot."""
+        self._role.certificate_changed()
+        await self._run()
+
+    async def wait_for_role(self) -> None:
+        """After `resume`, wait until the manager runs or has failed to start. `error` is the reason of a failure."""
+        await self._role.wait_for_first_attempt()
+
+    async def _run(self) -> None:
+        self._faults.start()
+        self._cleanup.resume()
+        await self._ports.start()
+        self._spawn(self._agent.run())
+        self._spawn(keep_running("the repair of networks", self._networks.run))
+        if self._networks.features:
+            self._spawn(keep_running("the repair of firewall rules and routes", self.repairs.run))
+        self._spawn(self.volumes.run())  # not restarted after an exception, because its jobs are closed then
+        self._spawn(keep_running("the report of attached containers", self.attachments.run))
+        self._spawn(keep_running("the renewal of the certificate", self._renewer.run))
+        self._spawn(self._follow_certificate())
+
+    async def stop(self) -> None:
+        """Stop all services. The containers and the relay (the process for published ports) keep running.
+
+        The manager stops first, so that another manager becomes leader before this node's session ends.
+        """
+        await self._role.stop()
+        await self._cancel()
+        await self._close()
+        await self._ports.stop()
+
+    async def leave(self) -> None:
+        """Stop all services and remove the node's containers and relay. The caller deletes the state on disk."""
+        await wait_for_removal(self._agent.leave())
+        await self._role.stop()
+        await self._cancel()
+        await self._ports.stop(kill=True)
+        if self._networks.features:
+            await remove_port_rules()
+            await wait_for_removal(self.attachments.disconnect_all())
+            await wait_for_removal(self._networks.remove())
+        await self._close()
+
+    async def _close(self) -> None:
+        self._faults.stop()
+        await self._connections.close()
+        await self._cleanup.close()
+        await self._networks.close()
+        await self.volumes.close()
+        # The agent also closes the executor and the database, but only if it has run.
+        await self._executor.close()
+        await self._database.close()
+
+    def _new_manager(self, founding: bool) -> Manager:
+        from manager.config import ManagerConfig  # ManagerRole has loaded these modules
+        from manager.manager import Manager
+
+        config = ManagerConfig(
+            self._state.raft,
+            str(self.address),
+            self._listen.host,
+            self._listen.port,
+            self.keychain.log_keys,
+            is_large=self._database.session_times().reconnection_spread > 0,
+        )
+        return Manager(config, self._credentials, self._clock, founding=founding)
+
+    async def _follow_certificate(self) -> None:
+        unsubscribe = self._credentials.subscribe(self._on_new_certificate)
+        try:
+            await self._role.follow()
+        finally:
+            unsubscribe()
+
+    def _on_new_certificate(self) -> None:
+        self._connections.renew()
+        leaf = self._credentials.bundle.certificate
+        if leaf == self._leaf:
+            self._agent.trust_changed()
+        else:
+            self._leaf = leaf
+            self._agent.reconnect()
+        self._spawn(self._ports.rotate(self._credentials))
+        self._role.certificate_changed()
+
+    async def _connect_port(self, request: PortConnection, stream: Stream) -> None:
+        await connect_port(self._agent.controller, request, stream)
+
+    async def _ask(self, csr: bytes) -> ca_pb2.IssueCertificateResponse:
+        """Request a certificate from this node's own manager, or else from other managers."""
+        if self.manager is not None:
+            with suppress(Unavailable):
+                return await self.manager.authority.renew_own(csr)
+        return await ask_managers(self._credentials, self._agent.managers, csr)
+
+    def _on_info(self, info: dispatcher_pb2.SessionInfo) -> None:
+        self._reported_managers = tuple(ManagerPeer(peer.node_id, peer.addr) for peer in info.managers)
+        self._renewer.set_wanted(Wanted(Role(info.node.role), info.certificate_issuer, info.root_ca))
+
+    def _saved_certificate(self) -> dispatcher_pb2.HeldCertificate:
+        """Describe the certificate on disk, because a newer one in memory could be lost in a crash."""
+        credentials = self.keychain.credentials
+        return dispatcher_pb2.HeldCertificate(issuer=credentials.issuer, trust_root=credentials.trust_root)
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._on_end)
+
+    def _on_end(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled() and (failure := task.exception()) is not None:
+            log.error("a service of this node failed", exc_info=failure)
+            self._fault = f"a service of this node failed: {describe(failure)}; see the log, then restart the daemon"
+
+    async def _cancel(self) -> None:
+        tasks = tuple(self._tasks)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

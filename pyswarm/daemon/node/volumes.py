@@ -1,0 +1,65 @@
+"""Puts together the parts that keep a node's volumes."""
+
+import asyncio
+import shutil
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+
+from core.clock import WallClock
+from core.model import Task, VolumeJobKind, VolumeOrders
+from core.volumes import HOMES, RESTIC, RSYNC
+from identity.credentials import Credentials
+from pyswarm.daemon.node.state import StateDir
+from worker.bulk.port import BulkPort
+from worker.executor.docker.pauses import PausingEngine
+from worker.executor.docker.volumes import DockerVolumes
+from worker.volumes.backups import Backups
+from worker.volumes.gate import VolumeGate
+from worker.volumes.interfaces import RunJob
+from worker.volumes.keeper import Send, VolumeKeeper
+from worker.volumes.removal import Removal
+from worker.volumes.still import StillCopies
+from worker.volumes.storage import LocalStorage
+from worker.volumes.transfers import Transfers
+
+
+class VolumeServices:
+    """Implements `worker.volumes.Volumes`. `find_task` returns the node's task with the given id, or None."""
+
+    def __init__(
+        self, engine_url: str, state: StateDir, credentials: Credentials, find_task: Callable[[str], Task | None]
+    ) -> None:
+        clock = WallClock()
+        self._storage = LocalStorage(DockerVolumes(engine_url), clock)
+        self._engine = PausingEngine(engine_url, state.paused)
+        stills = StillCopies(self._storage, self._engine)
+        backups = Backups(self._storage, self._engine, stills, state.restic_cache)
+        transfers = Transfers(self._storage, BulkPort(credentials, state.relay_socket), stills.paused)
+        jobs: dict[VolumeJobKind, RunJob] = {
+            **transfers.jobs,
+            VolumeJobKind.BACKUP: backups.back_up,
+            VolumeJobKind.RESTORE: backups.restore,
+            VolumeJobKind.REMOVE: Removal(self._storage, find_task).run,
+        }
+        self._keeper = VolumeKeeper(self._storage, jobs, clock)
+        self.gate = VolumeGate(self._storage, self._keeper, find_task)
+
+    @property
+    def features(self) -> tuple[str, ...]:
+        return (HOMES, *(program for program in (RSYNC, RESTIC) if shutil.which(program)))
+
+    def offer(self, orders: VolumeOrders, send: Send) -> None:
+        self._keeper.offer(orders, send)
+
+    def user_removal(self, name: str) -> AbstractAsyncContextManager[None]:
+        return self._keeper.user_removal(name)
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._engine.recover())
+            group.create_task(self._keeper.run())
+
+    async def close(self) -> None:
+        await self._storage.close()
+        await self._engine.close()

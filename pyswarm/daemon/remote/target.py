@@ -1,0 +1,42 @@
+"""A call about the container of a task on another node."""
+
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from typing import Any
+
+from aiohttp import web
+
+from core.model import Task
+from core.streams import Stream
+from proto.streams_pb2 import EngineCall, Header, StreamRequest
+from pyswarm.daemon.api.passing import passed_headers
+from pyswarm.daemon.api.request import NODE
+from pyswarm.daemon.remote.calls import Call
+from pyswarm.daemon.remote.commands import Command
+
+
+@dataclass(frozen=True, slots=True)
+class Remote:
+    request: web.Request
+    """The client's request."""
+    call: Call
+    task: Task
+    node: str
+    """The node's hostname."""
+    command: Command | None = None
+    """The command that the call is about."""
+
+    def open(self, **fields: Any) -> AbstractAsyncContextManager[Stream]:
+        """Open a stream to the node, and send the call. `fields` are further fields of EngineCall."""
+        headers = passed_headers(self.request.headers.items())
+        message = EngineCall(
+            task_id=self.task.id,
+            exec_id=self.command.id if self.command is not None else "",
+            method=self.call.method,
+            action=self.call.action,
+            query=self.call.query,
+            version=self.request.match_info.get("version") or "",
+            headers=[Header(name=name, value=value) for name, value in headers if name.lower() != "content-length"],
+            **fields,
+        )
+        return self.request.app[NODE].streams().open(self.task.node_id, StreamRequest(engine_call=message))

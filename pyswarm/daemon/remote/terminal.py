@@ -1,0 +1,166 @@
+"""The manager's side of raw streams: `exec` and `attach`."""
+
+import asyncio
+import json
+from contextlib import suppress
+from typing import Any
+
+from aiohttp import web
+
+from core.errors import PyswarmError
+from core.streams import MAX_DATA, Stream
+from proto.streams_pb2 import EngineAnswer, Header
+from pyswarm.daemon.api.hijack import RAW_STREAM
+from pyswarm.daemon.api.passing import pass_back
+from pyswarm.daemon.api.wire.log_frames import Stream as Output
+from pyswarm.daemon.api.wire.log_frames import framed
+from pyswarm.daemon.remote.commands import LOST, NOT_STARTED, Command
+from pyswarm.daemon.remote.raw import take_over, until_closed
+from pyswarm.daemon.remote.target import Remote
+
+_TERMINAL = EngineAnswer(
+    status=101,
+    reason="UPGRADED",
+    headers=[
+        Header(name="Content-Type", value="application/vnd.docker.raw-stream"),
+        Header(name="Connection", value="Upgrade"),
+        Header(name="Upgrade", value="tcp"),
+    ],
+)
+"""The response to a client that runs a command with a terminal. It is sent before the engine answers, because
+the client sends the terminal's size only after the response."""
+
+
+class Client:
+    """A client's connection. `begin` turns it into a raw stream."""
+
+    def __init__(self, request: web.Request, has_terminal: bool) -> None:
+        if request.transport is None:
+            raise ConnectionResetError("the client closed its connection")
+        self.begun = False
+        self._request = request
+        self._transport = request.transport
+        self._has_terminal = has_terminal
+        # Stop the HTTP server from reading, because the client's next data may belong to the raw stream.
+        self._transport.pause_reading()
+
+    def begin(self, answer: EngineAnswer) -> None:
+        """Send the head of the response."""
+        head = RAW_STREAM
+        if "Upgrade" in self._request.headers:
+            lines = [f"HTTP/1.1 {answer.status} {answer.reason}"]
+            lines += [f"{header.name}: {header.value}" for header in answer.headers]
+            head = "\r\n".join([*lines, "", ""]).encode()
+        self._transport.write(head)
+        self._reader, self._writer = take_over(self._transport, self._request.protocol)
+        self._transport.resume_reading()
+        self.begun = True
+
+    def show_error(self, text: str) -> None:
+        data = f"{text}\r\n".encode()
+        self._writer.write(data if self._has_terminal else framed(Output.STDERR, data))
+
+    def close(self) -> None:
+        if self.begun:
+            self._writer.close()
+        else:
+            self._transport.resume_reading()
+
+    async def exchange(self, stream: Stream) -> bytes:
+        """Copy data in both directions until the node ends the stream or the client has closed its connection.
+
+        Return the engine's description of the ended command, if the node has sent one.
+        """
+        receiving = asyncio.create_task(self._write_output(stream))
+        others = [asyncio.create_task(self._send_input(stream)), asyncio.create_task(until_closed(self._writer))]
+        try:
+            await asyncio.wait([receiving, others[1]], return_when=asyncio.FIRST_COMPLETED)
+            with suppress(ConnectionError):
+                return await receiving if receiving.done() else b""
+            return b""
+        finally:
+            for task in (receiving, *others):
+                task.cancel()
+            await asyncio.wait([receiving, *others])
+
+    async def _write_output(self, stream: Stream) -> bytes:
+        description = b""
+        async for frame in stream:
+            if frame.WhichOneof("body") == "exit":
+                description = frame.exit.inspected
+            else:
+                self._writer.write(frame.data)
+                await self._writer.drain()
+        return description
+
+    async def _send_input(self, stream: Stream) -> None:
+        with suppress(PyswarmError, ConnectionError):  # `_write_output` raises the error, too
+            while data := await self._reader.read(MAX_DATA):
+                await stream.send_data(data)
+            await stream.end()
+
+
+async def answer_with(request: web.Request, answer: EngineAnswer, stream: Stream) -> web.StreamResponse:
+    """Send the answer of the node's engine to the client."""
+    headers = [(header.name, header.value) for header in answer.headers]
+    return await pass_back(request, answer.status, answer.reason, headers, stream.data())
+
+
+async def attach(remote: Remote) -> web.StreamResponse:
+    client = Client(remote.request, remote.task.spec.container.tty)
+    try:
+        async with remote.open(is_raw=True) as stream:
+            answer = (await stream.receive()).answer
+            if answer.status != 101:
+                return await answer_with(remote.request, answer, stream)
+            client.begin(answer)
+            await client.exchange(stream)
+    except PyswarmError as error:
+        if not client.begun:
+            raise
+        client.show_error(error.message)
+    finally:
+        client.close()
+    return web.Response()
+
+
+async def run_command(remote: Remote, command: Command, options: dict[str, Any]) -> web.StreamResponse:
+    """Start a command with `options`, the request's JSON object.
+
+    If the connection to the node is lost before the exit code arrives, the client gets the code 255.
+    """
+    has_terminal = bool(options.get("Tty"))
+    client = Client(remote.request, has_terminal)
+    is_known = False
+    try:
+        if has_terminal and not options.get("ConsoleSize") and "Upgrade" in remote.request.headers:
+            client.begin(_TERMINAL)
+            await command.until_sized()
+            if command.size.height:
+                options = {**options, "ConsoleSize": [command.size.height, command.size.width]}
+        async with remote.open(is_raw=True, body=json.dumps(options).encode()) as stream:
+            answer = (await stream.receive()).answer
+            if answer.status != 101:
+                command.failed(NOT_STARTED)
+                if not client.begun:
+                    return await answer_with(remote.request, answer, stream)
+                client.show_error(json.loads(b"".join([data async for data in stream.data()]))["message"])
+                return web.Response()
+            if not client.begun:
+                client.begin(answer)
+            command.stream = stream
+            description = await client.exchange(stream)
+            is_known = bool(description)
+            if description and not json.loads(description)["Running"]:
+                command.description = description
+    except PyswarmError as error:
+        if not client.begun:
+            raise
+        advice = f". The command may still run on node {remote.node}" if command.stream is not None else ""
+        client.show_error(f"pyswarm: {error.message}{advice}")
+    finally:
+        if client.begun and not (is_known or command.description):
+            command.failed(NOT_STARTED if command.stream is None else LOST)
+        command.stream = None
+        client.close()
+    return web.Response()

@@ -1,0 +1,113 @@
+"""Checks whether this machine is ready for a cluster. The functions must run as root, and they block."""
+
+import os
+import shutil
+import socket
+import statistics
+import time
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import closing, suppress
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import Any
+
+import psutil
+
+from core.errors import PyswarmError
+from core.linux.conntrack import check_table
+from core.linux.nftables import Nftables
+from pyswarm.tools.check import apparmor
+from pyswarm.tools.check.findings import (
+    PROGRAMS,
+    Finding,
+    Listener,
+    Port,
+    Status,
+    engine_findings,
+    firewall_findings,
+    judged,
+    port_findings,
+    program_findings,
+    space_findings,
+    sync_finding,
+    unwritable_finding,
+)
+from worker.network import probe
+from worker.network.firewalls import firewalls, published_ports
+
+_SYNCS = 9
+_SYNCED_BYTES = 4096
+
+
+def quick_findings(engine: Mapping[str, Any], state_dir: Path, ports: Collection[Port]) -> Iterator[Finding]:
+    """Judge all facts that can be read within milliseconds.
+
+    `engine` is the engine's answer to GET /info, or empty if the engine does not answer. pyswarm needs `ports`, so no
+    other program may use them.
+    """
+    yield from engine_findings(engine)
+    yield from judged("apparmor", _apparmor_problems(), "AppArmor does not prevent containers from starting")
+    yield from judged("settings", probe.wrong_settings(), "the kernel forwards packets")
+    yield from _firewall_findings(ports)
+    yield from port_findings(ports, _listeners())
+    folders = {_existing(Path(path)) for path in (state_dir, engine.get("DockerRootDir") or state_dir)}
+    yield from space_findings({str(folder): shutil.disk_usage(folder).free for folder in sorted(folders)})
+
+
+def slow_findings(state_dir: Path) -> Iterator[Finding]:
+    """Judge the optional programs, the kernel's modules, and the speed of the disk that holds the state folder."""
+    yield from program_findings([name for name in PROGRAMS if shutil.which(name) is None])
+    yield from judged("modules", probe.missing_modules(), "br_netfilter and vxlan are available")
+    folder = _existing(state_dir)
+    try:
+        yield sync_finding(str(folder), _sync_seconds(folder))
+    except OSError as error:
+        yield unwritable_finding(str(folder), error.strerror or str(error))
+
+
+def _apparmor_problems() -> Iterator[str]:
+    if apparmor.lacks_parser():
+        yield "the engine cannot start containers without AppArmor's parser: run `apt install apparmor`"
+
+
+def _firewall_findings(ports: Collection[Port]) -> Iterator[Finding]:
+    try:
+        with closing(Nftables()) as nftables:
+            rulesets, published = firewalls(nftables), published_ports(nftables)
+        check_table()
+    except PyswarmError as error:
+        yield Finding("firewall", Status.ERROR, error.message)
+    except OSError as error:
+        problem = (
+            f"the kernel's connection table cannot be read ({error.strerror}): run `modprobe nf_conntrack_netlink`"
+        )
+        yield Finding("firewall", Status.ERROR, problem)
+    else:
+        yield from firewall_findings(rulesets, ports, published)
+
+
+def _listeners() -> Iterator[Listener]:
+    """Yield the processes that listen on ports. The kernel's own sockets, for example VXLAN's, belong to no process."""
+    for found in psutil.net_connections("inet"):
+        is_udp = found.type == socket.SOCK_DGRAM
+        if found.pid and found.laddr and not found.raddr and (is_udp or found.status == psutil.CONN_LISTEN):
+            with suppress(psutil.Error):  # the process has ended
+                command = psutil.Process(found.pid).cmdline()
+                yield Listener(Port("UDP" if is_udp else "TCP", found.laddr.port), found.pid, tuple(command))
+
+
+def _existing(folder: Path) -> Path:
+    """Return `folder`, or its nearest parent that exists."""
+    return next(path for path in (folder.absolute(), *folder.absolute().parents) if path.is_dir())
+
+
+def _sync_seconds(folder: Path) -> float:
+    """Return the median time of an fsync after a short write to a new file in `folder`. Raises OSError."""
+    measured = []
+    with TemporaryFile(dir=folder, buffering=0) as file:
+        for _ in range(_SYNCS):
+            file.write(bytes(_SYNCED_BYTES))
+            begin = time.monotonic()
+            os.fsync(file.fileno())
+            measured.append(time.monotonic() - begin)
+    return statistics.median(measured)

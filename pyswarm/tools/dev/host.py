@@ -1,0 +1,275 @@
+"""A simulated host: power it on and off, disconnect it, freeze it, and run commands on it."""
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from pyswarm.daemon.node.config import DEFAULT_SOCKET
+from pyswarm.daemon.node.state import NODE_FILE
+from pyswarm.tools.dev import image
+from pyswarm.tools.dev.cgroups import HostCgroup
+from pyswarm.tools.dev.init import Boot
+from pyswarm.tools.dev.network import Direction, Switch
+from pyswarm.tools.dev.shell import LabError
+
+OTHER_ENGINE = "PYSWARM_DEV_ENGINE"
+"""If this environment variable names a folder with an unpacked Docker Engine, the hosts use that engine."""
+_BOOT_SECONDS = 60.0
+_START_DAEMON = f"from pyswarm.daemon.node.launch import detached; detached({DEFAULT_SOCKET!r})"
+_START_ENGINE = (
+    "import pathlib, sys; from pyswarm.tools.dev.init import start_engine; "
+    "start_engine(pathlib.Path(sys.argv[1]), sys.argv[2])"
+)
+
+
+class Host:
+    """A simulated host. It runs from `boot` to `poweroff`, and its disk exists until `destroy`."""
+
+    def __init__(self, disk: Path, cgroup: HostCgroup, switch: Switch, name: str, address: str) -> None:
+        self.name = name
+        self.address = address
+        self.disk = disk
+        self.cgroup = cgroup
+        self._switch = switch
+
+    @property
+    def pid(self) -> int | None:
+        """The id of the host's init process on this machine; None while the host is off."""
+        try:
+            pid = int((self.disk / "pid").read_text())
+            started = (self.disk / "started").read_text()
+        except (FileNotFoundError, ValueError):
+            return None
+        return pid if _start_time(pid) == started else None
+
+    @property
+    def hardened(self) -> bool:
+        """Whether the host boots with a default-deny firewall, a stub resolver and a labelled address."""
+        return (self.disk / "hardened").exists()
+
+    def harden(self) -> None:
+        """Set `hardened`. Raises LabError if the host runs without it."""
+        if self.pid is not None and not self.hardened:
+            raise LabError(f"{self.name} is running: run `pyswarm dev poweroff {self.name}` first")
+        self.disk.mkdir(parents=True, exist_ok=True)
+        (self.disk / "hardened").touch()
+
+    def path(self, inside: str) -> Path:
+        """Convert a path on the host to a path on this machine. Raises LabError while the host is off."""
+        return Path(f"/proc/{self._up()}/root{inside}")
+
+    def boot(self) -> None:
+        """Power the host on, and wait until its services have been started. Does nothing if it is on."""
+        if self.pid is not None:
+            return
+        self.disk.mkdir(parents=True, exist_ok=True)
+        (self.disk / "booted").unlink(missing_ok=True)
+        namespace = self._switch.attach(self.name, self.address, "eth0:1" if self.hardened else "eth0")
+        self.cgroup.create()
+        boot = Boot(self.name, str(self.disk), self.cgroup.engine_parent, self.hardened)
+        command = [
+            *self._entering_cgroup(),
+            *("nsenter", f"--net=/run/netns/{namespace}"),
+            *("unshare", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child", "--mount-proc"),
+            *(sys.executable, "-m", "pyswarm.tools.dev.init", boot.dump()),
+        ]
+        with (self.disk / "init.log").open("ab") as log:
+            outer = subprocess.Popen(
+                command,
+                env=_environment(),
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+        _wait_for(
+            lambda: (self.disk / "booted").exists() or outer.poll() is not None,
+            f"{self.name} did not boot; see {self.disk / 'init.log'}",
+        )
+        if outer.poll() is not None:
+            raise LabError(f"{self.name} did not boot: {_tail(self.disk / 'init.log')}")
+        pid = int(Path(f"/proc/{outer.pid}/task/{outer.pid}/children").read_text().split()[0])
+        (self.disk / "started").write_text(_start_time(pid) or "")
+        (self.disk / "pid").write_text(str(pid))
+
+    def poweron(self) -> None:
+        """Boot the host. If it is on already, start its engine and, on a node, its daemon, unless they run."""
+        if self.pid is None:
+            self.boot()
+            return
+        commands = self.processes().values()
+        if not any(command.startswith("dockerd") for command in commands):
+            self.start_engine()
+        has_daemon = any("pyswarm daemon" in command for command in commands)
+        if not has_daemon and (self.disk / "pyswarm" / NODE_FILE).exists():
+            self.start_daemon()
+
+    def wait_for_engine(self) -> None:
+        """Wait until the host's engine answers.
+
+        Raises LabError if the engine has ended or does not answer within 60 s.
+        """
+        log = self.disk / "dockerd.log"
+
+        def answers() -> bool:
+            runs = any(command.startswith("dockerd") for command in self.processes().values())
+            if self.run("docker", "version", check=False).returncode == 0:
+                return True
+            if not runs:
+                raise LabError(f"the engine of {self.name} has ended: {_tail(log)}")
+            return False
+
+        _wait_for(answers, f"the engine of {self.name} does not answer; see {log}")
+
+    def poweroff(self) -> None:
+        """Kill all processes at once and keep the disk. Connections are not closed, as in a power failure."""
+        pid = self.pid
+        if pid is None:
+            return
+        if self._switch.connects(self.name):  # an interrupted removal may have deleted the link
+            self.cut()
+        self.thaw()
+        os.kill(pid, signal.SIGKILL)
+        self.cgroup.thaw_containers()
+        _wait_for(lambda: self.pid is None, f"the processes of {self.name} do not end")
+        (self.disk / "pid").unlink(missing_ok=True)
+
+    def cut(self, direction: Direction = "both") -> None:
+        self._up()
+        self._switch.cut(self.name, direction)
+
+    def mend(self) -> None:
+        self._up()
+        self._switch.mend(self.name)
+
+    def freeze(self) -> None:
+        self._up()
+        self.cgroup.freeze()
+
+    def thaw(self) -> None:
+        self._up()
+        self.cgroup.thaw()
+
+    def destroy(self) -> None:
+        self.poweroff()
+        self.cgroup.kill()  # an interrupted `boot` leaves processes that `poweroff` does not find
+        self._switch.detach(self.name)
+        self.cgroup.remove()
+        if self.disk.exists():  # an interrupted removal may have deleted it
+            shutil.rmtree(self.disk)
+
+    def command(self, *command: str) -> list[str]:
+        """Return the command line that runs `command` inside the host."""
+        namespaces = ("nsenter", "-t", str(self._up()), "-m", "-u", "-i", "-n", "-p", "--wdns=/root", "--")
+        return [*self._entering_cgroup(), *namespaces, *command]
+
+    def run(
+        self, *command: str, check: bool = True, timeout: float = 60.0, input: bytes | None = None
+    ) -> "subprocess.CompletedProcess[bytes]":
+        """Run `command` inside the host.
+
+        Raises LabError if it takes longer than `timeout` seconds, or if it fails and `check` is set.
+        """
+        try:
+            done = subprocess.run(
+                self.command(*command), env=_environment(), input=input, capture_output=True, timeout=timeout
+            )
+        except subprocess.TimeoutExpired:
+            raise LabError(f"{self.name}: {' '.join(command)} took more than {timeout:g} s") from None
+        if check and done.returncode:
+            output = (done.stdout + done.stderr).decode(errors="replace").strip()[-800:]
+            raise LabError(f"{self.name}: {' '.join(command)} failed ({done.returncode}): {output}")
+        return done
+
+    def call(self, *command: str) -> int:
+        """Run `command` inside the host in this terminal. Return its exit status."""
+        return subprocess.call(self.command(*command), env=_environment())
+
+    def execute(self, command: Sequence[str]) -> None:
+        """Replace this process with `command` inside the host."""
+        arguments = self.command(*command)
+        os.execvpe(arguments[0], arguments, _environment())  # noqa: S606
+
+    def processes(self) -> dict[int, str]:
+        """Return the command lines of the host's processes, but not those of containers.
+
+        The keys are the process ids on this machine.
+        """
+        inside = os.readlink(f"/proc/{self._up()}/ns/pid")
+        found: dict[int, str] = {}
+        for entry in Path("/proc").iterdir():
+            if entry.name.isdigit():
+                try:
+                    if os.readlink(entry / "ns/pid") == inside:
+                        found[int(entry.name)] = (entry / "cmdline").read_bytes().replace(b"\0", b" ").decode()
+                except OSError:
+                    continue  # the process has ended
+        return found
+
+    def start_engine(self) -> None:
+        """Start the host's Docker Engine again after it was killed."""
+        self.run(sys.executable, "-c", _START_ENGINE, str(self.disk), self.cgroup.engine_parent)
+
+    def start_daemon(self) -> None:
+        """Start the host's pyswarm daemon again after it was killed, as an init system would."""
+        self.run(sys.executable, "-c", _START_DAEMON)
+
+    def load_image(self, saved: bytes | None) -> None:
+        """Load the image `saved` into the host's Docker Engine. If `saved` is None, build an image from busybox."""
+        if saved is not None:
+            self.run("docker", "load", input=saved)
+        else:
+            self.run("docker", "import", "--change", 'CMD ["sh"]', "-", image.IMAGE, input=image.built_from_busybox())
+
+    def _up(self) -> int:
+        pid = self.pid
+        if pid is None:
+            raise LabError(f"{self.name} is off; `pyswarm dev poweron {self.name}` starts it")
+        return pid
+
+    def _entering_cgroup(self) -> list[str]:
+        script = 'for f in $0; do echo 0 > "$f"; done; exec "$@"'
+        return ["sh", "-c", script, " ".join(str(path) for path in self.cgroup.members())]
+
+
+def _environment() -> dict[str, str]:
+    """Return the environment for processes on a host, without this machine's proxies and other settings."""
+    here = str(Path(sys.executable).parent)
+    keep = {key: os.environ[key] for key in ("TERM", "LANG", "LC_ALL") if key in os.environ}
+    system = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+    if folder := os.environ.get(OTHER_ENGINE):
+        if not (Path(folder).is_absolute() and any(Path(folder, "usr").glob("*bin/dockerd"))):
+            raise LabError(f"{OTHER_ENGINE} must be an absolute path to a folder with usr/bin/dockerd, not {folder!r}")
+        system = f"{folder}/usr/sbin:{folder}/usr/bin:{system}"
+    # /root is this machine's folder. So the host's docker command needs another one for its contexts.
+    return {"PATH": f"{here}:{system}", "HOME": "/root", "DOCKER_CONFIG": "/etc/docker/client", **keep}
+
+
+def _start_time(pid: int) -> str | None:
+    """Return the process's start time (field 22 of /proc/PID/stat), or None if it has ended.
+
+    The start time distinguishes a process from a later one with the same id.
+    """
+    try:
+        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    except (FileNotFoundError, ProcessLookupError):
+        return None
+    return None if fields[0] in "ZX" else fields[19]
+
+
+def _wait_for(condition: Callable[[], bool], error: str) -> None:
+    """Wait until `condition` returns true. Raises LabError with the message `error` after 60 s."""
+    end = time.monotonic() + _BOOT_SECONDS
+    while not condition():
+        if time.monotonic() > end:
+            raise LabError(error)
+        time.sleep(0.02)
+
+
+def _tail(log: Path) -> str:
+    return log.read_text(errors="replace").strip()[-800:]

@@ -1,0 +1,126 @@
+"""The first process of a simulated host: a minimal init system.
+
+It mounts the host's own /run, /etc/docker and state folders. Then it starts the Docker Engine, and the pyswarm daemon
+if the host belongs to a cluster. After that, it only reaps orphaned processes. If it is killed, the kernel kills all
+processes of the host.
+"""
+
+import json
+import os
+import socket
+import subprocess
+import sys
+import time
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from pyswarm.daemon.node.config import DEFAULT_SOCKET
+from pyswarm.daemon.node.launch import LOG, detached
+from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
+from pyswarm.tools.dev.shell import run
+
+ENGINE_SOCKET = "/run/docker.sock"
+CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
+# `pause_threshold` is the share of time that containerd may spend on garbage collections. If the disk is
+# in memory, a collection takes microseconds. With the default of 2 %, containerd would then check a hundred
+# times per second whether to repeat the collection.
+_CONTAINERD_CONFIG = """
+version = 2
+root = "/var/lib/docker/containerd"
+disabled_plugins = ["io.containerd.grpc.v1.cri"]
+[plugins."io.containerd.gc.v1.scheduler"]
+pause_threshold = 0.0001
+"""
+
+
+@dataclass(frozen=True)
+class Boot:
+    """The arguments of the host's first process."""
+
+    name: str
+    disk: str
+    cgroup_parent: str
+    hardened: bool
+
+    def dump(self) -> str:
+        return json.dumps(asdict(self))
+
+
+def main() -> None:
+    boot = Boot(**json.loads(sys.argv[1]))
+    disk = Path(boot.disk)
+    socket.sethostname(boot.name)
+    mount_own_folders(disk)
+    Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+    if boot.hardened:
+        from pyswarm.tools.dev.hardened import start_firewall, start_stub_resolver  # slow to import
+
+        start_firewall()
+        start_stub_resolver()
+    start_containerd(disk)
+    start_engine(disk, boot.cgroup_parent)
+    if belongs_to_cluster():
+        detached(DEFAULT_SOCKET)
+    (disk / "booted").touch()
+    reap_for_ever()
+
+
+def mount_own_folders(disk: Path) -> None:
+    # Mount a new /sys, which shows only this host's network devices. Keep the cgroups of the old /sys.
+    keep = disk / "cgroup"
+    keep.mkdir(exist_ok=True)
+    run("mount", "--rbind", "/sys/fs/cgroup", str(keep))
+    run("mount", "-t", "sysfs", "sysfs", "/sys")
+    run("mount", "--rbind", str(keep), "/sys/fs/cgroup")
+    run("umount", "-l", str(keep))
+    run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", "/run")
+    Path("/run/lock").mkdir()
+    for own, place in (
+        ("etc-docker", "/etc/docker"),
+        ("docker", "/var/lib/docker"),
+        ("pyswarm", DEFAULT_STATE_DIR),
+        ("log", LOG.parent),
+    ):
+        (disk / own).mkdir(mode=0o700, exist_ok=True)
+        Path(place).mkdir(parents=True, exist_ok=True)
+        run("mount", "--bind", str(disk / own), str(place))
+
+
+def start_containerd(disk: Path) -> None:
+    config = disk / "containerd.toml"
+    config.write_text(_CONTAINERD_CONFIG)
+    _start(disk, "containerd", "--config", str(config), "--log-level=warn")
+
+
+def start_engine(disk: Path, cgroup_parent: str) -> None:
+    _start(
+        disk,
+        "dockerd",
+        "--host=unix://" + ENGINE_SOCKET,
+        "--containerd=" + CONTAINERD_SOCKET,
+        "--exec-opt=native.cgroupdriver=cgroupfs",
+        "--cgroup-parent=" + cgroup_parent,
+        "--log-level=warn",
+    )
+
+
+def _start(disk: Path, *command: str) -> None:
+    with (disk / f"{command[0]}.log").open("ab") as log:
+        subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
+
+
+def belongs_to_cluster() -> bool:
+    return (DEFAULT_STATE_DIR / NODE_FILE).exists()
+
+
+def reap_for_ever() -> None:
+    while True:
+        try:
+            os.wait()
+        except ChildProcessError:
+            # The Docker Engine was killed, so there is no child process at the moment. The host keeps running.
+            time.sleep(1)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,140 @@
+"""A lab: a set of simulated hosts with their network. It is stored on disk, so that later commands find the hosts."""
+
+import json
+import os
+import shutil
+from collections.abc import Callable, Collection
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import dataclass
+from ipaddress import IPv4Network
+from pathlib import Path
+
+from pyswarm.tools.check import apparmor
+from pyswarm.tools.dev import image
+from pyswarm.tools.dev.cgroups import HostCgroup
+from pyswarm.tools.dev.host import Host
+from pyswarm.tools.dev.network import Switch
+from pyswarm.tools.dev.shell import LabError
+
+_SUBNET = IPv4Network("10.213.77.0/24")
+_REQUIRED = {
+    "dockerd": "docker.io",
+    "ip": "iproute2",
+    "nsenter": "util-linux",
+    "unshare": "util-linux",
+    "docker": "docker.io or docker-cli",
+}
+
+
+@dataclass(frozen=True)
+class LabConfig:
+    """The settings of a lab. Two labs on one machine must differ in every setting.
+
+    The environment variables PYSWARM_DEV_NAME, PYSWARM_DEV_ROOT and PYSWARM_DEV_SUBNET override the defaults.
+    """
+
+    name: str = "psdev"
+    root: Path = Path("/var/lib/pyswarm-dev")
+    subnet: IPv4Network = _SUBNET
+
+    @classmethod
+    def from_environment(cls) -> "LabConfig":
+        default = cls()
+        name = os.environ.get("PYSWARM_DEV_NAME", default.name)
+        if not (name.isalnum() and name.isascii() and len(name) <= 8):
+            raise LabError(f"PYSWARM_DEV_NAME is {name!r}: use up to 8 letters and digits")
+        subnet = os.environ.get("PYSWARM_DEV_SUBNET", str(default.subnet))
+        try:
+            network = IPv4Network(subnet)
+        except ValueError:
+            network = None
+        if network is None or network.num_addresses < default.subnet.num_addresses:
+            raise LabError(f"PYSWARM_DEV_SUBNET is {subnet!r}: use a network like {default.subnet}, or a larger one")
+        return cls(name=name, root=Path(os.environ.get("PYSWARM_DEV_ROOT", default.root)), subnet=network)
+
+
+def missing_packages() -> list[str]:
+    """Return the packages that simulated hosts need but this machine does not have."""
+    missing = {package for tool, package in _REQUIRED.items() if shutil.which(tool) is None}
+    return sorted(missing | ({"apparmor"} if apparmor.lacks_parser() else set()))
+
+
+class Lab:
+    """The hosts of one LabConfig. Raises LabError unless this process runs as root."""
+
+    def __init__(self, config: LabConfig | None = None) -> None:
+        if os.geteuid() != 0:
+            raise LabError("simulated hosts need namespaces and Docker Engines of their own: run this as root")
+        self.config = config or LabConfig.from_environment()
+        self._switch = Switch(self.config.name, self.config.subnet)
+
+    @property
+    def hosts(self) -> list[Host]:
+        """All hosts, in the order of their creation."""
+        try:
+            rows = json.loads(self._inventory.read_text())
+        except FileNotFoundError:
+            return []
+        return [self._host(name, address) for name, address in rows]
+
+    def host(self, name: str) -> Host:
+        for host in self.hosts:
+            if host.name == name:
+                return host
+        known = ", ".join(host.name for host in self.hosts) or "none; `pyswarm dev up` creates some"
+        raise LabError(f"there is no host {name!r}; existing hosts: {known}")
+
+    def up(
+        self,
+        managers: int = 3,
+        workers: int = 2,
+        report: Callable[[str], None] = lambda line: None,
+        hardened: Collection[str] = (),
+    ) -> list[Host]:
+        """Create the hosts m1, m2, ... and w1, w2, ..., or power them on if they exist.
+
+        Each host has a Docker Engine with a small image. `report` is called with each line of progress. The hosts
+        named in `hardened` become `Host.hardened`.
+        """
+        if missing := missing_packages():
+            raise LabError(f"packages are missing: apt-get install {' '.join(missing)}")
+        names = [f"m{i + 1}" for i in range(managers)] + [f"w{i + 1}" for i in range(workers)]
+        if self.hosts and [host.name for host in self.hosts] != names:
+            raise LabError("the lab has a different set of hosts; remove its hosts with `pyswarm dev down`")
+        if unknown := sorted(set(hardened) - set(names)):
+            raise LabError(f"there is no host {unknown[0]!r} to harden; the hosts are {', '.join(names)}")
+        self.config.root.mkdir(parents=True, exist_ok=True, mode=0o711)
+        self._inventory.write_text(json.dumps([(n, str(self.config.subnet[11 + i])) for i, n in enumerate(names)]))
+        self._switch.up()
+        hosts = self.hosts
+        for name in hardened:
+            self.host(name).harden()
+        for host in hosts:
+            report(f"starting {host.name} at {host.address}")
+            host.boot()
+        saved = image.saved_by_engine()
+        report(f"loading {image.IMAGE}" + ("" if saved else ", built from busybox-static,") + " into every engine")
+        for host in hosts:
+            host.wait_for_engine()
+            if host.run("docker", "image", "inspect", image.IMAGE, check=False).returncode:
+                host.load_image(saved)
+        return hosts
+
+    def down(self) -> None:
+        """Remove all hosts and their disks. This also cleans up after an interrupted `up`.
+
+        If a host cannot be removed, remove the other hosts and raise the error. `down` can then be called again.
+        """
+        with ThreadPoolExecutor() as pool, ExitStack() as removals:  # each removal mostly waits for the disk
+            for host in self.hosts:
+                removals.callback(pool.submit(host.destroy).result)
+        self._switch.down()
+        shutil.rmtree(self.config.root, ignore_errors=True)
+
+    def _host(self, name: str, address: str) -> Host:
+        return Host(self.config.root / name, HostCgroup(self.config.name, name), self._switch, name, address)
+
+    @property
+    def _inventory(self) -> Path:
+        return self.config.root / "hosts.json"

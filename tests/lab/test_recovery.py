@@ -1,4 +1,4 @@
-"""Tests the recovery from the loss of managers on real hosts, with the commands of docs/operations.md."""
+"""Tests the recovery from the loss of managers on real hosts, with the commands of docs/administration.md."""
 
 import os
 import re
@@ -15,7 +15,7 @@ from tests.support.lab import Cluster, accepts, fetch, new_hosts, patiently
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
-MANUAL = Path(__file__).parents[2] / "docs/operations.md"
+MANUAL = Path(__file__).parents[2] / "docs/administration.md"
 PORT = 8080
 
 

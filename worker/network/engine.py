@@ -5,7 +5,7 @@ from collections.abc import Container, Mapping, Sequence
 from typing import Any
 
 from core.logs import logger
-from worker.executor.docker.engine import DEFAULT_URL, Engine, EngineError
+from worker.engine.calls import DEFAULT_URL, Engine, EngineError
 from worker.network.plan import DEFAULT_LINK, NodeLink, bridge_name, mtu, short
 from worker.network.state import KnownNetwork
 

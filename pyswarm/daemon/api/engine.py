@@ -13,7 +13,7 @@ from yarl import URL
 from core.errors import Unavailable
 from pyswarm.daemon.api.compatibility import adapt, refuse_ignored_limits
 from pyswarm.daemon.api.versions import API_VERSION, number
-from worker.executor.docker.activation import EngineSocket
+from worker.engine.activation import EngineSocket
 
 MAX_HEAD = 1 << 20
 """The maximum size of a request's or response's first line, and of each header, in bytes. Docker has the same limit."""

@@ -8,9 +8,9 @@ from datetime import UTC, datetime, timedelta
 import psutil
 import pytest
 
+from worker.engine.calls import EngineGone
 from worker.executor import TaskError, TemporaryError
 from worker.executor.docker.containers import COMPARE_PERIOD, Containers
-from worker.executor.docker.engine import EngineGone
 
 LABELS = {"io.pyswarm.cluster": "cluster-1", "io.pyswarm.node": "node-1"}
 

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientSession, web
 
+from worker.engine.activation import EngineSocket
+from worker.engine.calls import Engine
 from worker.executor import TemporaryError
-from worker.executor.docker.activation import EngineSocket
-from worker.executor.docker.engine import Engine
 
 LOOP = asyncio.SelectorEventLoop
 

@@ -5,11 +5,11 @@ import os
 from collections.abc import Callable, Collection, Sequence
 
 from core.model import GenericResource, NodeDescription, Platform, Task
+from worker.engine.calls import DEFAULT_URL, Engine
 from worker.executor import TaskError, TemporaryError
 from worker.executor.docker.containers import Containers
 from worker.executor.docker.controller import DockerController, Shared
 from worker.executor.docker.describe import description
-from worker.executor.docker.engine import DEFAULT_URL, Engine
 from worker.executor.docker.files import TaskFiles
 from worker.executor.docker.images import Images
 from worker.executor.docker.sockets import SocketMounts

@@ -10,6 +10,7 @@ from typing import Any
 from core.errors import FailedPrecondition
 from core.logs import logger
 from core.model import ContainerStatus, LogLine, LogOptions, Task
+from worker.engine.calls import Engine, EngineError
 from worker.executor import ExitError, TaskError, TemporaryError, UnhealthyError
 from worker.executor.docker import logs
 from worker.executor.docker.config import (
@@ -20,7 +21,6 @@ from worker.executor.docker.config import (
     published_ports,
 )
 from worker.executor.docker.containers import Container, ContainerGone, Containers
-from worker.executor.docker.engine import Engine, EngineError
 from worker.executor.docker.files import TaskFiles
 from worker.executor.docker.health import health_of_state, why_unhealthy
 from worker.executor.docker.images import Images, ignore_error

@@ -2,8 +2,8 @@
 
 import asyncio
 
+from worker.engine.calls import Engine, EngineError
 from worker.executor import TaskError
-from worker.executor.docker.engine import Engine, EngineError
 
 
 class Images:

@@ -12,9 +12,9 @@ from typing import Any
 
 from core.files import make_private_folder
 from core.logs import logger
+from worker.engine.calls import Engine, EngineError
 from worker.executor import TaskError
 from worker.executor.docker import pause_guard
-from worker.executor.docker.engine import Engine, EngineError
 from worker.executor.docker.health import is_in_start_period
 from worker.programs import Program, started
 

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from core.gotemplate import TemplateError
 from core.model import Dependency, DependencyKey, Task
 from core.task_template import expand, has_templates
+from worker.engine.calls import Engine
 from worker.executor import TaskError
 from worker.executor.docker.describe import description
-from worker.executor.docker.engine import Engine
 from worker.payload import expand_payload
 
 

@@ -13,8 +13,8 @@ from urllib.parse import quote
 import aiohttp
 from aiodocker import Docker, DockerError
 
+from worker.engine.activation import EngineSocket
 from worker.executor import TaskError, TemporaryError
-from worker.executor.docker.activation import EngineSocket
 from worker.executor.docker.describe import container_root
 
 DEFAULT_URL = "unix:///var/run/docker.sock"

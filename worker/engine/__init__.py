@@ -1,0 +1,1 @@
+"""The client of the Docker Engine: `client` sends HTTP requests, and `calls` has the calls that the worker makes."""

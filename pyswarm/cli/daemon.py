@@ -11,7 +11,7 @@ import click
 from core.errors import FailedPrecondition
 from pyswarm.cli.commands import command
 from pyswarm.cli.options import Choice, IntRange
-from pyswarm.daemon.node.config import DEFAULT_SOCKET
+from pyswarm.common.socket_path import DEFAULT_SOCKET
 
 _LEVELS = Choice(["debug", "info", "warning", "error"])
 

@@ -2,15 +2,13 @@
 
 import click
 
-from pyswarm.daemon.node.config import DEFAULT_SOCKET
-
-ENVIRONMENT = "PYSWARM_HOST"
+from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE
 
 host_option = click.option(
     "-H",
     "--host",
-    envvar=ENVIRONMENT,
+    envvar=HOST_VARIABLE,
     default=f"unix://{DEFAULT_SOCKET}",
     metavar="unix://PATH",
-    help=f"The daemon's socket (default: {ENVIRONMENT} in the environment, or else unix://{DEFAULT_SOCKET}).",
+    help=f"The daemon's socket (default: {HOST_VARIABLE} in the environment, or else unix://{DEFAULT_SOCKET}).",
 )

@@ -13,9 +13,8 @@ from urllib.parse import quote, urlencode
 
 from core.errors import MAY_BE_MADE, FailedPrecondition, InvalidArgument, Unavailable
 from core.levels import FIRST, LEVEL_HEADER
-from pyswarm.cli.host import ENVIRONMENT
 from pyswarm.client.errors import ApiError, CannotConnect
-from pyswarm.daemon.node.config import DEFAULT_SOCKET
+from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE
 
 API_VERSION = "v1.44"
 _CHUNK = 65536
@@ -144,7 +143,7 @@ class Client:
         if name := _OTHER_ENGINES.get(server.partition("/")[0]):
             raise FailedPrecondition(
                 f"{self.host} is the socket of {name}, not of the pyswarm daemon, which listens on "
-                f"unix://{DEFAULT_SOCKET} by default: correct --host or {ENVIRONMENT}"
+                f"unix://{DEFAULT_SOCKET} by default: correct --host or {HOST_VARIABLE}"
             )
         self._is_checked = True
 
@@ -205,7 +204,7 @@ def _how_to_start(socket_path: str) -> str:
         return "To start it, run `systemctl start pyswarm` as root, or `pyswarm daemon` if there is no systemd unit."
     return (
         f"To start it there, run `pyswarm daemon --socket {shlex.quote(socket_path)}` as root. Without --host and "
-        f"{ENVIRONMENT}, `pyswarm` connects to {DEFAULT_SOCKET}."
+        f"{HOST_VARIABLE}, `pyswarm` connects to {DEFAULT_SOCKET}."
     )
 
 

@@ -14,7 +14,7 @@ from aiohttp import WSMessage, WSMsgType, web
 from core.errors import PyswarmError
 from core.logs import logger
 from pyswarm.client.errors import NOT_FOUND, ApiError
-from pyswarm.daemon.api.response import as_json
+from pyswarm.common.http import as_json
 from pyswarm.dashboard.access import Access
 from pyswarm.dashboard.cluster import Json
 from pyswarm.dashboard.follow import Follower

@@ -14,8 +14,7 @@ from aiohttp import web
 
 from core.errors import FailedPrecondition
 from core.logs import configure
-from pyswarm.daemon.api.engine import MAX_HEAD
-from pyswarm.daemon.api.server import HideRequests
+from pyswarm.common.http import MAX_HEAD, HideRequests
 from pyswarm.dashboard.access import TOKEN_SECONDS, Access
 from pyswarm.dashboard.app import make_app
 from pyswarm.dashboard.daemon import Daemon

@@ -13,7 +13,7 @@ from contextlib import ExitStack, closing
 import pytest
 
 from ingress.plan import START_TIME
-from pyswarm.daemon.node.config import DEFAULT_SOCKET
+from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev import Host
 from tests.support.containers import ANSWER, ASK, ECHO, SERVER, TIMED_OUT, Talk, containers
 from tests.support.lab import PATIENT, Cluster, new_hosts

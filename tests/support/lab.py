@@ -19,7 +19,7 @@ import psutil
 
 from core.errors import PyswarmError
 from pyswarm.client.connection import Client
-from pyswarm.daemon.node.config import DEFAULT_SOCKET
+from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev import Host, Lab, LabConfig, LabError
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.engine_api import EngineApi

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from pyswarm.daemon.node.config import DEFAULT_SOCKET
+from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.support.lab import Cluster, patiently
 from tests.support.waiting import wait_for
 

@@ -40,8 +40,9 @@ PURE_MODULES = {
     "pyswarm/daemon/api/wire": "discovery",
     "pyswarm/tools/monitoring": "*",
     "pyswarm/daemon/remote": "calls search terminal_size",
-    "pyswarm/client/compose": "document existing_networks interpolation merge mounts names normal output plan"
+    "pyswarm/client/compose": "document existing_networks interpolation merge mounts names normal output"
     " port_order section services start_order unsupported words",
+    "pyswarm/common": "spec_changes",
     "raft": "awake membership messages",
     "raft/algorithm": "reads silence",
     "raft/guard": "*",

@@ -26,9 +26,9 @@ from pyswarm.cli.stack.wanted import (
     wanted_objects,
 )
 from pyswarm.cli.volume.notes import print_problems_of
-from pyswarm.client.compose.plan import changes, other_versions
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.mounts import named_volumes
+from pyswarm.common.spec_changes import changes, other_versions
 
 _IN_BACKGROUND = (
     "Since --detach=false was not specified, tasks will be created in the background.\n"

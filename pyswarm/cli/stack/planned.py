@@ -23,8 +23,8 @@ from pyswarm.cli.stack.wanted import (
     with_placeholder_ids,
 )
 from pyswarm.cli.volume.notes import print_plan
-from pyswarm.client.compose.plan import FieldChange, changes, other_versions
 from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.common.spec_changes import FieldChange, changes, other_versions
 
 CHANGES = 2
 """The exit code if `deploy` would change anything."""

@@ -20,10 +20,10 @@ from pyswarm.cli.stack.sending import (
     without_restarts,
 )
 from pyswarm.cli.stack.waiting import wait_for_services
-from pyswarm.client.compose.plan import changes, other_versions
 from pyswarm.client.compose.port_order import port_holders
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import unless_not_found
+from pyswarm.common.spec_changes import changes, other_versions
 
 
 class Restoration(NamedTuple):

@@ -11,7 +11,7 @@ from pyswarm.cli.registry_auth import auth_headers
 from pyswarm.cli.service.image import pin_image
 from pyswarm.cli.service.simple import send_update
 from pyswarm.cli.stack.groups import groups_to_send
-from pyswarm.client.compose.plan import keep_pinned_image
+from pyswarm.client.compose.names import IMAGE
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import ApiError
 
@@ -142,3 +142,14 @@ def _send_update(client: Client, current: Json, service: Json, headers: Headers,
     previous = current.get("PreviousSpec")
     is_previous = is_rollback and previous is not None and without_restarts(previous) == without_restarts(service)
     send_update(client, {**current, "Spec": service}, rollback=is_previous, headers=headers)
+
+
+def keep_pinned_image(current: Json, wanted: Json) -> bool:
+    """If the image's name has not changed, copy the image's digest and platforms to `wanted`, and return True."""
+    if (current.get("Labels") or {}).get(IMAGE) != wanted["Labels"][IMAGE]:
+        return False
+    template = current["TaskTemplate"]
+    wanted["TaskTemplate"]["ContainerSpec"]["Image"] = template["ContainerSpec"]["Image"]
+    if platforms := (template.get("Placement") or {}).get("Platforms"):
+        wanted["TaskTemplate"].setdefault("Placement", {})["Platforms"] = platforms
+    return True

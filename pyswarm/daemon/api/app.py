@@ -7,11 +7,12 @@ from aiohttp.typedefs import Handler
 
 from core.errors import PyswarmError
 from core.logs import logger
+from pyswarm.common.http import answer
 from pyswarm.daemon.api.engine import LocalEngine
 from pyswarm.daemon.api.errors import ApiError, api_error
 from pyswarm.daemon.api.ports import NodeApi
 from pyswarm.daemon.api.request import ENGINE, JSON_CACHE, MAX_BODY, NODE
-from pyswarm.daemon.api.response import JsonCache, answer
+from pyswarm.daemon.api.response import JsonCache
 from pyswarm.daemon.api.routes import CONNECT, DISCOVERY_ROUTES, PASS_ON, add_routes, late
 from pyswarm.daemon.api.versions import PYSWARM_VERSION, advertised, check
 from pyswarm.daemon.remote.commands import COMMANDS, Commands

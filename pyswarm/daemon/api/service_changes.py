@@ -6,7 +6,7 @@ from typing import NamedTuple
 from core.model import Rebalance, Service, ServiceMode, ServiceSpec, UpdateState, UpdateStatus
 from core.units import format_duration
 from core.words import agreeing
-from pyswarm.client.compose.plan import FieldChange, changes, other_versions
+from pyswarm.common.spec_changes import FieldChange, changes, other_versions
 from pyswarm.daemon.api.wire.json_types import Json
 from pyswarm.daemon.api.wire.service import show_service_spec
 

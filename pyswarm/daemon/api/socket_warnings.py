@@ -6,8 +6,7 @@ from aiohttp import web
 
 from core.errors import InvalidArgument
 from core.socket_mounts import container_warnings
-from pyswarm.daemon.api.request import parse_json
-from pyswarm.daemon.api.response import answer
+from pyswarm.common.http import answer, parse_json
 from pyswarm.daemon.api.wire.fields import Fields
 
 _CREATED = 201

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from core.errors import FailedPrecondition, Unavailable
-from pyswarm.daemon.node.config import DEFAULT_SOCKET
+from pyswarm.common.socket_path import DEFAULT_SOCKET
 
 UNIT = "pyswarm.service"
 LOG = Path("/var/log/pyswarm.log")

@@ -12,8 +12,9 @@ from core.model import Task
 from core.streams import Stream
 from manager.store import View
 from proto.streams_pb2 import TerminalSize
+from pyswarm.common.http import parse_json
 from pyswarm.daemon.api.engine import EngineGone
-from pyswarm.daemon.api.request import ENGINE, NODE, parse_json
+from pyswarm.daemon.api.request import ENGINE, NODE
 from pyswarm.daemon.remote.calls import Call, parse_any_container_call, parse_call
 from pyswarm.daemon.remote.commands import COMMANDS, Command
 from pyswarm.daemon.remote.late_size import with_size

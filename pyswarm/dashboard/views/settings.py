@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping
 
-from pyswarm.client.compose.plan import FieldChange, changes
+from pyswarm.common.spec_changes import FieldChange, changes
 from pyswarm.dashboard.cluster import Json
 from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, table
 from pyswarm.dashboard.views.ports import ports_text

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from pyswarm.daemon.node.config import DEFAULT_SOCKET
+from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.node.state import NODE_FILE
 from pyswarm.tools.dev import image
 from pyswarm.tools.dev.cgroups import HostCgroup

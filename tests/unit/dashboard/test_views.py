@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pyswarm.daemon.api.response import as_json
+from pyswarm.common.http import as_json
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.usage import Usage
 from pyswarm.dashboard.views.pages import read_page, usage_query, view_of

@@ -7,7 +7,8 @@ from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
 from core.model import Meta, Service, ServiceSpec
-from pyswarm.daemon.api.response import JsonCache, answer, answer_list, merge
+from pyswarm.common.http import answer
+from pyswarm.daemon.api.response import JsonCache, answer_list, merge
 
 WEB = Service(id="s1", meta=Meta(7), spec=ServiceSpec("web"))
 

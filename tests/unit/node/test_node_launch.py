@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from core.errors import FailedPrecondition, Unavailable
+from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.node import launch
-from pyswarm.daemon.node.config import DEFAULT_SOCKET
 
 
 @pytest.fixture

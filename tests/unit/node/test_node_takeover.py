@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from pyswarm.client.connection import Client
+from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.node import launch
-from pyswarm.daemon.node.config import DEFAULT_SOCKET
 from tests.support.waiting import PATIENCE, wait_for
 
 UNIT = Path(launch.__file__).with_name("pyswarm.service")

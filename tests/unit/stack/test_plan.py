@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyswarm.client.compose.plan import changes
+from pyswarm.common.spec_changes import changes
 
 
 def spec(container=None, template=None, **fields):

@@ -9,9 +9,9 @@ from aiohttp import web
 
 from core.errors import InvalidArgument, Unavailable
 from core.logs import logger
+from pyswarm.common.http import answer
 from pyswarm.daemon.api.ports import RestoreRequest
 from pyswarm.daemon.api.request import NODE, control
-from pyswarm.daemon.api.response import answer
 
 HEADER = "X-Pyswarm-Passphrase"
 """Header with the passphrase: UTF-8, in base64."""

@@ -6,10 +6,11 @@ from aiohttp import web
 
 from core.ids import is_id
 from core.model import Config, DependencyKind, DependencySpec, Secret
+from pyswarm.common.http import answer, read_body
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.errors import ask
-from pyswarm.daemon.api.request import control, new_request_id, read_body, version
-from pyswarm.daemon.api.response import answer, done
+from pyswarm.daemon.api.request import control, new_request_id, version
+from pyswarm.daemon.api.response import done
 from pyswarm.daemon.api.wire.dependencies import read_config_spec, read_new_data, read_secret_spec
 
 

@@ -6,9 +6,10 @@ from aiohttp import web
 
 from core.model import Network, Node, Service, Task
 from manager.control import TaskCounts
+from pyswarm.common.http import answer, as_json
 from pyswarm.daemon.api.errors import ask
 from pyswarm.daemon.api.request import JSON_CACHE, control, filters, flag
-from pyswarm.daemon.api.response import answer, answer_list, as_json, merge
+from pyswarm.daemon.api.response import answer_list, merge
 from pyswarm.daemon.api.wire.discovery import NETWORK, NODE, SERVICE, TASK, only
 from pyswarm.daemon.api.wire.json_types import Json
 from pyswarm.daemon.api.wire.networks import show_network

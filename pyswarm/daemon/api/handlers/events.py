@@ -15,12 +15,12 @@ from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
 from core.logs import logger
 from manager.control.api import ControlApi
 from manager.watch import NEVER, Selector
+from pyswarm.common.http import JSON, as_json
 from pyswarm.daemon.api.engine import EngineGone, LocalEngine
 from pyswarm.daemon.api.errors import ask
 from pyswarm.daemon.api.event_filter import LOCAL, SWARM, EventFilter
 from pyswarm.daemon.api.ports import NotManager
 from pyswarm.daemon.api.request import ENGINE, control, filters, moment
-from pyswarm.daemon.api.response import JSON, as_json
 from pyswarm.daemon.api.wire.events import show_events
 from pyswarm.daemon.api.wire.json_types import Json
 from pyswarm.daemon.api.wire.kinds import SHOWN

@@ -9,10 +9,10 @@ from core.errors import NotFound
 from core.model import Network, Node, Service, Task, Volume
 from manager.control.api import ControlApi
 from manager.watch import Selector
+from pyswarm.common.http import answer
 from pyswarm.daemon.api.errors import ask
 from pyswarm.daemon.api.history_entries import Entry
 from pyswarm.daemon.api.request import control, moment
-from pyswarm.daemon.api.response import answer
 from pyswarm.daemon.api.service_history import Stored, history
 from pyswarm.daemon.api.wire.json_types import Json, omit_zero, show_time
 from pyswarm.daemon.api.wire.network_references import NODE_NETWORKS, network_id

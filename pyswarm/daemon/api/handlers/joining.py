@@ -2,7 +2,8 @@
 
 from aiohttp import web
 
-from pyswarm.daemon.api.request import NODE, flag, read_body
+from pyswarm.common.http import read_body
+from pyswarm.daemon.api.request import NODE, flag
 from pyswarm.daemon.api.response import done
 from pyswarm.daemon.api.wire.joining import read_join
 

@@ -13,6 +13,7 @@ from manager.attachments.changes import not_attachable
 from manager.control.filters import filter_networks
 from manager.control.lookup import find_network_in
 from manager.control.networks import uses
+from pyswarm.common.http import answer, parse_json, read_body
 from pyswarm.daemon.api.attaching import attach_error, connect_container, disconnect_container
 from pyswarm.daemon.api.engine_networks import (
     PREDEFINED,
@@ -24,8 +25,8 @@ from pyswarm.daemon.api.errors import ApiError, ask
 from pyswarm.daemon.api.handlers.engine import pass_on, pass_on_read
 from pyswarm.daemon.api.ports import NotManager
 from pyswarm.daemon.api.prune_filter import PruneFilter
-from pyswarm.daemon.api.request import ENGINE, NODE, control, filters, flag, new_request_id, parse_json, read_body
-from pyswarm.daemon.api.response import answer, done
+from pyswarm.daemon.api.request import ENGINE, NODE, control, filters, flag, new_request_id
+from pyswarm.daemon.api.response import done
 from pyswarm.daemon.api.wire.fields import Fields
 from pyswarm.daemon.api.wire.json_types import Json
 from pyswarm.daemon.api.wire.network_references import NODE_NETWORKS

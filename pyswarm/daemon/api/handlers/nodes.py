@@ -7,10 +7,11 @@ from aiohttp import web
 from core.ids import is_id
 from core.model import Node
 from manager.control.cluster import read_cluster, without_keys
+from pyswarm.common.http import answer, read_body
 from pyswarm.daemon.api.errors import ask
 from pyswarm.daemon.api.listed_nodes import take_node
-from pyswarm.daemon.api.request import JSON_CACHE, NODE, control, filters, flag, read_body, version
-from pyswarm.daemon.api.response import answer, answer_list, done
+from pyswarm.daemon.api.request import JSON_CACHE, NODE, control, filters, flag, version
+from pyswarm.daemon.api.response import answer_list, done
 from pyswarm.daemon.api.wire.node import read_node_spec, show_node
 from pyswarm.daemon.api.wire.tls import Roots, roots_of
 

@@ -13,9 +13,9 @@ from core.model import Task
 from core.streams import Stream
 from manager.streams import Streams
 from proto.streams_pb2 import PortConnection, StreamRequest
+from pyswarm.common.http import answer
 from pyswarm.daemon.api.errors import ask
 from pyswarm.daemon.api.request import NODE, control
-from pyswarm.daemon.api.response import answer
 from pyswarm.daemon.api.running import running_tasks
 from pyswarm.daemon.remote.users import log_connection
 

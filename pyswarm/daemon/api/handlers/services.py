@@ -14,12 +14,13 @@ from manager.control.address_warnings import address_warnings
 from manager.control.validation import validate_service_spec
 from manager.scheduler.unknown_keys import warnings_on
 from manager.volumes import problems
+from pyswarm.common.http import answer, as_json, read_body
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.errors import ask
 from pyswarm.daemon.api.kept_addresses import with_kept_addresses
 from pyswarm.daemon.api.registry_auth import with_credentials
-from pyswarm.daemon.api.request import JSON_CACHE, NODE, control, filters, flag, new_request_id, read_body, version
-from pyswarm.daemon.api.response import answer, answer_list, as_json, done, merge
+from pyswarm.daemon.api.request import JSON_CACHE, NODE, control, filters, flag, new_request_id, version
+from pyswarm.daemon.api.response import answer_list, done, merge
 from pyswarm.daemon.api.wire.endpoint import stated_host_addresses
 from pyswarm.daemon.api.wire.explanation import show_explanation
 from pyswarm.daemon.api.wire.json_types import omit_zero

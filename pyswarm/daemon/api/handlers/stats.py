@@ -7,9 +7,9 @@ from aiohttp import web
 
 from core.errors import InvalidArgument
 from core.logs import logger
+from pyswarm.common.http import JSON, answer, as_json
 from pyswarm.daemon.api.errors import ask
 from pyswarm.daemon.api.request import NODE, control, filters, flag
-from pyswarm.daemon.api.response import JSON, answer, as_json
 from pyswarm.daemon.api.usage import ClusterUsage
 
 _LONGEST = 60

@@ -5,9 +5,10 @@ from dataclasses import replace
 from aiohttp import web
 
 from identity.unlock import unlock_key_text
+from pyswarm.common.http import answer, read_body
 from pyswarm.daemon.api.errors import ask
-from pyswarm.daemon.api.request import NODE, control, flag, read_body, version
-from pyswarm.daemon.api.response import answer, done
+from pyswarm.daemon.api.request import NODE, control, flag, version
+from pyswarm.daemon.api.response import done
 from pyswarm.daemon.api.wire.bootstrap import read_init
 from pyswarm.daemon.api.wire.cluster import read_update, show_swarm
 from pyswarm.daemon.api.wire.fields import Fields

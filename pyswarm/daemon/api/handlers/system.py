@@ -13,9 +13,9 @@ from core.errors import PyswarmError
 from core.late_imports import import_late
 from core.levels import LEVEL, LEVEL_HEADER
 from core.model import Node, Reachability, Role
+from pyswarm.common.http import answer
 from pyswarm.daemon.api.ports import NodeApi
 from pyswarm.daemon.api.request import ENGINE, NODE
-from pyswarm.daemon.api.response import answer
 from pyswarm.daemon.api.versions import MIN_API_VERSION, PYSWARM_VERSION
 from pyswarm.daemon.api.wire.json_types import Json, omit_zero
 

@@ -5,10 +5,11 @@ from collections.abc import Callable, Iterable
 from aiohttp import web
 
 from core.model import Network, Task
+from pyswarm.common.http import answer, as_json
 from pyswarm.daemon.api.errors import ask
 from pyswarm.daemon.api.listed_nodes import remember_nodes
 from pyswarm.daemon.api.request import JSON_CACHE, control, filters
-from pyswarm.daemon.api.response import answer, answer_list, as_json, merge
+from pyswarm.daemon.api.response import answer_list, merge
 from pyswarm.daemon.api.wire.task import show_spec, show_without_spec
 
 

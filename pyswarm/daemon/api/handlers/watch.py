@@ -11,9 +11,9 @@ from core.logs import logger
 from core.model import Task
 from manager.store import EventKind
 from manager.watch import NEVER, Changes, Selector
+from pyswarm.common.http import JSON, as_json
 from pyswarm.daemon.api.errors import ask
 from pyswarm.daemon.api.request import control, flag
-from pyswarm.daemon.api.response import JSON, as_json
 from pyswarm.daemon.api.wire.json_types import Json, omit_zero
 from pyswarm.daemon.api.wire.kinds import SHOWN
 from pyswarm.daemon.api.wire.task import show_short_task

@@ -1,4 +1,4 @@
-"""Compares the services in a stack's files with the services in the cluster."""
+"""Compares two specs of a service in the API's JSON, for `stack plan` and `service history`."""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -8,7 +8,6 @@ from typing import Any, NamedTuple
 
 from core.host_addresses import with_address
 from core.volumes import PREFIX, own_labels
-from pyswarm.client.compose.names import IMAGE
 
 Json = Any
 
@@ -73,17 +72,6 @@ def _versions(spec: Json) -> dict[tuple[str, str], str]:
         for kind in ("Secret", "Config")
         for item in container.get(f"{kind}s") or ()
     }
-
-
-def keep_pinned_image(current: Json, wanted: Json) -> bool:
-    """If the image's name has not changed, copy the image's digest and platforms to `wanted`, and return True."""
-    if (current.get("Labels") or {}).get(IMAGE) != wanted["Labels"][IMAGE]:
-        return False
-    template = current["TaskTemplate"]
-    wanted["TaskTemplate"]["ContainerSpec"]["Image"] = template["ContainerSpec"]["Image"]
-    if platforms := (template.get("Placement") or {}).get("Platforms"):
-        wanted["TaskTemplate"].setdefault("Placement", {})["Platforms"] = platforms
-    return True
 
 
 def _comparable(spec: Json, network_names: Mapping[str, str]) -> Json:

@@ -20,10 +20,10 @@ from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
 from identity.root import issue
 from manager.dispatcher.liveness import heartbeat_period, reconnection_spread
+from tests.support.fake_executor import FakeExecutor
 from worker.agent import Agent
 from worker.connections import Connections
 from worker.database import MemoryDatabase, SessionTimes
-from worker.executor.fake import FakeExecutor
 from worker.link import Connect
 from worker.published import NoPublishedPorts
 from worker.standby import CHECK_SPREADS

@@ -15,7 +15,7 @@ from tests.support.engine import PrivateEngine
 from tests.support.file_trees import mounted
 from worker.volumes import local_copy
 from worker.volumes.interfaces import VolumeError
-from worker.volumes.still import MIRROR
+from worker.volumes.mirror import MIRROR
 
 DISK_MEGABYTES = 400
 
@@ -40,7 +40,7 @@ def fill(path: Path, share: float) -> None:
 async def test_reflinks_need_no_space_for_a_second_copy(small_engine, tmp_path):
     async with backup_node_on(small_engine, tmp_path) as home:
         fill(home.data / "in-between", 0.6)
-        async with home.stills.paused(home.job) as copy:
+        async with home.mirrors.paused(home.job) as copy:
             assert is_of_one_moment(copy.data)
             assert (copy.data / "in-between").read_bytes() == (home.data / "in-between").read_bytes()
         assert await home.node.storage.complete_folder(home.job.name, MIRROR) is None

@@ -14,9 +14,9 @@ from tests.support.engine import engine
 from tests.support.repositories import start_restic
 from tests.support.volume_node import task_on
 from tests.support.waiting import eventually
-from worker.volumes import still
+from worker.volumes import mirror
 from worker.volumes.interfaces import VolumeError
-from worker.volumes.still import MIRROR
+from worker.volumes.mirror import MIRROR
 
 __all__ = ["engine"]
 pytestmark = pytest.mark.lab
@@ -67,7 +67,7 @@ async def test_backup_in_the_mode_stop_holds_the_next_task_until_the_copy_is_mad
 
 
 async def test_pause_that_is_too_long_fails_with_advice(home, monkeypatch):
-    monkeypatch.setattr(still, "LONGEST_PAUSE", 0.05)
+    monkeypatch.setattr(mirror, "LONGEST_PAUSE", 0.05)
     with pytest.raises(VolumeError, match=r"within a pause of 0\.05 s.*backup-mode to `stop`"):
         await home.back_up()
     assert home.status() == "running"

@@ -23,11 +23,11 @@ from tests.support.relays import Relays, relays
 from tests.support.waiting import eventually
 from worker.bulk import port
 from worker.bulk.port import BulkPort
-from worker.volumes.engine import EngineVolume, User, VolumesFolder
+from worker.volumes.engine import EngineVolume, VolumeContainer, VolumesFolder
 from worker.volumes.interfaces import VolumeError
+from worker.volumes.mirror import PointInTimeCopy
 from worker.volumes.rsync_files import TIME_RESOLUTION
 from worker.volumes.rules import Copy, Marker
-from worker.volumes.still import StillCopy
 from worker.volumes.storage import LocalStorage
 from worker.volumes.transfers import Transfers
 
@@ -41,7 +41,7 @@ class Engine:
     """An engine with a folder of volumes, and the containers in `running`."""
 
     def __init__(self, disk: Path) -> None:
-        self.running: list[User] = []
+        self.running: list[VolumeContainer] = []
         self._folder = disk / "volumes"
         self._folder.mkdir(parents=True, exist_ok=True)
 
@@ -51,7 +51,7 @@ class Engine:
     async def volume(self, name: str) -> EngineVolume:
         return EngineVolume(name)
 
-    async def users(self, name: str) -> list[User]:
+    async def containers(self, name: str) -> list[VolumeContainer]:
         return self.running
 
 
@@ -107,9 +107,9 @@ class Pair:
         return Transfers(storage, BulkPort(credentials, self.relays.path(node), self.relays.relay_port), self._take)
 
     @asynccontextmanager
-    async def _take(self, job: VolumeJob) -> AsyncIterator[StillCopy]:
+    async def _take(self, job: VolumeJob) -> AsyncIterator[PointInTimeCopy]:
         self.at += 1
-        yield StillCopy(self.data, self.at)
+        yield PointInTimeCopy(self.data, self.at)
 
 
 def _is_receiver(process: psutil.Process) -> bool:
@@ -141,7 +141,7 @@ async def test_move_keeps_all_attributes_and_late_writes(pair: Pair) -> None:
         overwrite_secretly(pair.data / "link")
         overwrite_secretly(pair.data / "holes")
 
-        pair.engine.running = [User("c0ffee", "other", "", is_running=True)]
+        pair.engine.running = [VolumeContainer("c0ffee", "other", "", is_running=True)]
         with pytest.raises(VolumeError, match="container c0ffee uses volume data"):
             await pair.send(VolumeJobKind.FINAL_COPY)
         pair.engine.running = []

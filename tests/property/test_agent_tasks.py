@@ -9,10 +9,10 @@ from hypothesis import strategies as st
 
 from core.clock import ManualClock
 from core.model import TaskState, TaskStatus
+from tests.support.fake_executor import FakeExecutor, Script
 from tests.support.tasks import make_task
 from tests.support.warp import WarpLoop
 from worker import machine
-from worker.executor.fake import FakeExecutor, Script
 from worker.task_manager import TaskManager
 
 DESIRED = [TaskState.READY, TaskState.RUNNING, TaskState.SHUTDOWN, TaskState.REMOVE]

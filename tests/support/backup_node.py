@@ -14,7 +14,7 @@ from tests.support.volume_node import VolumeNode, task_on, volume_node_on
 from tests.support.waiting import eventually
 from worker.executor.docker.pauses import PausingEngine
 from worker.volumes.backups import Backups
-from worker.volumes.still import StillCopies
+from worker.volumes.mirror import Mirrors
 
 COUNT = "cd /data; n=0; while :; do n=$((n+1)); echo $n >> first; echo $n >> second; usleep 2000; done"
 
@@ -28,8 +28,8 @@ class BackupNode:
         self.data = node.data(self.order.name)
         self.task = task_on(self.order, "sh", "-c", COUNT)
         self.pausing = PausingEngine(engine.url, folder / "paused")
-        self.stills = StillCopies(node.storage, self.pausing)
-        self.backups = Backups(node.storage, self.pausing, self.stills, folder / "cache")
+        self.mirrors = Mirrors(node.storage, self.pausing)
+        self.backups = Backups(node.storage, self.pausing, self.mirrors, folder / "cache")
         self.reports: list[VolumeJobStatus] = []
         self.job = VolumeJob(
             volume_id=self.order.volume_id,

@@ -20,7 +20,7 @@ from worker.executor.docker import DockerExecutor
 from worker.executor.docker.files import TaskFiles
 from worker.network import Networks
 from worker.reporter import Reporter
-from worker.volumes.engine import Gate
+from worker.volumes.engine import VolumeGuard
 from worker.worker import Worker
 
 __all__ = ["SLEEP", "Node", "engine", "make_task", "node", "node_on"]
@@ -63,10 +63,10 @@ class Node:
         cluster_id: str = "cluster-1",
         files: TaskFiles | None = None,
         networks: Networks | None = None,
-        gate: Gate | None = None,
+        volume_guard: VolumeGuard | None = None,
     ) -> None:
         files = files or TaskFiles(Path("/nowhere"), Dependencies())
-        self.executor = DockerExecutor(cluster_id, "node-1", files, url, networks=networks, gate=gate)
+        self.executor = DockerExecutor(cluster_id, "node-1", files, url, networks=networks, volume_guard=volume_guard)
         self.worker = Worker(self.executor, database, Reporter(), SteadyClock())
 
     async def until(self, task: Task, state: TaskState):

@@ -9,12 +9,15 @@ from typing import Any
 
 from core.model import IngressAck
 from pyswarm.cli.main import main
-from worker.executor.fake import FakeExecutor
 
 try:
     from pyswarm.daemon.node import member
 except ModuleNotFoundError:  # up to version 0.2.0
     from pyswarm.node import member
+try:
+    from worker.executor.fake import FakeExecutor  # up to version 0.2.0
+except ModuleNotFoundError:
+    from tests.support.fake_executor import FakeExecutor
 
 
 class NoRelay:

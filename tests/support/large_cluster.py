@@ -25,11 +25,11 @@ from manager.replicator import Replicator
 from manager.store import Store
 from raft import Leadership, Member
 from tests.support.direct import DirectStream, Message
+from tests.support.fake_executor import FakeExecutor
 from tests.support.one_manager import LoneConsensus
 from tests.support.programs import Program, ProgramLoop
 from worker.agent import Agent
 from worker.database import MemoryDatabase
-from worker.executor.fake import FakeExecutor
 from worker.link import Timeouts
 from worker.published import NoPublishedPorts
 

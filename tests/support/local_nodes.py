@@ -17,8 +17,8 @@ from pyswarm.daemon.node import leaving, member
 from pyswarm.daemon.node.config import DaemonConfig
 from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.state import StateDir
+from tests.support.fake_executor import FakeExecutor
 from tests.support.ports import free_port
-from worker.executor.fake import FakeExecutor
 from worker.network.node import UnsupportedNetworks
 
 

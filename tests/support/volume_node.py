@@ -25,9 +25,9 @@ from tests.support.engine import PrivateEngine
 from tests.support.engine_node import SLEEP, Node, make_task, node_on
 from tests.support.waiting import eventually
 from worker.executor.docker.volumes import DockerVolumes
-from worker.volumes.gate import VolumeGate
+from worker.volumes.claim_guard import ClaimGuard
 from worker.volumes.interfaces import RunJob
-from worker.volumes.keeper import VolumeKeeper
+from worker.volumes.reconciler import VolumeReconciler
 from worker.volumes.removal import Removal
 from worker.volumes.storage import LocalStorage
 
@@ -45,8 +45,8 @@ class VolumeNode:
         self.clock = ManualClock()
         self.storage = LocalStorage(DockerVolumes(engine.url), self.clock)
         self.table: dict[VolumeJobKind, RunJob] = {VolumeJobKind.REMOVE: Removal(self.storage, self._find_task).run}
-        self.keeper = VolumeKeeper(self.storage, self.table, self.clock)
-        self.gate = VolumeGate(self.storage, self.keeper, self._find_task)
+        self.reconciler = VolumeReconciler(self.storage, self.table, self.clock)
+        self.volume_guard = ClaimGuard(self.storage, self.reconciler, self._find_task)
         self.reports: list[NodeVolumes] = []
         self._volumes = engine.directory / "data" / "volumes"
 
@@ -58,7 +58,7 @@ class VolumeNode:
         homes = tuple(item for item in items if isinstance(item, VolumeHome))
         jobs = tuple(item for item in items if isinstance(item, VolumeJob))
         self.reports = []
-        self.keeper.offer(VolumeOrders(homes, jobs), self.reports.append)
+        self.reconciler.offer(VolumeOrders(homes, jobs), self.reports.append)
         await eventually("the node reports", lambda: self.reports)
         return self.reports[0]
 
@@ -88,12 +88,12 @@ class VolumeNode:
 async def volume_node_on(engine: PrivateEngine) -> AsyncIterator[VolumeNode]:
     """Run a node during the block, and remove its containers afterwards."""
     node = VolumeNode(engine)
-    keeping = asyncio.create_task(node.keeper.run())
+    reconciling = asyncio.create_task(node.reconciler.run())
     try:
-        async with node_on(engine, gate=node.gate) as node.tasks:
+        async with node_on(engine, volume_guard=node.volume_guard) as node.tasks:
             yield node
             await node.tasks.worker.remove_everything()
     finally:
-        keeping.cancel()
-        await asyncio.wait([keeping])
+        reconciling.cancel()
+        await asyncio.wait([reconciling])
         await node.storage.close()

@@ -1,8 +1,8 @@
 """The interfaces that run tasks: an Executor creates a Controller for each task.
 
-The module `docker` runs containers; `fake` only simulates them. Every call of a Controller may be cancelled and
-repeated. A repeated call does nothing if the task is already prepared, started or removed. Each call may raise
-TemporaryError (retry the call) or TaskError (the task has failed).
+The package `docker` implements them with containers. Every call of a Controller may be cancelled and repeated. A
+repeated call does nothing if the task is already prepared, started or removed. Each call may raise TemporaryError
+(retry the call) or TaskError (the task has failed).
 """
 
 from collections.abc import AsyncGenerator, Callable, Collection, Sequence

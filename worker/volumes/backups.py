@@ -16,9 +16,9 @@ from worker.executor.docker.config import TASK_LABEL
 from worker.executor.docker.pauses import PausingEngine
 from worker.volumes import local_copy, trees
 from worker.volumes.interfaces import Report, Storage, VolumeError
+from worker.volumes.mirror import Mirrors, PointInTimeCopy, engine_errors
 from worker.volumes.restic import Repository, ResticError
 from worker.volumes.restic_output import Fault
-from worker.volumes.still import StillCopies, StillCopy, engine_errors
 
 LISTED_SNAPSHOTS = 200
 _LONGEST_COMMAND_HOURS = 6
@@ -35,10 +35,10 @@ log = logger("worker.volumes")
 class Backups:
     """`cache` is the folder for restic's cache."""
 
-    def __init__(self, storage: Storage, engine: PausingEngine, stills: StillCopies, cache: Path) -> None:
+    def __init__(self, storage: Storage, engine: PausingEngine, mirrors: Mirrors, cache: Path) -> None:
         self._storage = storage
         self._engine = engine
-        self._stills = stills
+        self._mirrors = mirrors
         self._cache = cache
 
     async def back_up(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
@@ -89,19 +89,19 @@ class Backups:
         return folder
 
     @asynccontextmanager
-    async def _source(self, job: VolumeJob, settings: Settings, report: Report) -> AsyncIterator[StillCopy]:
+    async def _source(self, job: VolumeJob, settings: Settings, report: Report) -> AsyncIterator[PointInTimeCopy]:
         begin = time.time_ns()
         if settings.backup_before:
             with engine_errors():
                 await self._run_before(job.name, settings.backup_before)
         if settings.backup_mode is BackupMode.LIVE:
-            yield StillCopy(await self._storage.folder(job), begin)
+            yield PointInTimeCopy(await self._storage.folder(job), begin)
         elif settings.backup_mode is BackupMode.STOP:
-            async with self._stills.stopped(job, lambda: report(VolumeJobStatus(is_ready=True))) as still:
-                yield still
+            async with self._mirrors.stopped(job, lambda: report(VolumeJobStatus(is_ready=True))) as copy:
+                yield copy
         else:
-            async with self._stills.paused(job) as still:
-                yield still
+            async with self._mirrors.paused(job) as copy:
+                yield copy
 
     async def _run_before(self, name: str, command: str) -> None:
         """Run the command in a task's container. Prefer a service that has the command on its mount."""

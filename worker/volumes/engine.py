@@ -27,7 +27,7 @@ class EngineVolume(NamedTuple):
     """Whether the volume has a folder in the `VolumesFolder`. Volumes of plugins have none."""
 
 
-class User(NamedTuple):
+class VolumeContainer(NamedTuple):
     """A container that mounts a volume."""
 
     id: str
@@ -59,7 +59,7 @@ class VolumeEngine(Protocol):
         """Remove the volume if it exists. Fails if any container refers to it, even a stopped one."""
         ...
 
-    async def users(self, name: str) -> Sequence[User]:
+    async def containers(self, name: str) -> Sequence[VolumeContainer]:
         """Return the containers that mount the volume, also stopped ones."""
         ...
 
@@ -74,7 +74,7 @@ class VolumeEngine(Protocol):
     async def close(self) -> None: ...
 
 
-class Gate(Protocol):
+class VolumeGuard(Protocol):
     """Keeps tasks with claims from the wrong data, and from volumes in use. Raises TaskError and TemporaryError."""
 
     async def before_create(self, task: Task) -> None:
@@ -86,7 +86,7 @@ class Gate(Protocol):
         ...
 
 
-class NoGate:
+class NoVolumeGuard:
     async def before_create(self, task: Task) -> None:
         """Return at once."""
 

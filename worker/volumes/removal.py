@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 
 from core.model import Task, VolumeJob, VolumeJobStatus
-from worker.volumes.engine import User
+from worker.volumes.engine import VolumeContainer
 from worker.volumes.interfaces import Report, VolumeError
 from worker.volumes.rules import is_wanted
 from worker.volumes.storage import LocalStorage
@@ -33,18 +33,18 @@ class Removal:
         engine = self._storage.engine
         while True:
             async with self._storage.lock(name):
-                users = await engine.users(name)
-                self._check_unused(name, users)
-                if not any(user.is_running for user in users):
-                    for user in users:
-                        await engine.remove_container(user.id)
+                containers = await engine.containers(name)
+                self._check_unused(name, containers)
+                if not any(container.is_running for container in containers):
+                    for container in containers:
+                        await engine.remove_container(container.id)
                     await engine.remove(name)
                     return
             await asyncio.sleep(_CHECK_PERIOD)  # the tasks of a removed service are still stopping
 
-    def _check_unused(self, name: str, users: Sequence[User]) -> None:
-        for user in users:
-            if not user.task_id:
-                raise VolumeError(f"the container {user.name} uses volume {name}; remove the container first")
-            if is_wanted(self._find_task(user.task_id)):
-                raise VolumeError(f"the task {user.name} uses volume {name}; remove its service first")
+    def _check_unused(self, name: str, containers: Sequence[VolumeContainer]) -> None:
+        for container in containers:
+            if not container.task_id:
+                raise VolumeError(f"the container {container.name} uses volume {name}; remove the container first")
+            if is_wanted(self._find_task(container.task_id)):
+                raise VolumeError(f"the task {container.name} uses volume {name}; remove its service first")

@@ -102,7 +102,7 @@ class Repository:
         snapshot = output.saved_snapshot(run.last_line)
         if not snapshot:
             raise self._error("the backup has stored no snapshot", run)
-        if run.code == _INCOMPLETE and not (is_live and output.have_only_vanished(run.errors)):
+        if run.code == _INCOMPLETE and not (is_live and output.only_vanished_files(run.errors)):
             what = f"the snapshot {snapshot} lacks files, so do not restore it. It cannot be removed"
             await self._run(what, _Run(("forget", snapshot)))
             raise self._error("the backup was discarded, because some files could not be read", run)

@@ -76,7 +76,7 @@ def saved_snapshot(line: str) -> str:
     return found[1] if found else ""
 
 
-def have_only_vanished(lines: Iterable[str]) -> bool:
+def only_vanished_files(lines: Iterable[str]) -> bool:
     """Return whether all files that a backup could not read were deleted during the backup."""
     unread = [line for line in lines if line.startswith("error")]
     return bool(unread) and all(line.endswith("no such file or directory") for line in unread)

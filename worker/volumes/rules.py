@@ -87,6 +87,6 @@ def must_wait(task: Task, claim: VolumeClaim, other: Task | None) -> bool:
     return other is None or not is_wanted(other) or (other.service_name, other.slot) == (task.service_name, task.slot)
 
 
-def is_notable(reported: int, measured: int) -> bool:
+def is_significant_change(reported: int, measured: int) -> bool:
     """Return whether a size has changed enough to report it. Each report is a write to the managers' Raft log."""
     return abs(measured - reported) > (max(reported // 10, 64 << 10) if reported else 0)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from worker.volumes import trees
-from worker.volumes.rules import is_notable
+from worker.volumes.rules import is_significant_change
 
 FIRST_PAUSE, LONGEST_PAUSE = 5.0, 300.0
 """Seconds between two measurements of a folder. The pause doubles, because new volumes change most."""
@@ -65,7 +65,7 @@ async def _measure(path: Path, folder: _Folder, now: Callable[[], float]) -> boo
     size = await trees.disk_usage(path)
     folder.due = now() + max(folder.pause, _PAUSE_FACTOR * (now() - began))
     folder.pause = min(2 * folder.pause, LONGEST_PAUSE)
-    if size is None or not is_notable(folder.size, size):
+    if size is None or not is_significant_change(folder.size, size):
         return False
     folder.size = size
     return True

@@ -89,7 +89,7 @@ class LocalStorage:
 
     async def containers(self, name: str) -> Sequence[str]:
         async with self.lock(name):  # so that the result includes a container that is being started
-            return [user.id for user in await self.engine.users(name) if user.is_running]
+            return [container.id for container in await self.engine.containers(name) if container.is_running]
 
     async def pull(self, images: Sequence[VolumeImage]) -> None:
         for image in images:
@@ -103,7 +103,7 @@ class LocalStorage:
         finally:
             self._holds -= Counter([name])
 
-    # For the keeper and the gate
+    # For the reconciler and the claim guard
 
     def is_held(self, name: str) -> bool:
         return name in self._holds
@@ -184,8 +184,8 @@ class LocalStorage:
             await trees.delete(folder)
 
     async def _is_in_use(self, name: str) -> bool:
-        running = [user for user in await self.engine.users(name) if user.is_running]
-        if other := next((user for user in running if not user.task_id), None):
+        running = [container for container in await self.engine.containers(name) if container.is_running]
+        if other := next((container for container in running if not container.task_id), None):
             raise VolumeError(f"the container {other.name} uses outdated data of volume {name}; stop the container")
         return bool(running)
 

@@ -16,7 +16,7 @@ from worker.bulk.messages import Message
 from worker.bulk.port import BulkPort, Peer
 from worker.volumes import rsync
 from worker.volumes.interfaces import Report, RunJob, Storage, VolumeError
-from worker.volumes.still import StillCopy
+from worker.volumes.mirror import PointInTimeCopy
 
 PRECOPY_ROUNDS = 3
 NEW_STANDBY = "standby-new"
@@ -24,7 +24,7 @@ NEW_STANDBY = "standby-new"
 _COMPLETED_BY = "completed-by"
 """A file beside a copy's data, with a digest of the ticket of the transfer that has completed the copy."""
 
-TakeCopy = Callable[[VolumeJob], AbstractAsyncContextManager[StillCopy]]
+TakeCopy = Callable[[VolumeJob], AbstractAsyncContextManager[PointInTimeCopy]]
 
 log = logger("worker.volumes")
 

@@ -26,7 +26,7 @@ log = logger("node")
 
 
 class KeptSockets:
-    """Implements `worker.executor.docker.sockets.Keeper` in `folder`.
+    """Implements `worker.executor.docker.sockets.SocketProvider` in `folder`.
 
     A socket is created when the first task needs it. Its file has a random name, so a container's mount shows whether
     the container has the current socket. Deleting `folder` ends the holder processes.

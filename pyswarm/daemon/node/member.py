@@ -147,7 +147,7 @@ class Member:
             self._config.engine,
             generic_resources=self._config.generic_resources,
             networks=self._networks,
-            gate=self.volumes.gate,
+            volume_guard=self.volumes.volume_guard,
             sockets=self._sockets,
         )
 

@@ -14,11 +14,11 @@ from worker.bulk.port import BulkPort
 from worker.executor.docker.pauses import PausingEngine
 from worker.executor.docker.volumes import DockerVolumes
 from worker.volumes.backups import Backups
-from worker.volumes.gate import VolumeGate
+from worker.volumes.claim_guard import ClaimGuard
 from worker.volumes.interfaces import RunJob
-from worker.volumes.keeper import Send, VolumeKeeper
+from worker.volumes.mirror import Mirrors
+from worker.volumes.reconciler import Send, VolumeReconciler
 from worker.volumes.removal import Removal
-from worker.volumes.still import StillCopies
 from worker.volumes.storage import LocalStorage
 from worker.volumes.transfers import Transfers
 
@@ -32,33 +32,33 @@ class VolumeServices:
         clock = WallClock()
         self._storage = LocalStorage(DockerVolumes(engine_url), clock)
         self._engine = PausingEngine(engine_url, state.paused)
-        stills = StillCopies(self._storage, self._engine)
-        backups = Backups(self._storage, self._engine, stills, state.restic_cache)
-        transfers = Transfers(self._storage, BulkPort(credentials, state.relay_socket), stills.paused)
+        mirrors = Mirrors(self._storage, self._engine)
+        backups = Backups(self._storage, self._engine, mirrors, state.restic_cache)
+        transfers = Transfers(self._storage, BulkPort(credentials, state.relay_socket), mirrors.paused)
         jobs: dict[VolumeJobKind, RunJob] = {
             **transfers.jobs,
             VolumeJobKind.BACKUP: backups.back_up,
             VolumeJobKind.RESTORE: backups.restore,
             VolumeJobKind.REMOVE: Removal(self._storage, find_task).run,
         }
-        self._keeper = VolumeKeeper(self._storage, jobs, clock)
-        self.gate = VolumeGate(self._storage, self._keeper, find_task)
+        self._reconciler = VolumeReconciler(self._storage, jobs, clock)
+        self.volume_guard = ClaimGuard(self._storage, self._reconciler, find_task)
 
     @property
     def features(self) -> tuple[str, ...]:
         return (HOMES, *(program for program in (RSYNC, RESTIC) if shutil.which(program)))
 
     def offer(self, orders: VolumeOrders, send: Send) -> None:
-        self._keeper.offer(orders, send)
+        self._reconciler.offer(orders, send)
 
     def user_removal(self, name: str) -> AbstractAsyncContextManager[None]:
-        return self._keeper.user_removal(name)
+        return self._reconciler.user_removal(name)
 
     async def run(self) -> None:
         """Run until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._engine.recover())
-            group.create_task(self._keeper.run())
+            group.create_task(self._reconciler.run())
 
     async def close(self) -> None:
         await self._storage.close()

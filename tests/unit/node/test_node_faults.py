@@ -13,10 +13,10 @@ from pyswarm.daemon.api.ports import JoinRequest
 from pyswarm.daemon.api.wire.node import _message
 from pyswarm.daemon.node import local, member
 from pyswarm.daemon.node.role import ManagerRole
+from tests.support.fake_executor import FakeExecutor
 from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 from worker import node_watch
-from worker.executor.fake import FakeExecutor
 
 TEXT = "internal error (KeyError: 'eth0:1')"
 

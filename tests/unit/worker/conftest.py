@@ -9,10 +9,10 @@ import pytest
 
 from core.clock import ManualClock
 from tests.support.dispatcher import FakeManagers
+from tests.support.fake_executor import FakeExecutor
 from tests.support.warp import WarpLoop
 from worker.agent import Agent
 from worker.database import MemoryDatabase
-from worker.executor.fake import FakeExecutor
 from worker.published import NoPublishedPorts
 
 StartAgent = Callable[..., Agent]

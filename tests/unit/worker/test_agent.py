@@ -14,9 +14,9 @@ from core.errors import NotLeader, Unavailable
 from core.model import TaskState
 from proto import dispatcher_pb2 as pb
 from proto import model_pb2
+from tests.support.fake_executor import FakeExecutor, Script
 from tests.support.tasks import make_task
 from worker.database import MemoryDatabase, SessionTimes
-from worker.executor.fake import FakeExecutor, Script
 from worker.keeper import CONNECT_TIMEOUT, LONGEST_PAUSE
 from worker.node_watch import ENGINE_GRACE, PERIOD
 from worker.session import REGISTRATION_TIMEOUT

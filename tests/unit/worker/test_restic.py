@@ -163,9 +163,9 @@ def test_errors_contain_no_secret():
 
 def test_deleted_files_are_told_from_unreadable_ones():
     vanished = ["error: lstat data/a: no such file or directory", "Warning: at least one source file could not be read"]
-    assert restic_output.have_only_vanished(vanished)
-    assert not restic_output.have_only_vanished([*vanished, "error: read data/b: input/output error"])
-    assert not restic_output.have_only_vanished([])
+    assert restic_output.only_vanished_files(vanished)
+    assert not restic_output.only_vanished_files([*vanished, "error: read data/b: input/output error"])
+    assert not restic_output.only_vanished_files([])
 
 
 @pytest.mark.parametrize(

@@ -7,9 +7,9 @@ import pytest
 
 from core.clock import ManualClock
 from core.model import NetworkAddress, TaskState, TaskStatus
+from tests.support.fake_executor import FakeExecutor, Script
 from tests.support.tasks import make_task
 from worker.executor import TaskError
-from worker.executor.fake import FakeExecutor, Script
 from worker.task_manager import RELEASE_LIMIT, RETRY_DELAY, TaskManager
 
 S = TaskState

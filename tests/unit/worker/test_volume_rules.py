@@ -6,7 +6,7 @@ import pytest
 
 from core.model import CopyKind, TaskState, VolumeClaim, VolumeHome
 from tests.support.tasks import make_task
-from worker.volumes.rules import KEEP_TIME, Copy, Marker, Step, is_notable, is_obsolete, must_wait, next_step
+from worker.volumes.rules import KEEP_TIME, Copy, Marker, Step, is_obsolete, is_significant_change, must_wait, next_step
 
 NEW = VolumeHome("v", "data", generation=2, is_home=True)
 WRITTEN = replace(NEW, has_data=True)
@@ -87,8 +87,8 @@ def test_task_waits_for_predecessors_and_unwanted_tasks_unless_the_volume_is_sha
 
 
 def test_only_first_sizes_and_large_changes_are_notable():
-    assert is_notable(0, 4096)
-    assert is_notable(10**9, 8 * 10**8)
-    assert not is_notable(0, 0)
-    assert not is_notable(4096, 8192)
-    assert not is_notable(10**9, 105 * 10**7)
+    assert is_significant_change(0, 4096)
+    assert is_significant_change(10**9, 8 * 10**8)
+    assert not is_significant_change(0, 0)
+    assert not is_significant_change(4096, 8192)
+    assert not is_significant_change(10**9, 105 * 10**7)

@@ -14,7 +14,7 @@ from worker.executor.docker.files import TaskFiles
 from worker.executor.docker.images import Images
 from worker.executor.docker.sockets import SocketMounts
 from worker.network import Networks, NoNetworks
-from worker.volumes.engine import Gate, NoGate
+from worker.volumes.engine import NoVolumeGuard, VolumeGuard
 
 CONCURRENCY_PER_CPU = 4
 """How many containers per CPU are created, started or removed at the same time. With 2 CPUs, the engine started 8.9
@@ -37,7 +37,7 @@ class DockerExecutor:
         concurrency: int = 0,
         generic_resources: Sequence[GenericResource] = (),
         networks: Networks | None = None,
-        gate: Gate | None = None,
+        volume_guard: VolumeGuard | None = None,
         sockets: SocketMounts | None = None,
     ) -> None:
         self._engine = Engine(url)
@@ -52,7 +52,7 @@ class DockerExecutor:
             slots=asyncio.Semaphore(concurrency or CONCURRENCY_PER_CPU * (os.cpu_count() or 1)),
             cluster_id=cluster_id,
             node_id=node_id,
-            gate=gate or NoGate(),
+            volume_guard=volume_guard or NoVolumeGuard(),
             sockets=sockets,
         )
 

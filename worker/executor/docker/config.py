@@ -161,9 +161,9 @@ def _host_config(task: Task, api_version: tuple[int, int]) -> dict[str, Any]:
     requirements = task.spec.resources or ResourceRequirements()
     config: dict[str, Any] = {
         "Mounts": [
-            _mount_config(mount, api_version) for mount in spec.mounts if not _needs_older_form(mount, api_version)
+            _mount_config(mount, api_version) for mount in spec.mounts if not _needs_bind_string(mount, api_version)
         ],
-        "Binds": [_older_form(mount) for mount in spec.mounts if _needs_older_form(mount, api_version)],
+        "Binds": [_bind_string(mount) for mount in spec.mounts if _needs_bind_string(mount, api_version)],
         "PortBindings": _port_bindings(_host_ports(task)),
         "Isolation": spec.isolation,
         "GroupAdd": list(spec.groups),
@@ -265,7 +265,7 @@ def _mount_config(mount: Mount, api_version: tuple[int, int]) -> dict[str, Any]:
     return body
 
 
-def _needs_older_form(mount: Mount, api_version: tuple[int, int]) -> bool:
+def _needs_bind_string(mount: Mount, api_version: tuple[int, int]) -> bool:
     """Return whether this mount must be written as text.
 
     An engine before `_BIND_CREATE_API` creates a missing source folder only for mounts that are written as text.
@@ -273,7 +273,7 @@ def _needs_older_form(mount: Mount, api_version: tuple[int, int]) -> bool:
     return mount.bind is not None and mount.bind.create_mountpoint and api_version < _BIND_CREATE_API
 
 
-def _older_form(mount: Mount) -> str:
+def _bind_string(mount: Mount) -> str:
     """Return a bind mount in the format of `docker run --volume`: `SOURCE:TARGET:OPTIONS`."""
     assert mount.bind is not None
     options = ["ro" if mount.read_only else "rw", mount.bind.propagation]

@@ -19,7 +19,7 @@ from core.logs import logger
 from worker.engine.calls import Engine
 from worker.executor import TaskError, TemporaryError
 from worker.executor.docker.config import CLUSTER_LABEL, NODE_LABEL, TASK_LABEL
-from worker.executor.docker.health import Health, health_named, health_of_state, health_of_status
+from worker.executor.docker.health import Health, health_of_state, health_of_status, parse_health
 
 RECONNECT_DELAY = 0.5
 COMPARE_PERIOD = 60.0
@@ -227,7 +227,7 @@ class Containers:
             case "die":
                 container.end(int(attributes["exitCode"]))
             case "health_status":
-                container.record_health(health_named(health))
+                container.record_health(parse_health(health))
             case "destroy":
                 self.forget(task_id)
 

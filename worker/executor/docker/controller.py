@@ -29,7 +29,7 @@ from worker.executor.docker.templates import Templates
 from worker.machine import Observed
 from worker.network import Attachment, Networks
 from worker.network.default_route import corrections, run_inside
-from worker.volumes.engine import Gate, NoGate
+from worker.volumes.engine import NoVolumeGuard, VolumeGuard
 
 _NOT_FOUND = 404
 _CONFLICT = 409
@@ -55,7 +55,7 @@ class Shared:
     """Limits how many containers are created, started or removed at the same time."""
     cluster_id: str
     node_id: str
-    gate: Gate = dataclasses.field(default_factory=NoGate)
+    volume_guard: VolumeGuard = dataclasses.field(default_factory=NoVolumeGuard)
     sockets: SocketMounts | None = None
 
 
@@ -186,11 +186,11 @@ class DockerController:
             await asyncio.wait([self._change])
 
     async def _create_on_volumes(self) -> None:
-        await self._shared.gate.before_create(self._task)
+        await self._shared.volume_guard.before_create(self._task)
         await self._run_change(self._create)
 
     async def _start_on_volumes(self) -> None:
-        release = await self._shared.gate.before_start(self._task)
+        release = await self._shared.volume_guard.before_start(self._task)
         try:
             await self._run_change(self._start)
         finally:

@@ -59,7 +59,7 @@ def health_of_state(state: Mapping[str, Any], check: Mapping[str, Any] | None = 
     """
     found = state.get("Health") or {}
     status = found.get("Status", "none")
-    health = Health.HEALTHY if status == "none" else health_named(status)
+    health = Health.HEALTHY if status == "none" else parse_health(status)
     if health is Health.UNHEALTHY and found["FailingStreak"] < ((check or {}).get("Retries") or _DEFAULT_RETRIES):
         return Health.STARTING
     return health
@@ -74,7 +74,7 @@ def is_in_start_period(details: Mapping[str, Any], now: float) -> bool:
     return now < datetime.fromisoformat(state["StartedAt"]).timestamp() + period / SECOND
 
 
-def health_named(name: str) -> Health:
+def parse_health(name: str) -> Health:
     """Return the health with this name, or STARTING for any other name.
 
     For example, the engine sends `running` when a health check begins.

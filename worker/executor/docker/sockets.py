@@ -26,7 +26,7 @@ class Kind(Enum):
     DISCOVERY = "discovery"
 
 
-class Keeper(Protocol):
+class SocketProvider(Protocol):
     """Keeps a socket open for each kind. Only root can enter `folder`, which contains their files."""
 
     folder: Path
@@ -43,11 +43,11 @@ def has_binds(task: Task) -> bool:
 
 
 class SocketMounts:
-    """`paths` are the host's sockets. A task that mounts one of them gets the socket of `keeper` instead."""
+    """`paths` are the host's sockets. A task that mounts one of them gets the socket of `provider` instead."""
 
-    def __init__(self, paths: Mapping[Kind, Path], keeper: Keeper) -> None:
+    def __init__(self, paths: Mapping[Kind, Path], provider: SocketProvider) -> None:
         self._paths = paths
-        self._keeper = keeper
+        self._provider = provider
         self._warnings: dict[str, str] = {}
         """By task id."""
 
@@ -76,7 +76,7 @@ class SocketMounts:
         is_restarted = task.spec.restart is None or task.spec.restart.condition is not RestartCondition.NONE
         for source in map(Path, sources):
             kind = kinds.get(normal_path(str(source)))
-            if kind is Kind.API or (source.parent == self._keeper.folder and not self._keeper.is_open(source)):
+            if kind is Kind.API or (source.parent == self._provider.folder and not self._provider.is_open(source)):
                 problem = "its mounted socket of pyswarm's API was closed while the daemon was down"
                 if is_restarted:
                     raise UnhealthyError(f"the task was stopped because {problem}; a new task gets a new socket")
@@ -100,7 +100,7 @@ class SocketMounts:
         if kind is Kind.ENGINE:
             _check_not_propagated(mount, task.spec.container.mounts)
         try:
-            path = await self._keeper.provide(kind)
+            path = await self._provider.provide(kind)
             self._set_access(kind, path)
         except (OSError, Unavailable) as error:
             raise TaskError(f"mount {mount.target}: the socket of pyswarm's API cannot be provided: {error}") from error

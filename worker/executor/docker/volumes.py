@@ -13,7 +13,7 @@ from worker.engine.calls import Engine, EngineError
 from worker.executor import TaskError, TemporaryError
 from worker.executor.docker.containers import OVERLAP, task_of
 from worker.executor.docker.describe import container_root
-from worker.volumes.engine import EngineUnavailable, EngineVolume, User, VolumesFolder
+from worker.volumes.engine import EngineUnavailable, EngineVolume, VolumeContainer, VolumesFolder
 from worker.volumes.interfaces import VolumeError
 
 _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
@@ -65,9 +65,9 @@ class DockerVolumes:
         with _volume_errors(f"cannot remove volume {name}"), _unless_missing():
             await self._engine.remove_volume(name)
 
-    async def users(self, name: str) -> Sequence[User]:
+    async def containers(self, name: str) -> Sequence[VolumeContainer]:
         with _volume_errors(f"cannot list the containers of volume {name}"):
-            return [_user(entry) for entry in await self._engine.containers_of_volume(name)]
+            return [_container(entry) for entry in await self._engine.containers_of_volume(name)]
 
     async def remove_container(self, container_id: str) -> None:
         with _volume_errors("cannot remove a stopped container"), _unless_missing():
@@ -86,9 +86,9 @@ def _volume(entry: Mapping[str, Any]) -> EngineVolume:
     return EngineVolume(entry["Name"], options_digest(driver, entry.get("Options") or {}), driver == "local")
 
 
-def _user(entry: Mapping[str, Any]) -> User:
+def _container(entry: Mapping[str, Any]) -> VolumeContainer:
     name = next(iter(entry["Names"] or ()), entry["Id"]).removeprefix("/")
-    return User(entry["Id"], name, task_of(entry), entry["State"] in _RUNNING)
+    return VolumeContainer(entry["Id"], name, task_of(entry), entry["State"] in _RUNNING)
 
 
 @contextmanager

@@ -28,13 +28,13 @@ from core.model import (
 from manager.dispatcher import info
 from manager.distribution import acks
 from manager.distribution.ingress_state import IngressTable
+from tests.support.fake_executor import FakeExecutor
 from tests.support.leading import WEB, Leader, leading, make_service, make_task
 from tests.support.waiting import eventually
 from worker import agent as agent_module
 from worker.agent import Agent
 from worker.connections import Connections
 from worker.database import MemoryDatabase
-from worker.executor.fake import FakeExecutor
 from worker.network import Networks, NoNetworks
 from worker.published import NoPublishedPorts
 

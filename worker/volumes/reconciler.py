@@ -39,7 +39,7 @@ Send = Callable[[NodeVolumes], None]
 log = logger("worker.volumes")
 
 
-class VolumeKeeper:
+class VolumeReconciler:
     """Does nothing until the first orders arrive. `clock` is the system's clock."""
 
     def __init__(self, storage: LocalStorage, table: Mapping[VolumeJobKind, RunJob], clock: Clock) -> None:

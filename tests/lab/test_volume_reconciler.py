@@ -153,7 +153,7 @@ async def test_marker_suffices_after_a_restart_without_managers(engine, home):
 async def test_removal_by_a_user_is_reported_across_restarts_until_the_leader_has_seen_it(engine, home):
     async with volume_node_on(engine) as node:
         await node.order(home)
-        async with node.keeper.user_removal(home.name):
+        async with node.reconciler.user_removal(home.name):
             engine.request("DELETE", f"/volumes/{home.name}")
             await node.until(lambda report: not report.named(home.name))
     async with volume_node_on(engine) as node:
@@ -167,7 +167,7 @@ async def test_removal_by_a_user_is_reported_across_restarts_until_the_leader_ha
 async def test_prune_reports_only_the_volumes_that_it_has_removed(engine, node, home):
     kept = replace(home, volume_id=new_id(), name=f"kept-{new_id()}")
     await node.order(replace(home, labels={"prune": ""}), kept)
-    async with node.keeper.user_removal(""):
+    async with node.reconciler.user_removal(""):
         engine.request("POST", '/v1.41/volumes/prune?filters={"label":["prune"]}')
     await node.until_volume(home.name, lambda volume: volume.state is LocalState.REMOVED)
     assert node.reports[-1].named(kept.name).state is LocalState.PRESENT

@@ -9,34 +9,36 @@ from core.model import LocalState, Task, VolumeClaim
 from worker.executor import TaskError, TemporaryError
 from worker.volumes.engine import EngineUnavailable
 from worker.volumes.interfaces import VolumeError
-from worker.volumes.keeper import VolumeKeeper
+from worker.volumes.reconciler import VolumeReconciler
 from worker.volumes.rules import Marker, must_wait
 from worker.volumes.storage import LocalStorage
 
-_FIRST_PAUSE, _LONGEST_PAUSE = 0.05, 1.0
+_FIRST_DELAY, _LONGEST_DELAY = 0.05, 1.0
 """Seconds between two checks of a waiting task."""
-_PAUSE_GROWTH = 1.05
+_BACKOFF_FACTOR = 1.05
 
 log = logger("worker.volumes")
 
 
-class VolumeGate:
-    """Implements `worker.volumes.engine.Gate`. `find_task` returns the node's task with the given id, or None."""
+class ClaimGuard:
+    """Implements `worker.volumes.engine.VolumeGuard`. `find_task` returns the node's task with an id, or None."""
 
-    def __init__(self, storage: LocalStorage, keeper: VolumeKeeper, find_task: Callable[[str], Task | None]) -> None:
+    def __init__(
+        self, storage: LocalStorage, reconciler: VolumeReconciler, find_task: Callable[[str], Task | None]
+    ) -> None:
         self._storage = storage
-        self._keeper = keeper
+        self._reconciler = reconciler
         self._find_task = find_task
 
     async def before_create(self, task: Task) -> None:
-        pauses = _pauses()
+        delays = _backoff()
         while (claim := await self._first_absent(task)) is not None:
-            await asyncio.sleep(next(pauses))
+            await asyncio.sleep(next(delays))
             with _task_errors(claim):
                 await self._check_report(claim)
 
     async def before_start(self, task: Task) -> Callable[[], None]:
-        pauses, logged = _pauses(), ""
+        delays, logged = _backoff(), ""
         while True:
             await self.before_create(task)
             task = self._current(task)
@@ -51,7 +53,7 @@ class VolumeGate:
             if obstacle != logged:
                 log.info("a task waits for its volume", task=task.id, reason=obstacle)
                 logged = obstacle
-            await asyncio.sleep(next(pauses))
+            await asyncio.sleep(next(delays))
 
     def _current(self, task: Task) -> Task:
         """Return the newest version of the task. Its claims change if a volume becomes bound or unbound."""
@@ -70,10 +72,10 @@ class VolumeGate:
             with _task_errors(claim):
                 if self._storage.is_held(claim.name):
                     return f"{claim.name} is being copied"
-                for user in await self._storage.engine.users(claim.name):
-                    is_other_task = user.is_running and user.task_id not in ("", task.id)
-                    if is_other_task and must_wait(task, claim, self._find_task(user.task_id)):
-                        return f"{user.name} still runs on {claim.name}"
+                for container in await self._storage.engine.containers(claim.name):
+                    is_other_task = container.is_running and container.task_id not in ("", task.id)
+                    if is_other_task and must_wait(task, claim, self._find_task(container.task_id)):
+                        return f"{container.name} still runs on {claim.name}"
                 if not await self._is_in_place(claim):
                     return f"{claim.name} has changed"
         return ""
@@ -81,16 +83,16 @@ class VolumeGate:
     async def _is_in_place(self, claim: VolumeClaim) -> bool:
         """Return whether the engine's volume has the claimed data. Raise TaskError if the claim is outdated."""
         has_data = await self._storage.has(claim.name, Marker.of(claim))
-        if self._keeper.homes is not None:
-            home = self._keeper.homes.get(claim.name)
+        if self._reconciler.homes is not None:
+            home = self._reconciler.homes.get(claim.name)
             if home is None or not home.is_home or Marker.of(home) != Marker.of(claim):
                 raise TaskError(f"volume {claim.name} was moved, replaced or removed after this task was assigned")
         return has_data
 
     async def _check_report(self, claim: VolumeClaim) -> None:
-        """Raise an error if the keeper reports that it cannot provide the volume."""
+        """Raise an error if the reconciler reports that it cannot provide the volume."""
         name = claim.name
-        problem = await self._keeper.problem_of(name)
+        problem = await self._reconciler.problem_of(name)
         if problem is None or await self._is_in_place(claim):
             return
         if problem.error:
@@ -105,12 +107,12 @@ class VolumeGate:
         )
 
 
-def _pauses() -> Iterator[float]:
+def _backoff() -> Iterator[float]:
     yield 0.0
-    pause = _FIRST_PAUSE
+    delay = _FIRST_DELAY
     while True:
-        yield pause
-        pause = min(pause * _PAUSE_GROWTH, _LONGEST_PAUSE)
+        yield delay
+        delay = min(delay * _BACKOFF_FACTOR, _LONGEST_DELAY)
 
 
 @contextmanager

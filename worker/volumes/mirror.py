@@ -30,12 +30,12 @@ _QUICK_ROUND = 2.0
 _ROUNDS = 3
 _POLL_SECONDS = 0.2
 
-Quiet = Callable[[], AbstractAsyncContextManager[None]]
+Quiesce = Callable[[], AbstractAsyncContextManager[None]]
 """Keeps the volume's containers from writing during the block."""
 
 
 @dataclass(frozen=True, slots=True)
-class StillCopy:
+class PointInTimeCopy:
     data: Path
     at: int
     """The time of the data (ns)."""
@@ -50,7 +50,7 @@ def engine_errors() -> Iterator[None]:
         raise VolumeError(str(error)) from error
 
 
-class StillCopies:
+class Mirrors:
     """Each copy stays unchanged until its block ends. Other jobs of the volume wait for this. Raises VolumeError."""
 
     def __init__(self, storage: Storage, engine: PausingEngine) -> None:
@@ -58,16 +58,16 @@ class StillCopies:
         self._engine = engine
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
-    def paused(self, job: VolumeJob) -> AbstractAsyncContextManager[StillCopy]:
+    def paused(self, job: VolumeJob) -> AbstractAsyncContextManager[PointInTimeCopy]:
         """Copy the volume. Its containers are paused for the last changes, for LONGEST_PAUSE seconds at most."""
         return self._take(job, lambda: self._pause(job.name))
 
-    def stopped(self, job: VolumeJob, request_stop: Callable[[], None]) -> AbstractAsyncContextManager[StillCopy]:
+    def stopped(self, job: VolumeJob, request_stop: Callable[[], None]) -> AbstractAsyncContextManager[PointInTimeCopy]:
         """Copy the volume. Call `request_stop`, and copy the last changes once its containers have ended."""
         return self._take(job, lambda: self._stop(job.name, request_stop))
 
     @asynccontextmanager
-    async def _take(self, job: VolumeJob, quiet: Quiet) -> AsyncIterator[StillCopy]:
+    async def _take(self, job: VolumeJob, quiesce: Quiesce) -> AsyncIterator[PointInTimeCopy]:
         async with self._locks.setdefault(job.name, asyncio.Lock()):
             source = await self._storage.folder(job)
             folder = await self._storage.work_folder(job.name, MIRROR, CopyKind.MIRROR)
@@ -75,7 +75,7 @@ class StillCopies:
             try:
                 with engine_errors():
                     await self._engine.wait_for_start(await self._storage.containers(job.name))
-                    at = await (self._clone if has_reflinks else self._synchronize)(job, source, folder, quiet)
+                    at = await (self._clone if has_reflinks else self._synchronize)(job, source, folder, quiesce)
             except (local_copy.DiskTooFull, rsync.NoSpace) as error:
                 await self._storage.delete_copy(job.name, MIRROR)
                 raise VolumeError(
@@ -83,21 +83,21 @@ class StillCopies:
                 ) from error
             try:
                 await self._storage.complete(job.name, MIRROR, at)
-                yield StillCopy(folder / "data", at)
+                yield PointInTimeCopy(folder / "data", at)
             finally:
                 if has_reflinks:  # a clone takes more space with each write, and the next run does not use it
                     await self._storage.delete_copy(job.name, MIRROR)
 
-    async def _clone(self, job: VolumeJob, source: Path, folder: Path, quiet: Quiet) -> int:
+    async def _clone(self, job: VolumeJob, source: Path, folder: Path, quiesce: Quiesce) -> int:
         await trees.delete(folder / "data")  # a killed daemon may have left a part
         await trees.sync_filesystem(source)  # otherwise, each reflink would write its file during the pause
-        async with local_copy.leaving_space(folder, 0), quiet():
+        async with local_copy.leaving_space(folder, 0), quiesce():
             at = time.time_ns()
             await self._storage.folder(job)
             await local_copy.copy(source, folder / "data")
         return at
 
-    async def _synchronize(self, job: VolumeJob, source: Path, folder: Path, quiet: Quiet) -> int:
+    async def _synchronize(self, job: VolumeJob, source: Path, folder: Path, quiesce: Quiesce) -> int:
         needed = await local_copy.size_of(source) - await local_copy.size_of(folder)
         async with local_copy.leaving_space(folder, max(needed, 0)):
             for _ in range(_ROUNDS):
@@ -105,7 +105,7 @@ class StillCopies:
                 await rsync.copy_round(source, folder, rsync.source_id(job))
                 if time.monotonic() - begin < _QUICK_ROUND:
                     break
-            async with quiet():
+            async with quiesce():
                 at = time.time_ns()
                 await self._storage.folder(job)
                 await rsync.copy_round(source, folder, rsync.source_id(job), is_last=True)

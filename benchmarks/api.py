@@ -33,8 +33,8 @@ from manager.control import ControlApi
 from manager.manager import Manager
 from manager.store import View
 from pyswarm.daemon.api.app import make_app
-from pyswarm.daemon.api.ports import LocalNode
-from pyswarm.daemon.api.server import Server
+from pyswarm.daemon.http.server import Server
+from pyswarm.daemon.node_api import LocalNode
 
 NODES = 5
 REPLICAS = 2

@@ -81,7 +81,7 @@ def daemon(
     # structlog loads rich if it is installed. This takes a tenth of the start time, and the daemon does not use rich.
     sys.modules["rich"] = None  # type: ignore[assignment]
     with _no_public_certificates():
-        from pyswarm.daemon.node.daemon import DaemonConfig, run
+        from pyswarm.daemon.main import DaemonConfig, run
 
     return run(
         DaemonConfig(

@@ -340,6 +340,6 @@ def print_how_to_join(client: Client) -> None:
 
 def ensure_daemon(client: Client) -> None:
     if not client.is_up():
-        from pyswarm.daemon.node.launch import start_daemon
+        from pyswarm.daemon.launch import start_daemon
 
         start_daemon(client.socket_path, client.is_up)

@@ -5,7 +5,7 @@ import aiohttp
 import pytest
 
 from core.clock import SECOND
-from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node_api import InitRequest
 from tests.support.api_server import serve
 from tests.support.docker_cli import DockerCli
 from tests.support.fake_engine import FakeEngine

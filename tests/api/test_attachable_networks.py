@@ -5,7 +5,7 @@ import json
 import pytest
 
 from core.model import AttachedContainer
-from pyswarm.daemon.api.ports import ATTACHMENT_LABEL, DNS_LABEL, InitRequest
+from pyswarm.daemon.node_api import ATTACHMENT_LABEL, DNS_LABEL, InitRequest
 from tests.support.attaching import GATEWAY
 from tests.support.docker_cli import DockerCli
 from tests.support.fake_engine import FakeEngine

@@ -12,7 +12,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node_api import InitRequest
 from tests.support.docker_cli import DockerCli, Result
 from tests.support.fake_node import FakeNode
 from tests.support.memory_cluster import MemoryCluster

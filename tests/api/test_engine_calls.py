@@ -12,8 +12,8 @@ from structlog.testing import capture_logs
 
 from core.model import ContainerStatus
 from pyswarm.daemon.api.app import make_app
-from pyswarm.daemon.api.ports import InitRequest
-from pyswarm.daemon.api.server import Server
+from pyswarm.daemon.http.server import Server
+from pyswarm.daemon.node_api import InitRequest
 from tests.support.fake_engine import FakeEngine
 from tests.support.pyswarm_cli import PyswarmCli
 from tests.support.waiting import eventually

@@ -2,7 +2,7 @@
 
 import json
 
-from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node_api import InitRequest
 from tests.support.engine import engine
 from tests.support.pyswarm_cli import PyswarmCli
 

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from pyswarm.daemon.api.versions import number
 from tests.support.docker_cli import DockerCli, Result
 from tests.support.engine import PrivateEngine, engine
+from worker.engine_calls.compatibility import number
 
 __all__ = ["engine"]
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node_api import InitRequest
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ import pytest
 
 from core.clock import SECOND
 from core.model import Availability, Config, ConfigSpec, NodeState, NodeStatus, PortError, Secret, SecretSpec
-from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node_api import InitRequest
 from tests.support.fake_node import FakeNode
 from tests.support.memory_cluster import START
 from tests.support.pyswarm_cli import PyswarmCli

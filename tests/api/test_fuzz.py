@@ -22,12 +22,12 @@ from yarl import URL
 
 from manager.control.validation.service import MAX_REPLICAS
 from pyswarm.daemon.api.app import make_app
-from pyswarm.daemon.api.ports import InitRequest
 from pyswarm.daemon.api.routes import NOUNS
+from pyswarm.daemon.node_api import InitRequest
 from tests.api.test_unknown_keys import CLUSTER, INIT, JOIN, NODE, SERVICE
 from tests.support.api_server import serve
 from tests.support.fake_node import FakeNode
-from tests.unit.engineapi.specs import ANY_JSON, ANY_TEXT, HOSTILE, damaged, every_damage
+from tests.unit.daemon.wire.specs import ANY_JSON, ANY_TEXT, HOSTILE, damaged, every_damage
 
 BASE = "http://docker/v1.44"
 SECRET = {"Name": "key", "Labels": {"a": "b"}, "Data": "c2VjcmV0"}

@@ -11,9 +11,9 @@ import pytest
 from core import errors
 from core.model import Role
 from pyswarm.daemon.api.app import make_app
-from pyswarm.daemon.api.ports import InitRequest
-from pyswarm.daemon.api.request import MAX_BODY
 from pyswarm.daemon.api.routes import NOUNS
+from pyswarm.daemon.http.request import MAX_BODY
+from pyswarm.daemon.node_api import InitRequest
 from tests.support.fake_node import FakeNode
 
 BASE = "http://docker/v1.44"

@@ -8,8 +8,8 @@ import pytest
 from core import errors
 from core.model import ContainerSpec, LogLine, ServiceSpec, TaskSpec
 from pyswarm.daemon.api.app import make_app
-from pyswarm.daemon.api.ports import InitRequest
-from pyswarm.daemon.api.server import Server
+from pyswarm.daemon.http.server import Server
+from pyswarm.daemon.node_api import InitRequest
 from tests.support.fake_node import FakeNode
 from tests.support.pyswarm_cli import PyswarmCli
 

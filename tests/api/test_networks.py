@@ -6,8 +6,8 @@ import json
 import pytest
 
 from core.model import NetworkPeer, NetworkReference, NetworkService, NetworkSettings, Subnet
-from pyswarm.daemon.api import engine_networks
-from pyswarm.daemon.api.ports import InitRequest, JoinRequest
+from pyswarm.daemon.node_api import InitRequest, JoinRequest
+from pyswarm.daemon.proxy import engine_networks
 from tests.support.docker_cli import DockerCli
 from tests.support.fake_engine import FakeEngine
 from tests.support.memory_cluster import START, MemoryCluster
@@ -285,8 +285,8 @@ async def test_networks_are_listed_if_the_engine_hangs_or_sends_invalid_json(
     node, session, engine, docker, monkeypatch, invalid_json
 ):
     monkeypatch.setattr(engine_networks, "_TIMEOUT", 0.1)
-    monkeypatch.setattr("pyswarm.daemon.api.engine._VERSION_SECONDS", 0.1)
-    monkeypatch.setattr("pyswarm.daemon.api.engine._PING_SECONDS", 0.1)
+    monkeypatch.setattr("worker.engine_calls.local_engine._VERSION_SECONDS", 0.1)
+    monkeypatch.setattr("worker.engine_calls.local_engine._PING_SECONDS", 0.1)
     await node.init(InitRequest())
     engine.silent = not invalid_json
     engine.answers = {"/networks": b"<html>"}

@@ -11,7 +11,7 @@ from textwrap import dedent
 import aiohttp
 import yaml
 
-from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node_api import InitRequest
 from tests.support.fake_node import FakeNode
 
 PAGE = (Path(__file__).parents[2] / "docs" / "stacks.md").read_text()

@@ -7,7 +7,7 @@ import pytest
 from core.errors import NoQuorum
 from core.model import Availability, Role
 from core.progress import describe_arrival
-from pyswarm.daemon.api.ports import LocalNode
+from pyswarm.daemon.node_api import LocalNode
 from tests.support.pyswarm_cli import PyswarmCli
 from tests.support.waiting import eventually
 

@@ -10,7 +10,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node_api import InitRequest
 from tests.support.fake_node import FakeNode
 
 BASE = "http://docker/v1.44"

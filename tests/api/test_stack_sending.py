@@ -15,7 +15,7 @@ from pyswarm.cli.stack.sending import send_services
 from pyswarm.client.compose.names import IMAGE
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import ApiError
-from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node_api import InitRequest
 from tests.support.docker_cli import Result
 from tests.support.fake_engine import FakeEngine
 from tests.support.fake_node import FakeNode

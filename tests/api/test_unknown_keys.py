@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node_api import InitRequest
 from tests.support.fake_node import FakeNode
 
 BASE = "http://docker/v1.44"

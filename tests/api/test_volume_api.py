@@ -27,9 +27,9 @@ from core.volumes import BACKUP, HOMES, PLACEMENT, RESTIC, RSYNC
 from manager.recovery import with_first_node
 from manager.volumes.orders import orders_for
 from pyswarm.daemon.api.routes import VOLUME_ACTIONS
-from pyswarm.daemon.api.wire.json_types import show_time
+from pyswarm.daemon.wire.json_types import show_time
 from tests.support.memory_cluster import START, MemoryCluster
-from tests.unit.engineapi.specs import every_damage
+from tests.unit.daemon.wire.specs import every_damage
 
 VOLUMES, TARGETS = "/pyswarm/volumes", "/pyswarm/backup-targets"
 DATA = f"{VOLUMES}/data"

@@ -13,7 +13,7 @@ import aiohttp
 import pytest
 
 from core.model import Availability, ServiceSpec
-from pyswarm.daemon.api.ports import InitRequest, JoinRequest
+from pyswarm.daemon.node_api import InitRequest, JoinRequest
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.views.buttons import fingerprint
 from tests.support.api_server import serve

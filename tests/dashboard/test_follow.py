@@ -7,7 +7,7 @@ import pytest
 
 from core.errors import Unavailable
 from core.model import ContainerSpec, LogLine, ServiceSpec, TaskSpec
-from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node_api import InitRequest
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.follow import Follower

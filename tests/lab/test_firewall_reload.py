@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from pyswarm.daemon.node.launch import LOG
+from pyswarm.daemon.launch import LOG
 from tests.support.firewall_host import SOON
 from tests.support.lab import PATIENT, Cluster, accepts, fetch, new_hosts
 from tests.support.waiting import wait_for

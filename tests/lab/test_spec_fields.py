@@ -6,7 +6,7 @@ from itertools import chain
 import aiohttp
 import pytest
 
-from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node_api import InitRequest
 from tests.support.api_server import serve
 from tests.support.engine import engine
 from tests.support.fake_node import FakeNode

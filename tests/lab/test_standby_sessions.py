@@ -8,7 +8,7 @@ import pytest
 
 from core.model import Availability
 from manager.distribution.change_log import LARGE_CLUSTER
-from pyswarm.daemon.node.join import _request_certificate
+from pyswarm.daemon.node.enrollment import _request_certificate
 from tests.support.lab import PATIENT, Cluster, new_hosts, patiently
 from tests.support.waiting import wait_for
 

@@ -16,7 +16,7 @@ ROOT = Path(__file__).resolve().parents[2]
 UV = (sys.executable, "-m", "uv", "--no-config")
 LOAD_DAEMON = """
 import asyncio, sys
-from pyswarm.daemon.node.daemon import load_remaining_modules
+from pyswarm.daemon.main import load_remaining_modules
 asyncio.run(load_remaining_modules(0))
 print(*(sys.modules[name].__file__ for name in sys.argv[1:]), sep="\\n")
 """

@@ -11,7 +11,7 @@ REQUIRED = {
     "pyswarm/__main__.py",
     "proto/model_pb2.py",
     "ingress/relay/__main__.py",
-    "pyswarm/daemon/node/pyswarm.service",
+    "pyswarm/daemon/pyswarm.service",
     *(f"pyswarm/dashboard/static/{file.name}" for file in STATIC.iterdir()),
 }
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import aiohttp
 
 from pyswarm.daemon.api.app import make_app
-from pyswarm.daemon.api.ports import NodeApi
-from pyswarm.daemon.api.server import Server
+from pyswarm.daemon.http.server import Server
+from pyswarm.daemon.node_api import NodeApi
 
 
 @asynccontextmanager

@@ -9,10 +9,10 @@ from typing import Any, TypeVar
 from core.ids import new_id
 from core.model import Task
 from manager.attachments import AttachmentsServicer
-from pyswarm.daemon.api.engine import LocalEngine
-from pyswarm.daemon.node.attachments import NodeAttachments
+from pyswarm.daemon.attachments.service import NodeAttachments
 from tests.support.certificates import Issuer
 from tests.support.memory_cluster import MemoryCluster
+from worker.engine_calls.local_engine import LocalEngine
 from worker.network import Attachment, NoNetworks
 from worker.network.plan import mac_address, short
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from aiohttp.test_utils import TestServer
 
-from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.node_api import InitRequest
 from pyswarm.dashboard.access import Access
 from pyswarm.dashboard.app import make_app
 from pyswarm.dashboard.daemon import Daemon

@@ -10,7 +10,7 @@ from typing import Any
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from pyswarm.daemon.api.versions import number
+from worker.engine_calls.compatibility import number
 
 
 class FakeEngine:

@@ -14,7 +14,7 @@ from manager.ca import new_cluster
 from manager.control import ControlApi
 from manager.store import View
 from manager.streams import Streams
-from pyswarm.daemon.api.ports import (
+from pyswarm.daemon.node_api import (
     AlreadyInSwarm,
     Attachments,
     InitRequest,

@@ -115,7 +115,7 @@ class Cluster:
 
     def start_daemon_from(self, source: Path, name: str) -> None:
         """Start the host's daemon with the code in the folder `source`, and wait until it answers."""
-        package = "pyswarm.node" if (source / "pyswarm/node").exists() else "pyswarm.daemon.node"  # moved after 0.2.0
+        package = "pyswarm.node" if (source / "pyswarm/node").exists() else "pyswarm.daemon"  # moved after 0.2.0
         start = f"from {package}.launch import detached; detached({DEFAULT_SOCKET!r})"
         self.host(name).run("env", f"PYTHONPATH={source}", sys.executable, "-P", "-c", start)
         wait_for(f"the daemon of {name} answers", self.api(name).is_up)

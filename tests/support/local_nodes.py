@@ -12,11 +12,11 @@ import pytest
 from core.model import IngressAck, IngressState, PortError
 from identity.credentials import Credentials
 from ingress.kernel.ports import KernelPorts
-from pyswarm.daemon.api.ports import InitRequest, JoinRequest
+from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node import leaving, member
-from pyswarm.daemon.node.config import DaemonConfig
 from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.state import StateDir
+from pyswarm.daemon.node_api import InitRequest, JoinRequest
 from tests.support.fake_executor import FakeExecutor
 from tests.support.ports import free_port
 from worker.network.node import UnsupportedNetworks

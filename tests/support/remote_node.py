@@ -16,14 +16,14 @@ from identity.channels import SERVER_OPTIONS
 from manager.streams import Streams
 from proto.streams_pb2 import StreamInvitation
 from proto.streams_pb2_grpc import add_StreamsServicer_to_server
-from pyswarm.daemon.api.engine import LocalEngine
-from pyswarm.daemon.api.ports import InitRequest
-from pyswarm.daemon.remote.cleanup import Cleanup
-from pyswarm.daemon.remote.container_processes import is_in_container
-from pyswarm.daemon.remote.serving import EngineCalls
+from pyswarm.daemon.node_api import InitRequest
 from tests.support.certificates import Issuer
 from tests.support.engine import PrivateEngine
 from tests.support.fake_node import FakeNode
+from worker.engine_calls.cleanup import Cleanup
+from worker.engine_calls.container_processes import is_in_container
+from worker.engine_calls.local_engine import LocalEngine
+from worker.engine_calls.serving import EngineCalls
 from worker.streams import StreamServer
 
 TICKING = b'{"Image": "busybox", "Cmd": ["sh", "-c", "while :; do echo tick; sleep 0.2; done"]}'

@@ -14,7 +14,7 @@ from manager.store import STORED
 from manager.store.level import level_for
 from proto import level_pb2, store_pb2
 from pyswarm.daemon.api import routes
-from pyswarm.daemon.api.wire.kinds import SHOWN
+from pyswarm.daemon.wire.kinds import SHOWN
 
 WITHOUT_EVENTS = {Cluster, Task, AttachedContainer}
 """Kinds that users do not create, and that have no entry in the API's table."""
@@ -44,7 +44,7 @@ def missing_parts(kind: Any) -> Iterator[str]:
     if is_generic and STORED[kind].name is None:
         yield "manager/store/kinds.py"
     if kind not in WITHOUT_EVENTS and (kind not in SHOWN or (is_generic and SHOWN[kind].codec is None)):
-        yield "pyswarm/daemon/api/wire/kinds.py"
+        yield "pyswarm/daemon/wire/kinds.py"
     if is_generic and not _has_routes(key):
         yield "pyswarm/daemon/api/routes.py"
 
@@ -84,7 +84,7 @@ def test_tables_and_messages_have_no_other_kinds() -> None:
     [
         (STORED, "manager/store/kinds.py"),
         (CONTROLLED, "manager/control/kinds.py"),
-        (SHOWN, "pyswarm/daemon/api/wire/kinds.py"),
+        (SHOWN, "pyswarm/daemon/wire/kinds.py"),
     ],
 )
 def test_missing_entry_is_detected(monkeypatch: pytest.MonkeyPatch, table: dict[Any, Any], file: str) -> None:

@@ -35,11 +35,11 @@ PURE_MODULES = {
     "pyswarm/cli/volume": "progress words",
     "pyswarm/dashboard": "actions cluster usage",
     "pyswarm/dashboard/views": "*",
-    "pyswarm/daemon/api": "container_networks history_entries kept_addresses service_changes service_history"
-    " volume_changes",
-    "pyswarm/daemon/api/wire": "discovery",
+    "pyswarm/daemon": "task_lookup",
+    "pyswarm/daemon/api": "host_addresses",
+    "pyswarm/daemon/api/history": "*",
+    "pyswarm/daemon/wire": "discovery",
     "pyswarm/tools/monitoring": "*",
-    "pyswarm/daemon/remote": "calls search terminal_size",
     "pyswarm/client/compose": "document existing_networks interpolation merge mounts names normal output"
     " port_order section services start_order unsupported words",
     "pyswarm/common": "spec_changes",
@@ -47,6 +47,7 @@ PURE_MODULES = {
     "raft/algorithm": "reads silence",
     "raft/guard": "*",
     "worker": "listeners machine managers payload",
+    "worker/engine_calls": "allowed network_names terminal_size",
     "worker/executor/docker": "config describe health logs",
     "worker/network": "attempts container_dns names needs plan queries rules rulesets fast_path state strays",
     "worker/usage": "counters report sample",

@@ -8,14 +8,14 @@ import grimp
 import pytest
 from structlog.testing import capture_logs
 
+from pyswarm.daemon import main as daemon
 from pyswarm.daemon.api.routes import handler_modules
-from pyswarm.daemon.node import daemon
 from tests.packaging.wheel_contents import PACKAGES
 
-DAEMON = "import pyswarm.daemon.node.daemon, pyswarm.daemon.api.handlers.joining, pyswarm.daemon.api.handlers.system"
+DAEMON = "import pyswarm.daemon.main, pyswarm.daemon.api.handlers.joining, pyswarm.daemon.api.handlers.system"
 LOAD_REMAINING = """
 import asyncio, sys
-from pyswarm.daemon.node.daemon import load_remaining_modules
+from pyswarm.daemon.main import load_remaining_modules
 asyncio.run(load_remaining_modules(0))
 print(*sys.modules)
 """
@@ -45,7 +45,7 @@ def test_relay_loads_no_library_of_the_daemon() -> None:
 def test_daemon_loads_all_remaining_modules_later() -> None:
     loaded = subprocess.run([sys.executable, "-c", LOAD_REMAINING], capture_output=True, text=True, check=True)
     imports = grimp.build_graph(*PACKAGES, exclude_type_checking_imports=True, cache_dir=None)
-    used = {"pyswarm.daemon.node.daemon", *handler_modules()}
+    used = {"pyswarm.daemon.main", *handler_modules()}
     used |= {module for user in used for module in imports.find_upstream_modules(user)}
     assert "manager.recovery" in used
     assert sorted(used - set(loaded.stdout.split())) == []

@@ -8,14 +8,15 @@ from aiohttp.typedefs import Handler
 from core.errors import PyswarmError
 from core.logs import logger
 from pyswarm.common.http import answer
-from pyswarm.daemon.api.engine import LocalEngine
-from pyswarm.daemon.api.errors import ApiError, api_error
-from pyswarm.daemon.api.ports import NodeApi
-from pyswarm.daemon.api.request import ENGINE, JSON_CACHE, MAX_BODY, NODE
-from pyswarm.daemon.api.response import JsonCache
 from pyswarm.daemon.api.routes import CONNECT, DISCOVERY_ROUTES, PASS_ON, add_routes, late
-from pyswarm.daemon.api.versions import PYSWARM_VERSION, advertised, check
+from pyswarm.daemon.http.errors import ApiError, api_error
+from pyswarm.daemon.http.request import ENGINE, JSON_CACHE, MAX_BODY, NODE
+from pyswarm.daemon.http.response import JsonCache
+from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.remote.commands import COMMANDS, Commands
+from pyswarm.daemon.versions import PYSWARM_VERSION, advertised, check
+from worker.engine_calls.compatibility import UnsupportedCall
+from worker.engine_calls.local_engine import LocalEngine
 
 _PREFIXES = ("", r"/v{version:\d{1,3}\.\d{1,3}}")
 _HEADERS = {
@@ -74,6 +75,8 @@ async def _show_errors(request: web.Request, handler: Handler) -> web.StreamResp
         return await handler(request)
     except ApiError as error:
         return answer({"message": error.message}, error.status)
+    except UnsupportedCall as error:
+        return answer({"message": str(error)}, 400)
     except PyswarmError as error:
         refusal = api_error(error)
         return answer({"message": refusal.message}, refusal.status)

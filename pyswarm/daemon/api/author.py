@@ -2,9 +2,9 @@
 
 from aiohttp import web
 
-from pyswarm.daemon.api.request import NODE
-from pyswarm.daemon.remote.search import hostname
-from pyswarm.daemon.remote.users import sender
+from pyswarm.daemon.http.audit import sender
+from pyswarm.daemon.http.request import NODE
+from pyswarm.daemon.task_lookup import hostname
 
 
 def author(request: web.Request) -> str:

@@ -5,8 +5,8 @@ from collections.abc import Callable, Mapping, Sequence
 from core.errors import InvalidArgument
 from manager.control.api import Filters
 from manager.control.filters import has_labels
-from pyswarm.daemon.api.wire.json_types import Json
-from pyswarm.daemon.api.wire.kinds import SHOWN
+from pyswarm.daemon.wire.json_types import Json
+from pyswarm.daemon.wire.kinds import SHOWN
 
 SWARM, LOCAL = "swarm", "local"
 _OF_CLUSTER = frozenset(shown.type_name for shown in SHOWN.values())

@@ -15,8 +15,8 @@ from aiohttp import web
 
 from core.model import Node, Role, Task
 from manager.control.overlaps import with_overlaps
-from pyswarm.daemon.api.compatibility import DOCKER_COMMAND
-from pyswarm.daemon.api.request import NODE
+from pyswarm.daemon.http.request import NODE
+from worker.engine_calls.compatibility import DOCKER_COMMAND
 
 MANY_NODES = 100
 """With fewer nodes in a list, the command is fast anyway."""

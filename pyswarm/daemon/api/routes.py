@@ -129,7 +129,7 @@ def handler_modules() -> list[str]:
 def _parts(name: str) -> tuple[str, str]:
     """Return the module and the function of a handler."""
     module, _, function = name.partition(".")
-    return f"pyswarm.daemon.api.handlers.{module}", function
+    return "pyswarm.daemon.proxy.handlers" if module == "engine" else f"pyswarm.daemon.api.handlers.{module}", function
 
 
 @cache

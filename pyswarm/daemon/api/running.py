@@ -6,7 +6,7 @@ from core.errors import FailedPrecondition, NotFound
 from core.model import Task
 from manager.store import View
 from manager.tasks import is_running, is_wanted
-from pyswarm.daemon.remote.search import find_task
+from pyswarm.daemon.task_lookup import find_task
 
 
 def running_tasks(view: View, ref: str) -> list[Task]:

@@ -13,8 +13,8 @@ from manager.control.api import ControlApi, Filters
 from manager.streams import Streams
 from proto.streams_pb2 import StreamRequest
 from proto.usage_pb2 import UsageReport, UsageRequest
-from pyswarm.daemon.api.wire.json_types import Json
-from pyswarm.daemon.api.wire.usage import show_usage
+from pyswarm.daemon.wire.json_types import Json
+from pyswarm.daemon.wire.usage import show_usage
 
 _PATIENCE = 5.0
 """Seconds to wait for the first reports of all nodes."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from core.errors import InvalidArgument
 from core.ports import JOINING_OFFSET, MANAGER_PORT
-from pyswarm.daemon.node.config import DaemonConfig
+from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.state import Membership, StateDir
 from worker.network import netlink
 from worker.network.routes import is_engine_bridge

@@ -11,12 +11,12 @@ from identity.keys import new_key_and_csr
 from manager.ca import first_manager, new_cluster
 from manager.config import Founding
 from manager.control.validation import validate_cluster_spec
-from pyswarm.daemon.api.ports import InitRequest
+from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.addresses import data_path_address, own_address
-from pyswarm.daemon.node.config import DaemonConfig
-from pyswarm.daemon.node.entering import save_membership
+from pyswarm.daemon.node.joining import save_membership
 from pyswarm.daemon.node.member import Member
 from pyswarm.daemon.node.state import Membership, StateDir
+from pyswarm.daemon.node_api import InitRequest
 from worker.network.routes import host_routes, host_subnets
 
 

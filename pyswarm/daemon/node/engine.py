@@ -6,7 +6,7 @@ from typing import Any
 
 import aiohttp
 
-from pyswarm.daemon.api.engine import EngineGone, LocalEngine
+from worker.engine_calls.local_engine import EngineGone, LocalEngine
 
 _SECONDS = 3.0
 

@@ -11,10 +11,10 @@ from core.logs import logger
 from core.model import NodeDescription
 from proto import dispatcher_pb2 as pb
 from proto.dispatcher_pb2_grpc import DispatcherStub
-from pyswarm.daemon.api.versions import PYSWARM_VERSION
-from pyswarm.daemon.node.asking import ask_each
+from pyswarm.daemon.manager_calls import ask_each
 from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.daemon.node.state import StateDir
+from pyswarm.daemon.versions import PYSWARM_VERSION
 from worker.database import SqliteDatabase
 
 _CALL_SECONDS = 3.0

@@ -17,7 +17,7 @@ from identity.files import load_identity
 from identity.model import NodeIdentity
 from ingress.client import end_relay
 from ingress.kernel.ports import remove_from_kernel
-from pyswarm.daemon.node.config import DaemonConfig
+from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.state import StateDir
 from worker.database import MemoryDatabase
 from worker.dependencies import Dependencies

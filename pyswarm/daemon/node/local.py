@@ -19,7 +19,17 @@ from core.logs import logger
 from core.model import Role
 from identity.files import Locked
 from identity.unlock import parse_unlock_key
-from pyswarm.daemon.api.ports import (
+from pyswarm.daemon.attachments.service import NodeAttachments
+from pyswarm.daemon.config import DaemonConfig
+from pyswarm.daemon.node.addresses import HostPort, own_address, remember_interfaces, without_alias
+from pyswarm.daemon.node.engine import engine_info
+from pyswarm.daemon.node.failed_start import report_failed_start
+from pyswarm.daemon.node.joining import join_cluster
+from pyswarm.daemon.node.keychain import load_keychain
+from pyswarm.daemon.node.leaving import leave_warning, take_down, wipe_state
+from pyswarm.daemon.node.member import Member
+from pyswarm.daemon.node.state import StateDir
+from pyswarm.daemon.node_api import (
     AlreadyInSwarm,
     InitRequest,
     JoinRequest,
@@ -31,16 +41,6 @@ from pyswarm.daemon.api.ports import (
     RestoreRequest,
     SwarmLocked,
 )
-from pyswarm.daemon.node.addresses import HostPort, own_address, remember_interfaces, without_alias
-from pyswarm.daemon.node.attachments import NodeAttachments
-from pyswarm.daemon.node.config import DaemonConfig
-from pyswarm.daemon.node.engine import engine_info
-from pyswarm.daemon.node.entering import join_cluster
-from pyswarm.daemon.node.failed_start import report_failed_start
-from pyswarm.daemon.node.keychain import load_keychain
-from pyswarm.daemon.node.leaving import leave_warning, take_down, wipe_state
-from pyswarm.daemon.node.member import Member
-from pyswarm.daemon.node.state import StateDir
 from worker.network.state import KnownNetwork
 from worker.usage.meter import Meter
 

@@ -22,13 +22,10 @@ from identity.model import NodeIdentity
 from ingress.client import RelayPorts
 from proto import ca_pb2, dispatcher_pb2
 from proto.streams_pb2 import PortConnection
-from pyswarm.daemon.api.engine import LocalEngine
-from pyswarm.daemon.api.ports import ManagerPeer
-from pyswarm.daemon.api.versions import PYSWARM_VERSION
+from pyswarm.daemon.attachments.service import NodeAttachments
+from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.addresses import data_path_address, listen_address, own_address
-from pyswarm.daemon.node.attachments import NodeAttachments
-from pyswarm.daemon.node.config import DaemonConfig
-from pyswarm.daemon.node.join import withdraw
+from pyswarm.daemon.node.enrollment import withdraw
 from pyswarm.daemon.node.keychain import Keychain
 from pyswarm.daemon.node.leaving import remove_port_rules, wait_for_removal
 from pyswarm.daemon.node.locking import Locker
@@ -37,13 +34,16 @@ from pyswarm.daemon.node.repairs import HostRepairs
 from pyswarm.daemon.node.role import ManagerRole
 from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node.volumes import VolumeServices
-from pyswarm.daemon.remote.cleanup import Cleanup
-from pyswarm.daemon.remote.facts import serve_facts
-from pyswarm.daemon.remote.serving import EngineCalls
+from pyswarm.daemon.node_api import ManagerPeer
+from pyswarm.daemon.versions import PYSWARM_VERSION
 from worker.agent import Agent
 from worker.connections import Connections
 from worker.database import SqliteDatabase
 from worker.dependencies import Dependencies
+from worker.engine_calls.cleanup import Cleanup
+from worker.engine_calls.facts import serve_facts
+from worker.engine_calls.local_engine import LocalEngine
+from worker.engine_calls.serving import EngineCalls
 from worker.executor.docker import DockerExecutor
 from worker.executor.docker.files import TaskFiles
 from worker.executor.docker.sockets import Kind, SocketMounts

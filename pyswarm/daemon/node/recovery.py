@@ -16,13 +16,13 @@ from identity.model import NodeIdentity
 from manager import recovery
 from manager.logkeys import with_log_key
 from manager.manager import Manager
-from pyswarm.daemon.api.ports import InitRequest, RestoreRequest
+from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.addresses import own_address, parse_host_port
-from pyswarm.daemon.node.config import DaemonConfig
-from pyswarm.daemon.node.entering import save_membership
+from pyswarm.daemon.node.joining import save_membership
 from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.daemon.node.member import Member
 from pyswarm.daemon.node.state import Membership, StateDir
+from pyswarm.daemon.node_api import InitRequest, RestoreRequest
 
 _CONTACT_SECONDS = 3.0
 """Time-out for reaching other managers, in seconds."""

@@ -16,7 +16,7 @@ from identity.model import PemBundle
 from identity.root import BACKDATE
 from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import NodeCAStub
-from pyswarm.daemon.node.asking import ask_each
+from pyswarm.daemon.manager_calls import ask_each
 
 log = logger("node.renewal")
 

@@ -77,7 +77,7 @@ class StateDir:
     """
 
     def __init__(self, path: Path) -> None:
-        from pyswarm.daemon.node.kept_sockets import KeptSockets  # commands import this module, and must start quickly
+        from pyswarm.daemon.node.task_sockets import KeptSockets  # commands import this module, and must start quickly
 
         _check_no_foreign_files(path)
         make_private_folder(path)

@@ -1,1 +1,1 @@
-"""Docker's calls about the containers of tasks on other nodes: the manager's side and the node's side."""
+"""Forwards Docker's calls about containers to other nodes. `worker.engine_calls` is the node's side."""

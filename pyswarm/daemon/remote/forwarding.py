@@ -13,16 +13,16 @@ from core.streams import Stream
 from manager.store import View
 from proto.streams_pb2 import TerminalSize
 from pyswarm.common.http import parse_json
-from pyswarm.daemon.api.engine import EngineGone
-from pyswarm.daemon.api.request import ENGINE, NODE
-from pyswarm.daemon.remote.calls import Call, parse_any_container_call, parse_call
+from pyswarm.daemon.http.audit import log_access
+from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.remote.commands import COMMANDS, Command
-from pyswarm.daemon.remote.late_size import with_size
-from pyswarm.daemon.remote.search import container_of, find_task, hostname, is_exact
 from pyswarm.daemon.remote.target import Remote
 from pyswarm.daemon.remote.terminal import answer_with, attach, run_command
-from pyswarm.daemon.remote.terminal_size import wants_size_at_start
-from pyswarm.daemon.remote.users import log_access
+from pyswarm.daemon.task_lookup import container_of, find_task, hostname, is_exact
+from worker.engine_calls.allowed import Call, parse_any_container_call, parse_call
+from worker.engine_calls.late_size import with_size
+from worker.engine_calls.local_engine import EngineGone
+from worker.engine_calls.terminal_size import wants_size_at_start
 
 CHANGED_BODY: web.RequestKey[bytes] = web.RequestKey("changed_body", bytes)
 """If this is set, this node's engine gets it instead of the client's body."""

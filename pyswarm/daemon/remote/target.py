@@ -9,10 +9,10 @@ from aiohttp import web
 from core.model import Task
 from core.streams import Stream
 from proto.streams_pb2 import EngineCall, Header, StreamRequest
-from pyswarm.daemon.api.passing import passed_headers
-from pyswarm.daemon.api.request import NODE
-from pyswarm.daemon.remote.calls import Call
+from pyswarm.daemon.http.forwarding import passed_headers
+from pyswarm.daemon.http.request import NODE
 from pyswarm.daemon.remote.commands import Command
+from worker.engine_calls.allowed import Call
 
 
 @dataclass(frozen=True, slots=True)

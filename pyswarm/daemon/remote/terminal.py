@@ -8,14 +8,13 @@ from typing import Any
 from aiohttp import web
 
 from core.errors import PyswarmError
+from core.hijack import take_over, until_closed
+from core.log_frames import STDERR, framed
 from core.streams import MAX_DATA, Stream
 from proto.streams_pb2 import EngineAnswer, Header
-from pyswarm.daemon.api.hijack import RAW_STREAM
-from pyswarm.daemon.api.passing import pass_back
-from pyswarm.daemon.api.wire.log_frames import Stream as Output
-from pyswarm.daemon.api.wire.log_frames import framed
+from pyswarm.daemon.http.forwarding import pass_back
+from pyswarm.daemon.http.hijack import RAW_STREAM
 from pyswarm.daemon.remote.commands import LOST, NOT_STARTED, Command
-from pyswarm.daemon.remote.raw import take_over, until_closed
 from pyswarm.daemon.remote.target import Remote
 
 _TERMINAL = EngineAnswer(
@@ -58,7 +57,7 @@ class Client:
 
     def show_error(self, text: str) -> None:
         data = f"{text}\r\n".encode()
-        self._writer.write(data if self._has_terminal else framed(Output.STDERR, data))
+        self._writer.write(data if self._has_terminal else framed(STDERR, data))
 
     def close(self) -> None:
         if self.begun:

@@ -20,7 +20,7 @@ from pyswarm.tools.dev.shell import LabError
 OTHER_ENGINE = "PYSWARM_DEV_ENGINE"
 """If this environment variable names a folder with an unpacked Docker Engine, the hosts use that engine."""
 _BOOT_SECONDS = 60.0
-_START_DAEMON = f"from pyswarm.daemon.node.launch import detached; detached({DEFAULT_SOCKET!r})"
+_START_DAEMON = f"from pyswarm.daemon.launch import detached; detached({DEFAULT_SOCKET!r})"
 _START_ENGINE = (
     "import pathlib, sys; from pyswarm.tools.dev.init import start_engine; "
     "start_engine(pathlib.Path(sys.argv[1]), sys.argv[2])"

@@ -15,7 +15,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
-from pyswarm.daemon.node.launch import LOG, detached
+from pyswarm.daemon.launch import LOG, detached
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
 from pyswarm.tools.dev.shell import run
 

@@ -16,7 +16,7 @@ from pyswarm.client.words import (
     tagged_image_name,
     with_own_commands,
 )
-from pyswarm.daemon.api.ports import AlreadyInSwarm, NotManager, SwarmLocked
+from pyswarm.daemon.node_api import AlreadyInSwarm, NotManager, SwarmLocked
 
 HOUR = 3600
 DAY = 24 * HOUR

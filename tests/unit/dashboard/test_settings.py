@@ -6,12 +6,12 @@ from dataclasses import replace
 import pytest
 
 from core.model import ConfigReference, FileTarget, SecretReference, ServiceDependency, ServiceSpec
-from pyswarm.daemon.api.wire.service import read_service_spec, show_service_spec
+from pyswarm.daemon.wire.service import read_service_spec, show_service_spec
 from pyswarm.dashboard.views.settings import difference
 from tests.support.dashboard_data import cluster, service
 from tests.support.spec_fields import MODE, SERVICE, SERVICE_BASE, put
+from tests.unit.daemon.wire.specs import FULL
 from tests.unit.dashboard.test_views import Json, rows, texts, view
-from tests.unit.engineapi.specs import FULL
 
 SOURCE_CODE = re.compile(r"""[{}\[\]]|\b(True|False|None|true(?<!CMD true)|false|null)\b|[a-z]\.[A-Z]""")
 """Python's repr, JSON, and paths of fields."""

@@ -10,8 +10,8 @@ from aiohttp import web
 from core.errors import InvalidArgument, Unavailable
 from core.logs import logger
 from pyswarm.common.http import answer
-from pyswarm.daemon.api.ports import RestoreRequest
-from pyswarm.daemon.api.request import NODE, control
+from pyswarm.daemon.http.request import NODE, control
+from pyswarm.daemon.node_api import RestoreRequest
 
 HEADER = "X-Pyswarm-Passphrase"
 """Header with the passphrase: UTF-8, in base64."""

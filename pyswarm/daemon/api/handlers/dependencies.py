@@ -8,10 +8,10 @@ from core.ids import is_id
 from core.model import Config, DependencyKind, DependencySpec, Secret
 from pyswarm.common.http import answer, read_body
 from pyswarm.daemon.api.author import author
-from pyswarm.daemon.api.errors import ask
-from pyswarm.daemon.api.request import control, new_request_id, version
-from pyswarm.daemon.api.response import done
-from pyswarm.daemon.api.wire.dependencies import read_config_spec, read_new_data, read_secret_spec
+from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.request import control, new_request_id, version
+from pyswarm.daemon.http.response import done
+from pyswarm.daemon.wire.dependencies import read_config_spec, read_new_data, read_secret_spec
 
 
 class _Writes:

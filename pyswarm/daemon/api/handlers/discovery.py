@@ -7,16 +7,16 @@ from aiohttp import web
 from core.model import Network, Node, Service, Task
 from manager.control import TaskCounts
 from pyswarm.common.http import answer, as_json
-from pyswarm.daemon.api.errors import ask
-from pyswarm.daemon.api.request import JSON_CACHE, control, filters, flag
-from pyswarm.daemon.api.response import answer_list, merge
-from pyswarm.daemon.api.wire.discovery import NETWORK, NODE, SERVICE, TASK, only
-from pyswarm.daemon.api.wire.json_types import Json
-from pyswarm.daemon.api.wire.networks import show_network
-from pyswarm.daemon.api.wire.node import show_node
-from pyswarm.daemon.api.wire.service import show_counts, show_service
-from pyswarm.daemon.api.wire.task import show_spec, show_without_spec
-from pyswarm.daemon.api.wire.tls import Roots
+from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.request import JSON_CACHE, control, filters, flag
+from pyswarm.daemon.http.response import answer_list, merge
+from pyswarm.daemon.wire.discovery import NETWORK, NODE, SERVICE, TASK, only
+from pyswarm.daemon.wire.json_types import Json
+from pyswarm.daemon.wire.networks import show_network
+from pyswarm.daemon.wire.node import show_node
+from pyswarm.daemon.wire.service import show_counts, show_service
+from pyswarm.daemon.wire.task import show_spec, show_without_spec
+from pyswarm.daemon.wire.tls import Roots
 
 
 async def list_services(request: web.Request) -> web.StreamResponse:

@@ -16,14 +16,14 @@ from core.logs import logger
 from manager.control.api import ControlApi
 from manager.watch import NEVER, Selector
 from pyswarm.common.http import JSON, as_json
-from pyswarm.daemon.api.engine import EngineGone, LocalEngine
-from pyswarm.daemon.api.errors import ask
 from pyswarm.daemon.api.event_filter import LOCAL, SWARM, EventFilter
-from pyswarm.daemon.api.ports import NotManager
-from pyswarm.daemon.api.request import ENGINE, control, filters, moment
-from pyswarm.daemon.api.wire.events import show_events
-from pyswarm.daemon.api.wire.json_types import Json
-from pyswarm.daemon.api.wire.kinds import SHOWN
+from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.request import ENGINE, control, filters, moment
+from pyswarm.daemon.node_api import NotManager
+from pyswarm.daemon.wire.events import show_events
+from pyswarm.daemon.wire.json_types import Json
+from pyswarm.daemon.wire.kinds import SHOWN
+from worker.engine_calls.local_engine import EngineGone, LocalEngine
 
 _SELECTORS = [Selector(kinds=frozenset(SHOWN))]
 

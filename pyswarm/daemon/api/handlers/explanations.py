@@ -4,11 +4,11 @@ from aiohttp import web
 
 from manager.control.findings import Finding
 from pyswarm.common.http import answer
-from pyswarm.daemon.api.errors import ask
-from pyswarm.daemon.api.evidence import with_evidence
-from pyswarm.daemon.api.request import NODE, control
-from pyswarm.daemon.api.wire.explanation import show_explanation, show_findings
-from pyswarm.daemon.api.wire.json_types import Json
+from pyswarm.daemon.api.node_diagnostics import with_evidence
+from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.request import NODE, control
+from pyswarm.daemon.wire.explanation import show_explanation, show_findings
+from pyswarm.daemon.wire.json_types import Json
 
 
 async def service_findings(request: web.Request) -> web.Response:

@@ -10,12 +10,12 @@ from core.model import Network, Node, Service, Task, Volume
 from manager.control.api import ControlApi
 from manager.watch import Selector
 from pyswarm.common.http import answer
-from pyswarm.daemon.api.errors import ask
-from pyswarm.daemon.api.history_entries import Entry
-from pyswarm.daemon.api.request import control, moment
-from pyswarm.daemon.api.service_history import Stored, history
-from pyswarm.daemon.api.wire.json_types import Json, omit_zero, show_time
-from pyswarm.daemon.api.wire.network_references import NODE_NETWORKS, network_id
+from pyswarm.daemon.api.history.entries import Entry
+from pyswarm.daemon.api.history.timeline import Stored, history
+from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.request import control, moment
+from pyswarm.daemon.wire.json_types import Json, omit_zero, show_time
+from pyswarm.daemon.wire.network_references import NODE_NETWORKS, network_id
 
 DEFAULT_AGE = 3600 * SECOND
 """How far the history reaches back without `since`, in nanoseconds."""

@@ -3,9 +3,9 @@
 from aiohttp import web
 
 from pyswarm.common.http import read_body
-from pyswarm.daemon.api.request import NODE, flag
-from pyswarm.daemon.api.response import done
-from pyswarm.daemon.api.wire.joining import read_join
+from pyswarm.daemon.http.request import NODE, flag
+from pyswarm.daemon.http.response import done
+from pyswarm.daemon.wire.joining import read_join
 
 
 async def join(request: web.Request) -> web.Response:

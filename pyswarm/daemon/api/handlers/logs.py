@@ -6,11 +6,12 @@ from contextlib import aclosing
 from aiohttp import web
 
 from core.errors import InvalidArgument, NotFound, PyswarmError
+from core.log_frames import SYSTEM, error_text, framed
 from core.logs import logger
 from core.model import LogLine, LogOptions, Task
-from pyswarm.daemon.api.errors import ask
-from pyswarm.daemon.api.request import control, filters, flag, moment
-from pyswarm.daemon.api.wire.log_frames import Stream, error_text, framed, log_data, unframed
+from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.request import control, filters, flag, moment
+from pyswarm.daemon.wire.logs import log_data, unframed
 
 log = logger("pyswarm.engineapi")
 
@@ -60,7 +61,7 @@ async def _stream(
                 async for lines in batches:
                     await response.write(log_data(lines, pack, timestamps=timestamps, details=details))
         except PyswarmError as error:
-            await response.write(pack(Stream.SYSTEM, error_text(error.message)))
+            await response.write(pack(SYSTEM, error_text(error.message)))
         await response.write_eof()
     except ConnectionResetError:
         log.debug("the client closed its connection to a log", path=request.path)

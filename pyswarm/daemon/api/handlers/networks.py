@@ -14,23 +14,23 @@ from manager.control.filters import filter_networks
 from manager.control.lookup import find_network_in
 from manager.control.networks import uses
 from pyswarm.common.http import answer, parse_json, read_body
-from pyswarm.daemon.api.attaching import attach_error, connect_container, disconnect_container
-from pyswarm.daemon.api.engine_networks import (
+from pyswarm.daemon.api.prune_filter import PruneFilter
+from pyswarm.daemon.http.errors import ApiError, ask
+from pyswarm.daemon.http.request import ENGINE, NODE, control, filters, flag, new_request_id
+from pyswarm.daemon.http.response import done
+from pyswarm.daemon.node_api import NotManager
+from pyswarm.daemon.proxy.attaching import attach_error, connect_container, disconnect_container
+from pyswarm.daemon.proxy.engine_networks import (
     PREDEFINED,
     find_engine_network,
     list_engine_networks,
     local_containers,
 )
-from pyswarm.daemon.api.errors import ApiError, ask
-from pyswarm.daemon.api.handlers.engine import pass_on, pass_on_read
-from pyswarm.daemon.api.ports import NotManager
-from pyswarm.daemon.api.prune_filter import PruneFilter
-from pyswarm.daemon.api.request import ENGINE, NODE, control, filters, flag, new_request_id
-from pyswarm.daemon.api.response import done
-from pyswarm.daemon.api.wire.fields import Fields
-from pyswarm.daemon.api.wire.json_types import Json
-from pyswarm.daemon.api.wire.network_references import NODE_NETWORKS
-from pyswarm.daemon.api.wire.networks import read_network_spec, show_known_users, show_network, show_users
+from pyswarm.daemon.proxy.handlers import pass_on, pass_on_read
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.json_types import Json
+from pyswarm.daemon.wire.network_references import NODE_NETWORKS
+from pyswarm.daemon.wire.networks import read_network_spec, show_known_users, show_network, show_users
 from worker.network.engine import LABEL
 
 

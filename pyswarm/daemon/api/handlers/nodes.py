@@ -8,12 +8,12 @@ from core.ids import is_id
 from core.model import Node
 from manager.control.cluster import read_cluster, without_keys
 from pyswarm.common.http import answer, read_body
-from pyswarm.daemon.api.errors import ask
 from pyswarm.daemon.api.listed_nodes import take_node
-from pyswarm.daemon.api.request import JSON_CACHE, NODE, control, filters, flag, version
-from pyswarm.daemon.api.response import answer_list, done
-from pyswarm.daemon.api.wire.node import read_node_spec, show_node
-from pyswarm.daemon.api.wire.tls import Roots, roots_of
+from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.request import JSON_CACHE, NODE, control, filters, flag, version
+from pyswarm.daemon.http.response import answer_list, done
+from pyswarm.daemon.wire.node import read_node_spec, show_node
+from pyswarm.daemon.wire.tls import Roots, roots_of
 
 
 async def list_nodes(request: web.Request) -> web.StreamResponse:

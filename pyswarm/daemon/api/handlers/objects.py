@@ -10,10 +10,10 @@ from aiohttp import web
 
 from manager.store import STORED, Kind
 from pyswarm.common.http import answer, read_body
-from pyswarm.daemon.api.errors import ask
-from pyswarm.daemon.api.request import control, filters, new_request_id
-from pyswarm.daemon.api.response import answer_list, done
-from pyswarm.daemon.api.wire.kinds import SHOWN, Codec
+from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.request import control, filters, new_request_id
+from pyswarm.daemon.http.response import answer_list, done
+from pyswarm.daemon.wire.kinds import SHOWN, Codec
 
 
 class _Handlers:

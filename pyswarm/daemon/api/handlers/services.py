@@ -16,15 +16,16 @@ from manager.scheduler.unknown_keys import warnings_on
 from manager.volumes import problems
 from pyswarm.common.http import answer, as_json, read_body
 from pyswarm.daemon.api.author import author
-from pyswarm.daemon.api.errors import ask
-from pyswarm.daemon.api.kept_addresses import with_kept_addresses
+from pyswarm.daemon.api.host_addresses import with_kept_addresses
 from pyswarm.daemon.api.registry_auth import with_credentials
-from pyswarm.daemon.api.request import JSON_CACHE, NODE, control, filters, flag, new_request_id, version
-from pyswarm.daemon.api.response import answer_list, done, merge
-from pyswarm.daemon.api.wire.endpoint import stated_host_addresses
-from pyswarm.daemon.api.wire.explanation import show_explanation
-from pyswarm.daemon.api.wire.json_types import omit_zero
-from pyswarm.daemon.api.wire.service import (
+from pyswarm.daemon.http.audit import log_change
+from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.request import JSON_CACHE, NODE, control, filters, flag, new_request_id, version
+from pyswarm.daemon.http.response import answer_list, done, merge
+from pyswarm.daemon.wire.endpoint import stated_host_addresses
+from pyswarm.daemon.wire.explanation import show_explanation
+from pyswarm.daemon.wire.json_types import omit_zero
+from pyswarm.daemon.wire.service import (
     has_dependencies,
     read_rebalance,
     read_service_spec,
@@ -32,7 +33,6 @@ from pyswarm.daemon.api.wire.service import (
     show_rebalance,
     show_service,
 )
-from pyswarm.daemon.remote.users import log_change
 
 
 async def list_services(request: web.Request) -> web.StreamResponse:

@@ -8,9 +8,9 @@ from aiohttp import web
 from core.errors import InvalidArgument
 from core.logs import logger
 from pyswarm.common.http import JSON, answer, as_json
-from pyswarm.daemon.api.errors import ask
-from pyswarm.daemon.api.request import NODE, control, filters, flag
 from pyswarm.daemon.api.usage import ClusterUsage
+from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.request import NODE, control, filters, flag
 
 _LONGEST = 60
 _SECONDS = re.compile(r"\d{1,2}", re.ASCII)

@@ -6,12 +6,12 @@ from aiohttp import web
 
 from identity.unlock import unlock_key_text
 from pyswarm.common.http import answer, read_body
-from pyswarm.daemon.api.errors import ask
-from pyswarm.daemon.api.request import NODE, control, flag, version
-from pyswarm.daemon.api.response import done
-from pyswarm.daemon.api.wire.bootstrap import read_init
-from pyswarm.daemon.api.wire.cluster import read_update, show_swarm
-from pyswarm.daemon.api.wire.fields import Fields
+from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.request import NODE, control, flag, version
+from pyswarm.daemon.http.response import done
+from pyswarm.daemon.wire.bootstrap import read_init
+from pyswarm.daemon.wire.cluster import read_update, show_swarm
+from pyswarm.daemon.wire.fields import Fields
 
 
 async def init(request: web.Request) -> web.Response:

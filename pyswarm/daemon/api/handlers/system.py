@@ -14,10 +14,10 @@ from core.late_imports import import_late
 from core.levels import LEVEL, LEVEL_HEADER
 from core.model import Node, Reachability, Role
 from pyswarm.common.http import answer
-from pyswarm.daemon.api.ports import NodeApi
-from pyswarm.daemon.api.request import ENGINE, NODE
-from pyswarm.daemon.api.versions import MIN_API_VERSION, PYSWARM_VERSION
-from pyswarm.daemon.api.wire.json_types import Json, omit_zero
+from pyswarm.daemon.http.request import ENGINE, NODE
+from pyswarm.daemon.node_api import NodeApi
+from pyswarm.daemon.versions import MIN_API_VERSION, PYSWARM_VERSION
+from pyswarm.daemon.wire.json_types import Json, omit_zero
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _TWO_MANAGERS = (
@@ -83,9 +83,9 @@ async def _show_local_swarm(node: NodeApi) -> Json:
 
 
 async def _show_membership(node: NodeApi) -> Json:
-    await import_late("pyswarm.daemon.api.wire.cluster")  # it loads some of the manager's modules
-    from pyswarm.daemon.api.wire.cluster import show_cluster
-    from pyswarm.daemon.api.wire.tls import rotation_warnings
+    await import_late("pyswarm.daemon.wire.cluster")  # it loads some of the manager's modules
+    from pyswarm.daemon.wire.cluster import show_cluster
+    from pyswarm.daemon.wire.tls import rotation_warnings
 
     control = node.control()
     cluster, nodes = await control.get_cluster(), await control.list_nodes({})

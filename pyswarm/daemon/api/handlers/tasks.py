@@ -6,11 +6,11 @@ from aiohttp import web
 
 from core.model import Network, Task
 from pyswarm.common.http import answer, as_json
-from pyswarm.daemon.api.errors import ask
 from pyswarm.daemon.api.listed_nodes import remember_nodes
-from pyswarm.daemon.api.request import JSON_CACHE, control, filters
-from pyswarm.daemon.api.response import answer_list, merge
-from pyswarm.daemon.api.wire.task import show_spec, show_without_spec
+from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.request import JSON_CACHE, control, filters
+from pyswarm.daemon.http.response import answer_list, merge
+from pyswarm.daemon.wire.task import show_spec, show_without_spec
 
 
 async def list_tasks(request: web.Request) -> web.StreamResponse:

@@ -12,11 +12,11 @@ from manager.store import View, lookup
 from manager.store.level import level_for, level_of
 from manager.volumes import binding, homes, problems
 from pyswarm.common.http import answer, read_body
-from pyswarm.daemon.api.request import control, filters, flag
-from pyswarm.daemon.api.response import answer_list, done
-from pyswarm.daemon.api.wire.json_types import Json
-from pyswarm.daemon.api.wire.service import read_service_spec
-from pyswarm.daemon.api.wire.volumes import read_command, show_unbound, show_volume
+from pyswarm.daemon.http.request import control, filters, flag
+from pyswarm.daemon.http.response import answer_list, done
+from pyswarm.daemon.wire.json_types import Json
+from pyswarm.daemon.wire.service import read_service_spec
+from pyswarm.daemon.wire.volumes import read_command, show_unbound, show_volume
 
 
 async def list_volumes(request: web.Request) -> web.StreamResponse:

@@ -12,11 +12,11 @@ from core.model import Task
 from manager.store import EventKind
 from manager.watch import NEVER, Changes, Selector
 from pyswarm.common.http import JSON, as_json
-from pyswarm.daemon.api.errors import ask
-from pyswarm.daemon.api.request import control, flag
-from pyswarm.daemon.api.wire.json_types import Json, omit_zero
-from pyswarm.daemon.api.wire.kinds import SHOWN
-from pyswarm.daemon.api.wire.task import show_short_task
+from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.request import control, flag
+from pyswarm.daemon.wire.json_types import Json, omit_zero
+from pyswarm.daemon.wire.kinds import SHOWN
+from pyswarm.daemon.wire.task import show_short_task
 
 _SELECTORS = [Selector(kinds=frozenset({Task, *SHOWN}))]
 _BATCH = 100

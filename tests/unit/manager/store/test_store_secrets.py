@@ -6,7 +6,7 @@ from core.clock import ManualClock
 from identity.model import PemBundle
 from identity.tokens import parse_token
 from manager.store import Commit
-from pyswarm.daemon.api.ports import JoinRequest
+from pyswarm.daemon.node_api import JoinRequest
 from tests.support.one_manager import OneManager
 
 

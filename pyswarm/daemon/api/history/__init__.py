@@ -1,0 +1,1 @@
+"""The history of a service, from the changes that a manager keeps."""

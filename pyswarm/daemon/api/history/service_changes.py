@@ -1,0 +1,105 @@
+"""Describes the changes of a service: what a user has changed, and how the update goes on."""
+
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from core.model import Rebalance, Service, ServiceMode, ServiceSpec, UpdateState, UpdateStatus
+from core.units import format_duration
+from core.words import agreeing
+from pyswarm.common.spec_changes import FieldChange, changes, other_versions
+from pyswarm.daemon.wire.json_types import Json
+from pyswarm.daemon.wire.service import show_service_spec
+
+_PREFIXES = ("TaskTemplate.ContainerSpec.", "TaskTemplate.", "EndpointSpec.", "Mode.Replicated.", "Mode.")
+"""These parts of a field's path are left out, because the rest is clear without them."""
+_PRIVATE = ("TaskTemplate.ContainerSpec.Env.", "TaskTemplate.LogDriver.Options.")
+"""The values of these settings can be secret."""
+
+
+class Step(NamedTuple):
+    """Something that happened to the service."""
+
+    event: str
+    details: str = ""
+
+
+def created(service: Service) -> Step:
+    spec = service.spec
+    counts = {
+        ServiceMode.REPLICATED: 1 if spec.replicas is None else spec.replicas,
+        ServiceMode.REPLICATED_JOB: spec.completions,
+    }
+    count = counts.get(spec.mode)
+    size = "a task on each node" if count is None else f"{count} {agreeing(count, 'task')}"
+    return Step("created", f"{_without_digest(spec.task.container.image)}, {size}{_author(service)}")
+
+
+def removed(service: Service) -> Step:
+    return Step("removed", f"with all its tasks{_author(service)}")
+
+
+def steps(old: Service, new: Service, network_names: Mapping[str, str]) -> Iterator[Step]:
+    """Yield what happened to the service between `old` and `new`. `network_names` maps ids to names."""
+    status = new.update_status or UpdateStatus()
+    if new.spec != old.spec:
+        # There is no text if, for example, only the order of the environment variables has changed.
+        changed = ("; ".join(_spec_changes(old.spec, new.spec, network_names)) or "settings") + _author(new)
+        if status.state is UpdateState.ROLLBACK_STARTED:
+            yield Step("rolled back", f"{status.message}: {changed}")
+        else:
+            yield Step("changed", changed)
+    elif status.message and status.state is not (old.update_status or UpdateStatus()).state:
+        yield Step("update", status.message)
+    if new.error and new.error != old.error:
+        yield Step("waiting", new.error)
+    if new.wait_reason and new.wait_reason != old.wait_reason:
+        yield Step("waiting", new.wait_reason)
+    if new.rebalance is not None and new.rebalance != old.rebalance:
+        yield from _rebalance_steps(old.rebalance, new.rebalance)
+
+
+def _author(service: Service) -> str:
+    return f", by {service.changed_by}" if service.changed_by else ""
+
+
+def _spec_changes(old: ServiceSpec, new: ServiceSpec, network_names: Mapping[str, str]) -> Iterator[str]:
+    """Yield a text for each changed field, such as `Replicas: 3 -> 5`. The order is that of `stack plan`."""
+    before, after = (_with_short_image(show_service_spec(spec), old, new) for spec in (old, new))
+    for change in changes(before, after, network_names):
+        prefix = next((prefix for prefix in _PREFIXES if change.field.startswith(prefix)), "")
+        field = change.field.removeprefix(prefix)
+        # A mount can have options for a volume driver, such as a password.
+        is_private = change.field.startswith(_PRIVATE) or "DriverConfig" in str((change.before, change.after))
+        yield f"{field} {_kind(change)}" if is_private else f"{field}: {change.values}"
+    yield from (f"new data of {noun} {name}" for noun, name in other_versions(before, after))
+    if old.task.force_update != new.task.force_update:
+        yield "all tasks replaced by --force"
+    if old.task.container.registry_auth != new.task.container.registry_auth:
+        yield "credentials for the registry"
+
+
+def _kind(change: FieldChange) -> str:
+    if change.before is None:
+        return "added"
+    return "removed" if change.after is None else "changed"
+
+
+def _with_short_image(spec: Json, old: ServiceSpec, new: ServiceSpec) -> Json:
+    """Leave the digest out of the image in `spec` if the old and the new image differ even without their digests."""
+    images = {_without_digest(item.task.container.image) for item in (old, new)}
+    if len(images) == 2:
+        container = spec["TaskTemplate"]["ContainerSpec"]
+        container["Image"] = _without_digest(container["Image"])
+    return spec
+
+
+def _without_digest(image: str) -> str:
+    return image.partition("@")[0]
+
+
+def _rebalance_steps(old: Rebalance | None, new: Rebalance) -> Iterator[Step]:
+    if old is None or old.started_at != new.started_at:
+        yield Step("rebalance", "started")
+    elif new.completed_at and not old.completed_at:
+        took = format_duration((new.completed_at - new.started_at) // 10**9 * 10**9)
+        yield Step("rebalance", new.error or f"moved {new.moved} {agreeing(new.moved, 'task')} in {took}")

@@ -1,0 +1,240 @@
+"""Describes what happened to a service, in order: its changes, its tasks, their nodes and their volumes."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from core.clock import SECOND
+from core.model import Availability, DataLeft, MountType, Node, NodeState, Service, Task, TaskState, TaskStatus, Volume
+from manager.store import Event, EventKind
+from manager.tasks import is_wanted
+from manager.watch import NEVER, Changes
+from pyswarm.daemon.api.history.entries import ENDS, STARTED, STOPPED, Entry, Occurrence, Place, grouped
+from pyswarm.daemon.api.history.service_changes import Step, created, removed, steps
+from pyswarm.daemon.api.history.volume_changes import failed_runs, left_step, stop_reason, volume_steps
+
+_REPLACED_WITHIN = 5 * SECOND
+"""If a task with volumes is not stopped within this time (ns) after its node went down, it waits for the node."""
+
+
+class Stored(NamedTuple):
+    """The present state of the cluster."""
+
+    service: Service | None
+    """None if the service was removed."""
+    tasks: Sequence[Task]
+    nodes: Sequence[Node]
+    volumes: Sequence[Volume]
+    network_names: Mapping[str, str]
+    """Maps the networks' ids to their names."""
+
+
+def history(service_id: str, changes: Sequence[Changes], stored: Stored, since: int) -> list[Entry]:
+    """Return what happened since the time `since` (ns).
+
+    `changes` are the latest changes of the service, its tasks, all nodes and all volumes. For tasks and volumes
+    that are not in `changes`, use the times in `stored`.
+    """
+    past = _Past(service_id, changes, stored)
+    for at, task, step in sorted(_of_stored(changes, stored, since), key=lambda item: item[0]):
+        past.add(at, step, task)
+    for entry in changes:
+        # A change of a volume is the cause of the other changes in its entry.
+        for event in sorted(entry.events, key=lambda event: not isinstance(event.object, Volume)):
+            past.take(entry.at, event)
+    return grouped(past.occurrences)
+
+
+class _Past:
+    """Collects occurrences while it replays the changes from the oldest to the newest."""
+
+    def __init__(self, service_id: str, changes: Sequence[Changes], stored: Stored) -> None:
+        self.occurrences: list[Occurrence] = []
+        self._service_id = service_id
+        self._names = stored.network_names
+        self._service = stored.service
+        self._nodes = {node.id: node for node in stored.nodes}
+        self._hosts = {node.id: _host_of(node) for node in stored.nodes}
+        self._used = {task.node_id for task in stored.tasks}
+        """Ids of the nodes that had a task of the service."""
+        self._claimants = {task.id: task for task in stored.tasks if task.volumes}
+        """The tasks with bound volumes."""
+        self._claimed = {claim.name for task in stored.tasks for claim in task.volumes}
+        """The names of the volumes that a task of the service has used."""
+        self._volumes: dict[str, Volume] = {}
+        """The volumes that have changed, by name."""
+        self._stopped_at = _stop_times(changes)
+        for event in reversed([event for entry in changes for event in entry.events]):
+            self._undo(event)
+
+    def _undo(self, event: Event) -> None:
+        """Return to the state before `event`."""
+        match event.object:
+            case Node() as node:
+                self._hosts.setdefault(node.id, _host_of(node))
+                if isinstance(event.old, Node):
+                    self._nodes[node.id] = event.old
+                else:
+                    self._nodes.pop(node.id, None)
+            case Service():
+                self._service = event.old if isinstance(event.old, Service) else None
+            case Task() as task:
+                self._used.add(task.node_id)
+                self._claimed.update(claim.name for claim in task.volumes)
+                self._put_task(task.id, event.old if isinstance(event.old, Task) else None)
+
+    def _put_task(self, task_id: str, task: Task | None) -> None:
+        if task is not None and task.volumes:
+            self._claimants[task_id] = task
+        else:
+            self._claimants.pop(task_id, None)
+
+    def take(self, at: int, event: Event) -> None:
+        match event.object:
+            case Node() as node:
+                for step in _node_steps(event, node) if node.id in self._used else ():
+                    self.add(at, step)
+                if isinstance(event.old, Node) and _goes_down(event.old, node):
+                    self._add_waiting(at, node)
+                if event.kind is EventKind.DELETE:
+                    self._nodes.pop(node.id, None)
+                else:
+                    self._nodes[node.id] = node
+            case Service() as service if service.id == self._service_id:
+                for step in self._service_steps(event, service):
+                    self.add(at, step)
+                self._service = None if event.kind is EventKind.DELETE else service
+            case Task() as task if event.kind is not EventKind.DELETE:
+                for step in self._task_steps(event.old if isinstance(event.old, Task) else Task(), task):
+                    self.add(at, step, task)
+                self._put_task(task.id, task)
+            case Task() as task:
+                self._put_task(task.id, None)
+            case Volume() as volume if self._uses(volume.spec.name):
+                old = event.old if isinstance(event.old, Volume) else None
+                for step in volume_steps(old, None if event.kind is EventKind.DELETE else volume, self._hosts):
+                    self.add(at, step)
+                for step in failed_runs(old or volume, volume):
+                    self.occurrences.append(Occurrence(at, step, Place("", volume.spec.name, volume.spec.name)))
+                self._volumes[volume.spec.name] = volume
+
+    def _uses(self, name: str) -> bool:
+        """Return whether the service exists and uses the volume `name`."""
+        if self._service is None:
+            return False
+        mounts = self._service.spec.task.container.mounts
+        return name in self._claimed or any(item.type is MountType.VOLUME and item.source == name for item in mounts)
+
+    def _add_waiting(self, at: int, node: Node) -> None:
+        """Add the tasks that stay with their volumes on a node that has gone down."""
+        for task in self._claimants.values():
+            is_replaced = self._stopped_at.get(task.id, NEVER) <= at + _REPLACED_WITHIN
+            if task.node_id == node.id and is_wanted(task) and not is_replaced:
+                names = ", ".join(claim.name for claim in task.volumes)
+                self.add(at, Step("waiting", f"the node is down, and has the data of {names}"), task)
+
+    def add(self, at: int, step: Step, task: Task | None = None) -> None:
+        self.occurrences.append(Occurrence(at, step, None if task is None else self._place(task)))
+
+    def _place(self, task: Task) -> Place:
+        name = f"{task.service_name}.{task.shown_slot}" if task.slot else task.service_name
+        shown = f"{name} on {self._hosts.get(task.node_id, task.node_id)}" if task.node_id else name
+        return Place(task.id, name if task.slot else shown, shown)
+
+    def _service_steps(self, event: Event, service: Service) -> Iterator[Step]:
+        if event.kind is EventKind.DELETE:
+            yield removed(service)
+        elif isinstance(event.old, Service):
+            yield from steps(event.old, service, self._names)
+        else:
+            yield created(service)
+
+    def _task_steps(self, old: Task, new: Task) -> Iterator[Step]:
+        before, now = old.status, new.status
+        if now.state is TaskState.PENDING and now.err and now.err != before.err:
+            yield Step("waiting", now.err)
+        if now.state is TaskState.RUNNING and before.state < TaskState.RUNNING:
+            yield Step(STARTED)
+        if now.state in ENDS and before.state not in ENDS:
+            yield _end(now)
+        elif is_wanted(old) and not is_wanted(new) and before.state <= TaskState.RUNNING and self._service is not None:
+            yield Step(STOPPED, self._stop_reason(self._service, new))
+
+    def _stop_reason(self, service: Service, task: Task) -> str:
+        """Return why the managers have stopped a task that had not ended."""
+        node = self._nodes.get(task.node_id)
+        if task.node_id and node is None:
+            return "the node was removed"
+        if node is not None and node.status.state is NodeState.DOWN:
+            return "the node is down"
+        for claim in task.volumes:
+            if claim.name in self._volumes and (reason := stop_reason(self._volumes[claim.name])):
+                return reason
+        if node is not None and node.spec.availability is Availability.DRAIN:
+            return "the node is drained"
+        if task.spec_version != service.spec_version and task.spec != service.spec.task:
+            return "replaced by a task with the new settings"
+        if service.rebalance is not None and not service.rebalance.completed_at:
+            return "moved by the rebalance"
+        return "fewer tasks are wanted" if task.desired_state is TaskState.REMOVE else ""
+
+
+def _stop_times(changes: Sequence[Changes]) -> dict[str, int]:
+    """Return when the managers stopped each task."""
+    return {
+        event.object.id: entry.at
+        for entry in changes
+        for event in entry.events
+        if isinstance(event.object, Task) and isinstance(event.old, Task)
+        if is_wanted(event.old) and not is_wanted(event.object)
+    }
+
+
+def _of_stored(changes: Sequence[Changes], stored: Stored, since: int) -> Iterator[tuple[int, Task | None, Step]]:
+    """Yield the starts and ends of stored tasks, and the starts without data, that are not in `changes`."""
+    seen = {event.object.id for entry in changes for event in entry.events}
+    claimed = {claim.volume_id for task in stored.tasks for claim in task.volumes}
+    known = {left for entry in changes for event in entry.events if (left := _new_left(event)) is not None}
+    for volume in stored.volumes:
+        if volume.id in claimed and volume.left is not None and volume.left.at >= since and volume.left not in known:
+            yield volume.left.at, None, left_step(volume, volume.left)
+    for task in stored.tasks:
+        if task.id in seen:
+            continue
+        status = task.status
+        if status.started_at >= since:
+            yield status.started_at, task, Step(STARTED)
+        if status.state in ENDS and status.timestamp >= since:
+            yield status.timestamp, task, _end(status)
+
+
+def _new_left(event: Event) -> DataLeft | None:
+    """Return the record of a start without data, if the event has added one."""
+    before = event.old.left if isinstance(event.old, Volume) else None
+    return event.object.left if isinstance(event.object, Volume) and event.object.left != before else None
+
+
+def _end(status: TaskStatus) -> Step:
+    return Step(ENDS[status.state], status.err or ("" if status.state is TaskState.COMPLETE else status.message))
+
+
+def _node_steps(event: Event, node: Node) -> Iterator[Step]:
+    host = _host_of(node)
+    if event.kind is EventKind.DELETE:
+        yield Step("node", f"{host} was removed")
+    if not isinstance(event.old, Node) or event.kind is EventKind.DELETE:
+        return
+    before, now = event.old.status.state, node.status.state
+    if _goes_down(event.old, node):
+        yield Step("node", ": ".join(filter(None, (f"{host} is down", node.status.message))))
+    if before is NodeState.DOWN and now is NodeState.READY:
+        yield Step("node", f"{host} is ready again")
+    if node.spec.availability is not event.old.spec.availability:
+        yield Step("node", f"the availability of {host} is now {node.spec.availability.name.lower()}")
+
+
+def _goes_down(old: Node, new: Node) -> bool:
+    return new.status.state is NodeState.DOWN and old.status.state is not NodeState.DOWN
+
+
+def _host_of(node: Node) -> str:
+    return node.description.hostname if node.description is not None else node.id

@@ -1,0 +1,1 @@
+"""Standalone containers in the cluster's attachable networks."""

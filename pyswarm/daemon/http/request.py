@@ -1,0 +1,102 @@
+"""Parses the body and the query of a request by Docker's rules."""
+
+from __future__ import annotations
+
+import json
+import re
+import secrets
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from aiohttp import web
+
+from core.clock import SECOND
+from core.errors import InvalidArgument
+from pyswarm.daemon.http.response import JsonCache
+from pyswarm.daemon.node_api import NodeApi
+from pyswarm.daemon.wire.fields import UINT64_MAX
+from worker.engine_calls.local_engine import LocalEngine
+
+if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
+    from manager.control.api import ControlApi, Filters
+
+MAX_BODY = 3 << 19
+"""The maximum size of a body in bytes. A config of 1000 KiB in base64 fits."""
+
+NODE: web.AppKey[NodeApi] = web.AppKey("node")
+ENGINE: web.AppKey[LocalEngine] = web.AppKey("engine")
+JSON_CACHE: web.AppKey[JsonCache] = web.AppKey("json_cache")
+_MOMENT = re.compile(r"(\d{1,12})(?:\.(\d{1,9}))?", re.ASCII)
+_REQUEST_ID_BYTES = 16
+_FALSE = ("", "0", "no", "false", "none")
+
+
+def control(request: web.Request) -> ControlApi:
+    """Return the control API of the cluster. Raises NotManager if this node is not a manager."""
+    return request.app[NODE].control()
+
+
+def new_request_id() -> bytes:
+    """Return a random id, by which the leader recognises retries."""
+    return secrets.token_bytes(_REQUEST_ID_BYTES)
+
+
+async def read_body(request: web.Request) -> object:
+    """Return the JSON value of the body. Raises InvalidArgument if the body is not valid JSON."""
+    return parse_json(await request.read(), "the request body")
+
+
+def parse_json(data: bytes | str, what: str) -> Any:
+    """Return the JSON value of `data`. `what` names the data in the error message."""
+    try:
+        return json.loads(data, parse_constant=_refuse_constant)
+    except (ValueError, RecursionError) as error:
+        raise InvalidArgument(f"{what} cannot be read as JSON: {error}") from error
+
+
+def flag(request: web.Request, name: str) -> bool:
+    """Return a Boolean of the query. Absent, empty, 0, no, false and none mean false; case is ignored."""
+    return request.query.get(name, "").strip().lower() not in _FALSE
+
+
+def version(request: web.Request, noun: str) -> int:
+    """Return the object version on which the client bases its update. `noun` names the object in the error message."""
+    text = request.query.get("version", "")
+    if not (text.isascii() and text.isdigit() and len(text) <= 20 and int(text) <= UINT64_MAX):
+        raise InvalidArgument(f"invalid {noun} version {text!r}: set ?version= to the Version.Index of the {noun}")
+    return int(text)
+
+
+def filters(request: web.Request) -> Filters:
+    """Return the filters, sent as `{"name": {"web": true}}` or `{"name": ["web"]}`."""
+    text = request.query.get("filters", "")
+    if not text:
+        return {}
+    given = parse_json(text, "filters")
+    if not isinstance(given, dict):
+        raise InvalidArgument("filters must be a JSON object")
+    return {key: _filter_values(key, values) for key, values in given.items()}
+
+
+def moment(request: web.Request, name: str) -> int | None:
+    """Convert the query parameter `name` from seconds to nanoseconds. Return None if the parameter is absent."""
+    text = request.query.get(name, "")
+    if not text:
+        return None
+    match = _MOMENT.fullmatch(text)
+    if match is None:
+        raise InvalidArgument(f"invalid {name} {text!r}: give seconds since 1970, such as 1795241473.5")
+    return int(match[1]) * SECOND + int((match[2] or "").ljust(9, "0"))
+
+
+def _filter_values(key: str, values: Any) -> list[str]:
+    if isinstance(values, dict) and all(isinstance(wanted, bool) for wanted in values.values()):
+        return [value for value, wanted in values.items() if wanted]
+    if isinstance(values, list) and all(isinstance(value, str) for value in values):
+        return values
+    raise InvalidArgument(
+        f"invalid filter {key!r}: its values must be a list of strings, or an object whose values are Booleans"
+    )
+
+
+def _refuse_constant(name: str) -> NoReturn:
+    raise ValueError(f"{name} is not a JSON number")

@@ -1,0 +1,159 @@
+"""The daemon's process: start-up and orderly shutdown."""
+
+import asyncio
+import gc
+import os
+import resource
+import signal
+from contextlib import suppress
+
+from core import logs
+from core.errors import PyswarmError, Unavailable
+from core.event_loop import run_on_event_loop
+from core.interpreter import tune_interpreter
+from core.late_imports import import_late
+from pyswarm.daemon.api.app import make_app, make_discovery_app
+from pyswarm.daemon.api.routes import handler_modules
+from pyswarm.daemon.config import DaemonConfig
+from pyswarm.daemon.http.server import Server
+from pyswarm.daemon.metrics.server import MetricsServer
+from pyswarm.daemon.node.local import LocalNodeApi
+from pyswarm.daemon.node.task_sockets import KeptSockets
+from pyswarm.daemon.node_api import NotManager, SwarmLocked
+from pyswarm.daemon.systemd_takeover import open_state
+from worker.executor.docker.sockets import Kind
+
+__all__ = ["DaemonConfig", "run"]
+
+_NICENESS = -10
+
+_RESUME_WAIT = 10.0
+"""The longest time in seconds for which the calls of tasks wait while the node's services start."""
+_RESUME_POLL = 0.05
+_LOAD_DELAY = 60.0
+"""In seconds."""
+_LATE_MODULES = (
+    "manager.manager",
+    "pyswarm.daemon.metrics.cluster",
+    "pyswarm.daemon.node.bootstrap",
+    "pyswarm.daemon.node.recovery",
+    "pyswarm.daemon.metrics.volumes",
+    *handler_modules(),
+)
+
+log = logs.logger("node")
+
+
+def run(config: DaemonConfig) -> int:
+    """Run the daemon until SIGTERM or SIGINT. Return the process's exit status."""
+    _raise_priority()
+    _raise_file_limit()
+    tune_interpreter()
+    logs.configure("json" if config.log_format == "json" else "human", config.log_level)
+    try:
+        run_on_event_loop(_serve(config))
+    except PyswarmError as error:
+        log.critical("the daemon cannot start", reason=error.message)
+        return 1
+    except OSError as error:
+        folders = f"{config.state_dir} and {config.socket.parent}"
+        log.critical("the daemon cannot start", reason=f"{error}; the daemon must be able to write to {folders}")
+        return 1
+    return 0
+
+
+def _raise_priority() -> None:
+    """Give this process a higher CPU priority than containers have, if permitted.
+
+    With equal priorities, busy containers could delay a manager's heartbeats until the manager counts as unreachable.
+    """
+    with suppress(PermissionError):
+        os.setpriority(os.PRIO_PROCESS, 0, _NICENESS)
+
+
+def _raise_file_limit() -> None:
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+
+
+async def load_remaining_modules(delay: float) -> None:
+    """After `delay` seconds, import the modules that this node has not needed yet.
+
+    Otherwise, the daemon could import them after an update of pyswarm's files, and mix modules of two versions
+    until its next restart.
+    """
+    await asyncio.sleep(delay)
+    for module in _LATE_MODULES:
+        try:
+            await import_late(module)
+        except Unavailable as error:
+            log.error("a part of the daemon is not available", reason=error.message)
+    gc.freeze()  # `tune_interpreter` did this for the modules that were loaded at the start
+
+
+async def _serve(config: DaemonConfig) -> None:
+    state = open_state(config.state_dir)
+    node = LocalNodeApi(config, state)
+    server = Server(make_app(node), config.socket)
+    discovery = Server(make_discovery_app(node), config.discovery_socket)
+    metrics = MetricsServer(config.metrics_addr, node)
+    stop_requested = asyncio.Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        asyncio.get_running_loop().add_signal_handler(number, stop_requested.set)
+    try:
+        await state.sockets.adopt()
+        await server.start()
+        await _start_discovery(discovery)
+        await metrics.start()
+        log.info("daemon started", state_dir=str(config.state_dir), socket=str(config.socket))
+        resuming = asyncio.create_task(node.resume())
+        tasks = [
+            resuming,
+            asyncio.create_task(_serve_tasks(state.sockets, server, discovery, node, resuming)),
+            asyncio.create_task(node.follow_address()),
+            asyncio.create_task(load_remaining_modules(_LOAD_DELAY)),
+        ]
+        await stop_requested.wait()
+        log.info("daemon is stopping; containers and published ports keep running")
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    finally:
+        await metrics.stop()
+        await asyncio.gather(server.stop(), discovery.stop())
+        await node.stop()
+        await state.sockets.close()
+        state.close()
+
+
+async def _start_discovery(discovery: Server) -> None:
+    """Start the discovery socket. The node can run without it, for example if its longer path is too long."""
+    try:
+        await discovery.start()
+    except (PyswarmError, OSError) as error:
+        log.error("the discovery socket cannot be created", reason=str(error))
+
+
+async def _serve_tasks(
+    sockets: KeptSockets, server: Server, discovery: Server, node: LocalNodeApi, resuming: "asyncio.Task[None]"
+) -> None:
+    """Serve the sockets that tasks mount, until cancelled.
+
+    Begin when the node's services run. Otherwise, the calls that have waited during a restart would fail at its end.
+    """
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_RESUME_WAIT):
+            await asyncio.wait([resuming])
+            while _is_manager_starting(node):  # noqa: ASYNC110 - no event signals the start
+                await asyncio.sleep(_RESUME_POLL)
+    while True:
+        kind, listener = await sockets.listeners.get()
+        await (discovery if kind is Kind.DISCOVERY else server).serve(listener)
+
+
+def _is_manager_starting(node: LocalNodeApi) -> bool:
+    try:
+        node.control()
+    except Unavailable as error:
+        return not isinstance(error, NotManager | SwarmLocked)
+    return False

@@ -1,0 +1,88 @@
+"""The metrics of the cluster: totals from each manager, and those of each service and node from the leader."""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+
+from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.metrics_core import Metric
+from prometheus_client.registry import Collector
+
+from core.labels import STACK
+from core.model import NodeState, Service, ServiceMode, TaskState, UpdateState
+from manager.control import TaskCounts
+from manager.store import View
+from manager.tasks import is_dead, is_wanted, newest
+from pyswarm.daemon.task_lookup import hostname
+
+_PAUSED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
+_OF_SERVICES = {
+    "swarm_service_replicas_desired": "Tasks that should run now; completed tasks do not count",
+    "swarm_service_replicas_running": "Tasks that should run and do run, on nodes that are not down",
+    "swarm_service_replicas_pending": "Tasks that wait for a node",
+    "swarm_service_replicas_completed": "Tasks that have succeeded and are not restarted",
+    "swarm_service_update_paused": "Whether an update or a rollback is paused",
+}
+_LABELS = ("service_name", "stack", "mode")
+
+
+def total_metrics(view: View) -> Iterator[Metric]:
+    """Yield the numbers of objects. Unfinished tasks of a node that is down have the state `unknown`."""
+    yield GaugeMetricFamily("swarm_manager_services_total", "Services", len(list(view.services())))
+    secrets, configs = list(view.secrets()), list(view.configs())
+    yield GaugeMetricFamily("swarm_manager_secrets_total", "Secrets, including old versions in use", len(secrets))
+    yield GaugeMetricFamily("swarm_manager_configs_total", "Configs, including old versions in use", len(configs))
+    nodes = GaugeMetricFamily("swarm_manager_nodes", "Nodes by state", labels=["state"])
+    for state, count in Counter(node.status.state for node in view.nodes()).items():
+        nodes.add_metric([state.name.lower()], count)
+    yield nodes
+    down = {node.id for node in view.nodes() if node.status.state is NodeState.DOWN}
+    states = Counter(None if task.node_id in down and not is_dead(task) else task.status.state for task in view.tasks())
+    tasks = GaugeMetricFamily("swarm_manager_tasks_total", "Tasks by observed state", labels=["state"])
+    for task_state, count in states.items():
+        tasks.add_metric(["unknown" if task_state is None else task_state.name.lower()], count)
+    yield tasks
+
+
+class LeaderCollector(Collector):
+    """The metrics of each service and node. Only the leader exports them, so that a sum counts nothing twice.
+
+    The constructor reads `view`. `collect` does not, so it may run in another thread.
+    """
+
+    def __init__(self, view: View, services: Iterable[tuple[Service, TaskCounts]]) -> None:
+        self._services = [(service, _values(view, service, counts)) for service, counts in services]
+        self._nodes = [(node, hostname(view, node.id)) for node in view.nodes()]
+
+    def collect(self) -> Iterator[Metric]:
+        up = GaugeMetricFamily("swarm_node_up", "0 if the node is down, else 1", labels=["node_id", "node_name"])
+        for node, name in self._nodes:
+            up.add_metric([node.id, name], node.status.state is not NodeState.DOWN)
+        yield up
+        families = [GaugeMetricFamily(name, text, labels=_LABELS) for name, text in _OF_SERVICES.items()]
+        for service, values in self._services:
+            spec = service.spec
+            labels = (spec.name, spec.labels.get(STACK, ""), spec.mode.name.lower().replace("_", "-"))
+            for family, value in zip(families, values, strict=True):
+                family.add_metric(labels, value)
+        yield from families
+
+
+def _values(view: View, service: Service, counts: TaskCounts) -> tuple[int, ...]:
+    """Return the values of `_OF_SERVICES`. The service's tasks are read only if `counts` shows that some do not run."""
+    spec, (running, desired, completed), pending = service.spec, counts, 0
+    if spec.mode is ServiceMode.REPLICATED_JOB:
+        desired = min(desired, max(0, spec.completions - completed))
+    if running < desired:
+        tasks = view.tasks_of_service(service.id)
+        pending = sum(is_wanted(task) and task.status.state is TaskState.PENDING for task in tasks)
+        if spec.mode is ServiceMode.REPLICATED:
+            completed = _completed_slots(view, service)
+            desired = max(running, desired - completed)
+    is_paused = service.update_status is not None and service.update_status.state in _PAUSED
+    return desired, running, pending, completed, is_paused
+
+
+def _completed_slots(view: View, service: Service) -> int:
+    """Count the slots whose task has succeeded and was not replaced, such as that of a database migration."""
+    last = filter(None, map(newest, view.slots(service.id).values()))
+    return sum(task.status.state is TaskState.COMPLETE and task.desired_state is TaskState.SHUTDOWN for task in last)

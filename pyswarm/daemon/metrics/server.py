@@ -1,0 +1,165 @@
+"""The Prometheus endpoint `/metrics`. Metrics that also exist in Docker Swarm have the same names."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Protocol
+
+from aiohttp import web
+from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+from prometheus_client.metrics_core import Metric
+from prometheus_client.registry import Collector
+
+from core.errors import FailedPrecondition, PyswarmError
+from core.logs import logger
+from pyswarm.daemon.metrics.containers import SampleCollector
+from pyswarm.daemon.node.addresses import parse_host_port
+from worker.usage.meter import Meter
+
+if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
+    from manager.manager import Manager
+
+_MOST_CONNECTIONS = 8
+_QUORUM_SECONDS = 5.0
+"""Half of Prometheus's default timeout for a scrape."""
+
+log = logger("node")
+
+
+class Observed(Protocol):
+    """The node whose metrics are exported."""
+
+    @property
+    def manager(self) -> Manager | None: ...
+
+    @property
+    def connected(self) -> bool: ...
+
+    @property
+    def early_ends(self) -> Mapping[str, int]:
+        """How many tasks of each service have ended early on this node, by the service's name."""
+        ...
+
+    @property
+    def repairs(self) -> Mapping[str, int]:
+        """How often this node has restored each part of the host's network configuration."""
+        ...
+
+    @property
+    def meter(self) -> Meter | None:
+        """Measures the node and its containers; None outside a cluster."""
+        ...
+
+
+class MetricsServer:
+    """Serves `/metrics` on `address` (host:port); an empty address disables it.
+
+    There is no authentication, so `address` should be local.
+    """
+
+    def __init__(self, address: str, node: Observed) -> None:
+        self._address = address
+        self._node = node
+        self._registry = CollectorRegistry()
+        ProcessCollector(registry=self._registry)
+        self._registry.register(_NodeCollector(node))
+        self._runner: web.AppRunner | None = None
+        self._listener: asyncio.Server | None = None
+
+    async def start(self) -> None:
+        """Start to listen. Raises FailedPrecondition if the port is in use."""
+        if not self._address:
+            return
+        app = web.Application()
+        app.router.add_get("/metrics", self._answer)
+        self._runner = web.AppRunner(app, access_log=None)
+        await self._runner.setup()
+        server = self._runner.server
+        assert server is not None
+        address = parse_host_port(self._address, default_port=9377)
+        try:
+            self._listener = await asyncio.get_running_loop().create_server(
+                lambda: _handler(server), address.host, address.port, backlog=_MOST_CONNECTIONS
+            )
+        except OSError as error:
+            raise FailedPrecondition(
+                f"cannot serve metrics on {address}: {error.strerror}; choose another address with --metrics-addr"
+            ) from None
+
+    async def stop(self) -> None:
+        if self._listener is not None:
+            self._listener.close()
+        if self._runner is not None:
+            await self._runner.cleanup()
+
+    async def _answer(self, request: web.Request) -> web.Response:
+        body = generate_latest(self._registry)
+        if (manager := self._node.manager) is not None and manager.is_leader:
+            body += await _from_leader(manager)
+        if (meter := self._node.meter) is not None:
+            body += await asyncio.to_thread(generate_latest, SampleCollector(await meter.sample(), time.time()))
+        return web.Response(body=body, headers={"Content-Type": "text/plain; version=0.0.4"})
+
+
+async def _from_leader(manager: Manager) -> bytes:
+    """Return the metrics of each service and node, or nothing if a quorum does not confirm that they are current."""
+    from pyswarm.daemon.metrics.cluster import LeaderCollector
+
+    try:
+        async with asyncio.timeout(_QUORUM_SECONDS):
+            services = await manager.control.list_services({})
+    except (PyswarmError, TimeoutError) as error:
+        log.info("the metrics of services and nodes are left out", reason=str(error) or "no quorum has answered")
+        return b""
+    return await asyncio.to_thread(generate_latest, LeaderCollector(manager.store, services))
+
+
+def _handler(server: web.Server) -> asyncio.Protocol:
+    """Return the protocol for a new connection. Close the oldest connections if there are too many."""
+    too_many = len(server.connections) + 1 - _MOST_CONNECTIONS
+    for connection in server.connections[: max(0, too_many)]:
+        connection.force_close()
+    return server()
+
+
+class _NodeCollector(Collector):
+    def __init__(self, node: Observed) -> None:
+        self._node = node
+
+    def describe(self) -> Iterator[Metric]:
+        return iter(())
+
+    def collect(self) -> Iterator[Metric]:
+        info = GaugeMetricFamily("swarm_node_info", "Always 1; the label is this node's hostname", labels=["node_name"])
+        info.add_metric([os.uname().nodename], 1)
+        yield info
+        yield GaugeMetricFamily("swarm_agent_connected", "Whether a manager is connected", self._node.connected)
+        ends = CounterMetricFamily(
+            "swarm_agent_early_task_ends", "Tasks that ended although they should run", labels=["service_name"]
+        )
+        for service, count in self._node.early_ends.items():
+            ends.add_metric([service], count)
+        yield ends
+        repairs = CounterMetricFamily(
+            "swarm_agent_network_repairs",
+            "Rules, routes or links restored after another program's change",
+            labels=["part"],
+        )
+        for part, count in self._node.repairs.items():
+            repairs.add_metric([part], count)
+        yield repairs
+        manager = self._node.manager
+        yield GaugeMetricFamily("swarm_node_manager", "Whether this node is a manager", manager is not None)
+        if manager is None:
+            return
+        yield GaugeMetricFamily("swarm_manager_leader", "Whether this manager leads", manager.is_leader)
+        yield GaugeMetricFamily("swarm_raft_applied_index", "Index of the last applied log entry", manager.store.index)
+        from pyswarm.daemon.metrics.cluster import total_metrics
+        from pyswarm.daemon.metrics.volumes import volume_metrics
+
+        yield from total_metrics(manager.store)
+        yield from volume_metrics(manager.store, time.time_ns())

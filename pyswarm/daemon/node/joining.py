@@ -1,0 +1,34 @@
+"""Join a cluster with a token."""
+
+from core.clock import WallClock
+from core.errors import InvalidArgument
+from identity.credentials import Credentials
+from pyswarm.daemon.config import DaemonConfig
+from pyswarm.daemon.node import enrollment
+from pyswarm.daemon.node.addresses import data_path_address, own_address, parse_host_port
+from pyswarm.daemon.node.keychain import Keychain, new_keychain
+from pyswarm.daemon.node.member import Member
+from pyswarm.daemon.node.state import Membership, StateDir
+from pyswarm.daemon.node_api import JoinRequest
+
+
+async def join_cluster(config: DaemonConfig, state: StateDir, request: JoinRequest) -> Member:
+    """Join the cluster that the request's token belongs to. Raises the errors of `enrollment.join`."""
+    remotes = tuple(str(parse_host_port(remote)) for remote in request.remote_addrs)
+    if not remotes:
+        raise InvalidArgument("no manager to join was given: add its address as host:port")
+    membership = Membership(request.advertise_addr, request.listen_addr, remotes, request.data_path_addr)
+    own_address(config, state, membership)
+    data_path_address(membership)
+    credentials = await enrollment.join(
+        remotes, request.join_token, request.availability, WallClock(), timeout_factor=config.timeout_factor
+    )
+    keychain = save_membership(state, membership, credentials)
+    return Member(config, state, membership, credentials, keychain)
+
+
+def save_membership(state: StateDir, membership: Membership, credentials: Credentials) -> Keychain:
+    """Save the credentials before the membership, because a node with a saved membership needs them."""
+    keychain = new_keychain(state.certificates, credentials)
+    state.save(membership)
+    return keychain

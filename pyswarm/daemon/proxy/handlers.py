@@ -1,0 +1,109 @@
+"""A proxy to the local Docker Engine for calls on containers, images, volumes and other objects of the engine.
+
+The proxy grants no additional rights. Users of pyswarm's socket already have root access to every node, because a
+service may mount `/`.
+
+Calls of swarm mode, such as `/services`, never reach the engine. `networks.py` combines the engine's networks with the
+cluster's networks.
+
+Calls keep the client's API version, because some calls, such as prune, differ between versions.
+"""
+
+import re
+from collections.abc import AsyncIterator
+
+from aiohttp import web
+
+from pyswarm.daemon.http.forwarding import pass_back, passed_headers
+from pyswarm.daemon.http.hijack import hand_over, upgrade
+from pyswarm.daemon.http.request import ENGINE, NODE
+from pyswarm.daemon.proxy.attaching import create_container
+from pyswarm.daemon.proxy.socket_warnings import warnings_for, with_warnings
+from pyswarm.daemon.proxy.volume_removal import remove_volumes, removed_volume
+from pyswarm.daemon.remote.forwarding import CHANGED_BODY, forward, locate
+from pyswarm.daemon.remote.target import Remote
+from worker.engine_calls.local_engine import CREATES_CONTAINER
+from worker.engine_calls.network_names import NetworkNames
+
+_BEFORE_PATH = re.compile(r"^(https?://[^/?]*)?(/v\d{1,3}\.\d{1,3}(?=/))?", re.IGNORECASE)
+"""Matches everything before the path in a request target: the API version, and the host if the target is a full URL."""
+
+
+async def pass_on(request: web.Request) -> web.StreamResponse:
+    """Forward the request to this node's engine, or to another node's engine if the container is there.
+
+    Return the engine's response.
+    """
+    path = await locate(request, _BEFORE_PATH.sub("", request.raw_path, count=1))
+    if isinstance(path, Remote):
+        return await forward(path)
+    stream, headers = upgrade(request, path), passed_headers(request.headers.items())
+    if (volume := removed_volume(request.method, path)) is not None:
+        return await remove_volumes(request, path, headers, volume)
+    if CREATES_CONTAINER.match(path):
+        return await _create(request, path, headers)
+    if CHANGED_BODY in request:
+        headers = [(name, value) for name, value in headers if name.lower() != "content-length"]
+        return await _exchange(request, path, headers, request[CHANGED_BODY])
+    if stream is None:
+        # If `locate` has already read the body, `read` returns the body again.
+        content = request.content.iter_any() if request.can_read_body else await request.read() or None
+        return await _exchange(request, path, headers, content)
+    body, client = await request.read(), request.transport
+    if client is None:
+        raise ConnectionResetError("the client closed its connection")
+    # Stop the HTTP server from reading, because the client's next data may belong to the raw stream.
+    client.pause_reading()
+    try:
+        return await _exchange(request, path, [*headers, ("Connection", "Upgrade"), ("Upgrade", stream)], body)
+    finally:
+        client.resume_reading()
+
+
+async def show_containers(request: web.Request) -> web.StreamResponse:
+    """Return a container, or the list of containers, with the names of the cluster's networks."""
+    found = await locate(request, _BEFORE_PATH.sub("", request.raw_path, count=1))
+    if isinstance(found, Remote):
+        return await forward(found)
+    names = NetworkNames(request.app[NODE].networks())
+    path = names.in_filters(found)
+    asked = request.match_info.get("version")
+    async with request.app[ENGINE].ask("GET", path, asked, passed_headers(request.headers.items())) as answer:
+        if answer.status != 200 or answer.headers.get("Content-Encoding"):
+            return await pass_back(
+                request, answer.status, answer.reason, answer.headers.items(), answer.content.iter_any()
+            )
+        body = names.show_in(await answer.read())
+    kept = [(name, value) for name, value in passed_headers(answer.headers.items()) if name.lower() != "content-length"]
+    return web.Response(body=body, headers=kept)
+
+
+async def pass_on_read(request: web.Request, body: bytes) -> web.StreamResponse:
+    """Forward a request whose body was read already."""
+    return await _exchange(
+        request, _BEFORE_PATH.sub("", request.raw_path, count=1), passed_headers(request.headers.items()), body
+    )
+
+
+async def _create(request: web.Request, path: str, headers: list[tuple[str, str]]) -> web.StreamResponse:
+    body = await request.read()
+    warnings = warnings_for(body)
+    created = await create_container(request, path, headers)
+    if created is None:
+        if not warnings:
+            return await _exchange(request, path, headers, body)
+        async with request.app[ENGINE].ask("POST", path, request.match_info.get("version"), headers, body) as answer:
+            created = web.Response(status=answer.status, body=await answer.read(), content_type=answer.content_type)
+    return with_warnings(created, warnings)
+
+
+async def _exchange(
+    request: web.Request, path: str, headers: list[tuple[str, str]], body: AsyncIterator[bytes] | bytes | None
+) -> web.StreamResponse:
+    asked = request.match_info.get("version")
+    async with request.app[ENGINE].ask(request.method, path, asked, headers, body) as answer:
+        if answer.status == 101:
+            return await hand_over(request, answer)
+        if request.transport is not None:
+            request.transport.resume_reading()  # otherwise the server would not notice that the client disconnects
+        return await pass_back(request, answer.status, answer.reason, answer.headers.items(), answer.content.iter_any())

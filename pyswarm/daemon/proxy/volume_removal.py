@@ -1,0 +1,54 @@
+"""Passes `docker volume rm` and `docker volume prune` to the engine, and tells the cluster what they have removed."""
+
+import asyncio
+from urllib.parse import unquote
+
+import aiohttp
+from aiohttp import web
+
+from core.model import Volume
+from pyswarm.daemon.http.errors import ApiError
+from pyswarm.daemon.http.forwarding import Headers, passed_headers
+from pyswarm.daemon.http.request import ENGINE, NODE
+from pyswarm.daemon.node_api import NodeApi
+from worker.engine_calls.local_engine import EngineGone
+
+_VOLUMES = "/volumes/"
+
+
+def removed_volume(method: str, path: str) -> str | None:
+    """Return the name of the volume that a call removes; empty if it prunes volumes, and None for other calls."""
+    place = unquote(path.partition("?")[0])
+    if not place.startswith(_VOLUMES):
+        return None
+    name = place.removeprefix(_VOLUMES)
+    if method == "DELETE":
+        return name or None
+    return "" if (method, name) == ("POST", "prune") else None
+
+
+async def remove_volumes(request: web.Request, path: str, headers: Headers, name: str) -> web.Response:
+    """Return the engine's response. Like the engine, finish the removal even if the client disconnects."""
+    body = await request.read() or None
+    response = await asyncio.shield(asyncio.create_task(_remove(request, path, headers, body, name)))
+    if response.status == 404 and (advice := _advice(request.app[NODE], name)):
+        raise ApiError(404, f"get {name}: no such volume on this node; {advice}")
+    return response
+
+
+async def _remove(request: web.Request, path: str, headers: Headers, body: bytes | None, name: str) -> web.Response:
+    engine, asked = request.app[ENGINE], request.match_info.get("version")
+    async with request.app[NODE].volume_removal(name), engine.ask(request.method, path, asked, headers, body) as answer:
+        try:
+            content = await answer.read()
+        except aiohttp.ClientError:
+            raise EngineGone(engine.url) from None
+        return web.Response(status=answer.status, body=content, headers=passed_headers(answer.headers.items()))
+
+
+def _advice(node: NodeApi, name: str) -> str:
+    view = node.view()
+    volume = view.named(Volume, name) if view is not None else None
+    if volume is None or not volume.node_id or volume.removed:
+        return ""
+    return f"its home is {volume.hostname}. To remove it from the cluster, run `pyswarm volume rm {name}`"

@@ -1,0 +1,82 @@
+"""Secrets and configs with their specs. A secret's data is never shown."""
+
+import base64
+import binascii
+
+from core.errors import InvalidArgument
+from core.model import Config, ConfigSpec, Secret, SecretSpec
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.json_types import Json, omit_zero, show_meta, sorted_by_key
+
+
+def read_secret_spec(body: object) -> SecretSpec:
+    fields = Fields(body)
+    fields.refuse("Driver")
+    return SecretSpec(
+        name=fields.text("Name"),
+        labels=fields.labels("Labels"),
+        data=_read_data(fields),
+        templating=_read_templating(fields),
+    )
+
+
+def read_config_spec(body: object) -> ConfigSpec:
+    fields = Fields(body)
+    return ConfigSpec(
+        name=fields.text("Name"),
+        labels=fields.labels("Labels"),
+        data=_read_data(fields),
+        templating=_read_templating(fields),
+    )
+
+
+def read_new_data(body: object) -> tuple[bytes, bool]:
+    """Return the data of a new version, and whether services keep using the old version.
+
+    The body is `{"Data": ..., "KeepServices": true}`.
+    """
+    fields = Fields(body)
+    data, keep_services = _read_data(fields), fields.flag("KeepServices")
+    fields.refuse_others()
+    return data, keep_services
+
+
+def show_secret(secret: Secret) -> Json:
+    return {**_show(secret), "Spec": _show_spec(secret.spec)}
+
+
+def show_config(config: Config) -> Json:
+    data = {"Data": base64.b64encode(config.spec.data).decode()}
+    return {**_show(config), "Spec": _show_spec(config.spec, data)}
+
+
+def _show(item: Secret | Config) -> Json:
+    return {
+        **show_meta(item.id, item.meta),
+        "Revision": item.revision,  # not in Docker's API
+        **omit_zero(SupersededBy=item.superseded_by),  # the next version's id; not in Docker's API
+    }
+
+
+def _show_spec(spec: SecretSpec | ConfigSpec, data: Json | None = None) -> Json:
+    return {
+        "Name": spec.name,
+        "Labels": sorted_by_key(spec.labels),
+        **(data or {}),
+        **omit_zero(Templating=spec.templating and {"Name": spec.templating}),
+    }
+
+
+def _read_data(fields: Fields) -> bytes:
+    try:
+        return base64.b64decode(fields.text("Data"), validate=True)
+    except (binascii.Error, ValueError):
+        raise InvalidArgument("Data must be base64") from None
+
+
+def _read_templating(fields: Fields) -> str:
+    templating = fields.child("Templating")
+    if templating is None:
+        return ""
+    templating.refuse("Options")
+    return templating.text("Name")

@@ -1,0 +1,73 @@
+"""The JSON and the events of each kind of object that clients see. CONTRIBUTING.md lists the steps for a new kind."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+from core.model import BackupTarget, Config, Network, Node, Secret, Service, ServiceMode, StoreObject, Volume
+from manager.store import STORED
+from pyswarm.daemon.wire.backup_targets import read_target_spec, show_target
+from pyswarm.daemon.wire.dependencies import read_config_spec, read_secret_spec, show_config, show_secret
+from pyswarm.daemon.wire.json_types import Json
+from pyswarm.daemon.wire.names import api_name
+
+T = TypeVar("T", bound=StoreObject)
+
+
+@dataclass(frozen=True)
+class Codec(Generic[T]):
+    read_spec: Callable[[object], Any]
+    show: Callable[[T], Json]
+
+
+@dataclass(frozen=True)
+class WireKind(Generic[T]):
+    kind: type[T]
+    codec: Codec[T] | None = None
+    """For `handlers.objects`. None if the JSON depends on other objects, so that the kind has its own handlers."""
+    event_values: Callable[[T], Mapping[str, str]] = lambda _: {}
+    """Returns the values whose changes an event shows."""
+    is_in_engine: bool = False
+    """Whether the Docker Engine has events of the same type."""
+
+    @property
+    def type_name(self) -> str:
+        """The kind's name in events and in the stream of changes."""
+        return STORED[self.kind].key.replace("_", "-")
+
+
+def _of_node(node: Node) -> dict[str, str]:
+    return {
+        "availability": api_name(node.spec.availability),
+        "role": api_name(node.role),
+        "state": api_name(node.status.state),
+    }
+
+
+def _of_service(service: Service) -> dict[str, str]:
+    shown = {"image": service.spec.task.container.image}
+    if service.spec.mode is ServiceMode.REPLICATED:
+        shown["replicas"] = str(1 if service.spec.replicas is None else service.spec.replicas)
+    if service.update_status is not None:
+        shown["updatestate"] = service.update_status.state.name.lower()
+    return shown
+
+
+def _of_volume(volume: Volume) -> dict[str, str]:
+    return {
+        "node": volume.node_id,
+        "generation": str(volume.generation),
+        "transfer": api_name(volume.transfer.step) if volume.transfer is not None else "",
+    }
+
+
+_ALL: tuple[WireKind[Any], ...] = (
+    WireKind(Node, event_values=_of_node),
+    WireKind(Service, event_values=_of_service),
+    WireKind(Network, is_in_engine=True),
+    WireKind(Secret, Codec(read_secret_spec, show_secret)),
+    WireKind(Config, Codec(read_config_spec, show_config)),
+    WireKind(Volume, event_values=_of_volume, is_in_engine=True),
+    WireKind(BackupTarget, Codec(read_target_spec, show_target)),
+)
+SHOWN: Mapping[type[Any], WireKind[Any]] = {item.kind: item for item in _ALL}

@@ -1,0 +1,47 @@
+"""Reads and shows the networks in a service's spec.
+
+A service can use networks of the cluster, and the networks `host` and `bridge`, which exist on every node.
+"""
+
+import hashlib
+
+from core.model import NetworkReference, TaskSpec
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.json_types import Json, omit_zero, sorted_by_key
+
+NODE_NETWORKS = ("bridge", "host")
+
+
+def network_id(name: str) -> str:
+    """Return pyswarm's id of a network such as `bridge`. Unlike Docker's id, it is the same on all nodes."""
+    return hashlib.sha256(f"pyswarm network {name}".encode()).hexdigest()
+
+
+def read_networks(fields: list[Fields]) -> tuple[tuple[str, ...], tuple[NetworkReference, ...]]:
+    """Return two tuples: the requested networks from NODE_NETWORKS, and references to the other requested networks.
+
+    Each reference has the name or id that the client sent. The leader replaces a name with the network's id.
+    """
+    node_networks: list[str] = []
+    references: list[NetworkReference] = []
+    for network in fields:
+        target = network.text("Target")
+        name = next((name for name in NODE_NETWORKS if target in (name, network_id(name))), "")
+        if name:
+            network.refuse("Aliases", "DriverOpts")
+            node_networks.append(name)
+        else:
+            references.append(NetworkReference(target, network.texts("Aliases"), network.labels("DriverOpts")))
+    return tuple(node_networks), tuple(references)
+
+
+def show_networks(spec: TaskSpec) -> list[Json]:
+    """Return the networks with their ids instead of their names, because `docker service update` compares ids."""
+    return [{"Target": network_id(name)} for name in spec.node_networks] + [
+        omit_zero(
+            Target=reference.network_id,
+            Aliases=list(reference.aliases),
+            DriverOpts=sorted_by_key(reference.driver_options),
+        )
+        for reference in spec.networks
+    ]

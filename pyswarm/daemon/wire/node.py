@@ -1,0 +1,94 @@
+"""Nodes and their specs."""
+
+from core.errors import InvalidArgument
+from core.model import ManagerStatus, Node, NodeDescription, NodeSpec
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, show_meta, sorted_by_key
+from pyswarm.daemon.wire.names import AVAILABILITIES, ROLES, api_name
+from pyswarm.daemon.wire.resources import show_resources
+from pyswarm.daemon.wire.task_spec import show_platform
+from pyswarm.daemon.wire.tls import Roots, show_node_tls
+
+_PUBLISHED_PORTS = "published-ports"
+"""The network feature of nodes whose kernel forwards published ports."""
+
+
+def read_node_spec(body: object) -> NodeSpec:
+    """Return the spec. Raise InvalidArgument if role or availability is missing.
+
+    There are no defaults, so that an update without these fields cannot change the node.
+    """
+    fields = Fields(body)
+    role, availability = fields.text("Role"), fields.text("Availability")
+    if role.lower() not in ROLES:
+        raise InvalidArgument(f"invalid Role: {role!r} ({', '.join(ROLES)})")
+    if availability.lower() not in AVAILABILITIES:
+        raise InvalidArgument(f"invalid Availability: {availability!r} ({', '.join(AVAILABILITIES)})")
+    return NodeSpec(
+        name=fields.text("Name"),
+        labels=fields.labels("Labels"),
+        role=ROLES[role.lower()],
+        availability=AVAILABILITIES[availability.lower()],
+    )
+
+
+def show_node_spec(spec: NodeSpec) -> Json:
+    return {
+        **omit_zero(Name=spec.name),
+        "Labels": sorted_by_key(spec.labels),
+        "Role": api_name(spec.role),
+        "Availability": api_name(spec.availability),
+    }
+
+
+def show_node(node: Node, roots: Roots) -> Json:
+    """Return the node. `roots` are the cluster's root certificates."""
+    return {
+        **show_meta(node.id, node.meta),
+        "Spec": show_node_spec(node.spec),
+        "Description": {
+            **_show_description(node.description or NodeDescription()),
+            "TLSInfo": show_node_tls(node, roots),
+        },
+        "Status": {"State": api_name(node.status.state), **omit_zero(Message=_message(node), Addr=node.status.addr)},
+        **omit_none(ManagerStatus=node.manager and _show_manager(node.manager)),
+    }
+
+
+def _show_description(description: NodeDescription) -> Json:
+    """Return the description. Only pyswarm has the fields `PyswarmVersion`, `NetworkProblems` and `DataPlane`.
+
+    `DataPlane` is left out if the node's kernel forwards published ports. Otherwise it is `relay`, and tasks do not see
+    the clients' addresses.
+    """
+    plugins = [{"Type": plugin.type, "Name": plugin.name} for plugin in description.plugins]
+    return {
+        "Hostname": description.hostname,
+        "Platform": show_platform(description.platform),
+        "Resources": show_resources(description.resources),
+        "Engine": omit_zero(
+            EngineVersion=description.engine_version,
+            Labels=sorted_by_key(description.engine_labels),
+            Plugins=plugins,
+        ),
+        **omit_zero(PyswarmVersion=description.version, NetworkProblems=list(description.network_problems)),
+        **omit_zero(DataPlane="" if _PUBLISHED_PORTS in description.network_features else "relay"),
+    }
+
+
+def _message(node: Node) -> str:
+    """Return all errors of the node as one text, because Docker's API has only one field for errors."""
+    engine = node.description.engine_error if node.description else ""
+    reasons = [node.status.message, *([engine] if engine not in node.status.message else [])]
+    reasons += node.description.daemon_errors if node.description else ()
+    reasons += [error.message for error in node.port_errors]
+    reasons += [error.message for error in node.network_errors]
+    return "; ".join(dict.fromkeys(reason for reason in reasons if reason))
+
+
+def _show_manager(manager: ManagerStatus) -> Json:
+    return {
+        **omit_zero(Leader=manager.leader),
+        "Reachability": api_name(manager.reachability),
+        **omit_zero(Addr=manager.addr),
+    }

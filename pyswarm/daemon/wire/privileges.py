@@ -1,0 +1,65 @@
+"""A container's settings for SELinux, seccomp and AppArmor."""
+
+import base64
+import binascii
+
+from core.errors import InvalidArgument
+from core.model import Privileges, SELinuxContext
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero
+
+
+def read_privileges(fields: Fields | None) -> Privileges | None:
+    if fields is None:
+        return None
+    fields.refuse("CredentialSpec")
+    selinux, seccomp, apparmor = fields.child("SELinuxContext"), fields.child("Seccomp"), fields.child("AppArmor")
+    return Privileges(
+        selinux=_read_selinux(selinux) if selinux else None,
+        seccomp=seccomp.text("Mode") or "default" if seccomp else "",
+        seccomp_profile=_read_profile(seccomp) if seccomp else b"",
+        apparmor=apparmor.text("Mode") or "default" if apparmor else "",
+        no_new_privileges=fields.flag("NoNewPrivileges"),
+    )
+
+
+def show_privileges(privileges: Privileges) -> Json:
+    """Return the privileges. CredentialSpec is only for Windows, but always present, as in Docker."""
+    selinux = privileges.selinux
+    profile = base64.b64encode(privileges.seccomp_profile).decode()
+    return {
+        "CredentialSpec": None,
+        "SELinuxContext": selinux and _show_selinux(selinux),
+        **omit_none(
+            Seccomp={"Mode": privileges.seccomp, **omit_zero(Profile=profile)} if privileges.seccomp else None,
+            AppArmor={"Mode": privileges.apparmor} if privileges.apparmor else None,
+        ),
+        "NoNewPrivileges": privileges.no_new_privileges,
+    }
+
+
+def _read_selinux(fields: Fields) -> SELinuxContext:
+    return SELinuxContext(
+        disable=fields.flag("Disable"),
+        user=fields.text("User"),
+        role=fields.text("Role"),
+        type=fields.text("Type"),
+        level=fields.text("Level"),
+    )
+
+
+def _show_selinux(context: SELinuxContext) -> Json:
+    return {
+        "Disable": context.disable,
+        "User": context.user,
+        "Role": context.role,
+        "Type": context.type,
+        "Level": context.level,
+    }
+
+
+def _read_profile(seccomp: Fields) -> bytes:
+    try:
+        return base64.b64decode(seccomp.text("Profile"), validate=True)
+    except (binascii.Error, ValueError):
+        raise InvalidArgument(f"{seccomp.name('Profile')} must be base64") from None

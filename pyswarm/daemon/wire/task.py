@@ -1,0 +1,61 @@
+"""Tasks and their status."""
+
+from collections.abc import Mapping
+
+from core.model import ContainerStatus, Network, Task, TaskStatus
+from pyswarm.daemon.wire.endpoint import show_ports
+from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, show_meta, show_time
+from pyswarm.daemon.wire.networks import show_attachments
+from pyswarm.daemon.wire.resources import show_generic
+from pyswarm.daemon.wire.task_spec import show_task_spec
+
+
+def show_spec(task: Task) -> Json:
+    return {"Spec": show_task_spec(task.spec)}
+
+
+def show_without_spec(task: Task, networks: Mapping[str, Network]) -> Json:
+    """Return all fields of the task but `Spec`. `networks` maps ids to the cluster's networks."""
+    return {
+        **show_meta(task.id, task.meta),
+        "Labels": {},
+        "ServiceID": task.service_id,
+        **omit_zero(Slot=task.shown_slot, NodeID=task.node_id),
+        "Status": _show_status(task.status),
+        "DesiredState": task.desired_state.name.lower(),
+        **omit_zero(NetworksAttachments=show_attachments(task, networks)),
+        **omit_zero(GenericResources=show_generic(task.generic)),
+        **omit_none(JobIteration=None if task.job_iteration is None else omit_zero(Index=task.job_iteration)),
+    }
+
+
+def show_short_task(task: Task) -> Json:
+    """Return the task without its spec and networks. The field `Image` exists only in pyswarm."""
+    return {
+        "ID": task.id,
+        "CreatedAt": show_time(task.meta.created_at),
+        "ServiceID": task.service_id,
+        **omit_zero(Slot=task.shown_slot, NodeID=task.node_id),
+        "Image": task.spec.container.image,
+        "Status": _show_status(task.status),
+        "DesiredState": task.desired_state.name.lower(),
+        **omit_none(JobIteration=None if task.job_iteration is None else omit_zero(Index=task.job_iteration)),
+    }
+
+
+def _show_status(status: TaskStatus) -> Json:
+    return {
+        "Timestamp": show_time(status.timestamp),
+        "State": status.state.name.lower(),
+        **omit_zero(Message=status.message, Err=status.err),
+        **omit_none(ContainerStatus=status.container and _show_container(status.container)),
+        "PortStatus": omit_zero(Ports=show_ports(status.ports)),
+    }
+
+
+def _show_container(container: ContainerStatus) -> Json:
+    return {
+        "ContainerID": container.container_id,
+        "PID": container.pid,
+        "ExitCode": container.exit_code,
+    }

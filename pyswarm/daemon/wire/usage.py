@@ -1,0 +1,72 @@
+"""The resource usage of nodes, services and tasks in JSON. Docker's API does not have this for a cluster."""
+
+from collections.abc import Mapping
+
+from proto.usage_pb2 import NodeUsage, ServiceUsage, TaskUsage, Usage, UsageReport
+from pyswarm.daemon.wire.json_types import Json, show_time
+from worker.usage.report import total
+
+
+def show_usage(
+    now: int, hostnames: Mapping[str, str], reports: Mapping[str, UsageReport], missing: Mapping[str, str]
+) -> Json:
+    """Return the resource usage in `reports` as JSON for the API.
+
+    The keys of all mappings are ids of nodes. `missing` contains the reasons why other nodes have no report.
+    """
+    parts: dict[str, list[ServiceUsage]] = {}
+    for report in reports.values():
+        for service in report.services:
+            parts.setdefault(service.id, []).append(service)
+    return {
+        "Time": show_time(now),
+        "Services": [_show_service(found) for found in parts.values()],
+        "Tasks": [_show_task(node_id, task) for node_id, report in reports.items() for task in report.tasks],
+        "Nodes": [_show_node(node_id, hostnames[node_id], report.node) for node_id, report in reports.items()],
+        "Missing": [
+            {"NodeID": node_id, "Hostname": hostnames[node_id], "Reason": reason} for node_id, reason in missing.items()
+        ],
+    }
+
+
+def _show_service(parts: list[ServiceUsage]) -> Json:
+    usage = total([part.usage for part in parts])
+    return {"ID": parts[0].id, "Name": parts[0].name, "Tasks": sum(part.tasks for part in parts), **_show(usage)}
+
+
+def _show_task(node_id: str, task: TaskUsage) -> Json:
+    return {
+        "ID": task.id,
+        "Name": task.name,
+        "ServiceID": task.service_id,
+        "NodeID": node_id,
+        "ContainerID": task.container_id,
+        **_show(task.usage),
+    }
+
+
+def _show(usage: Usage) -> Json:
+    return {
+        "CPU": round(usage.cpus, 4),
+        "Memory": usage.memory,
+        "MemoryLimit": usage.memory_limit,
+        "NetworkReceived": usage.received,
+        "NetworkSent": usage.sent,
+        "DiskRead": usage.disk_read,
+        "DiskWritten": usage.disk_written,
+        "Processes": usage.processes,
+    }
+
+
+def _show_node(node_id: str, hostname: str, node: NodeUsage) -> Json:
+    return {
+        "ID": node_id,
+        "Hostname": hostname,
+        "Tasks": node.tasks,
+        "CPU": round(node.cpus, 4),
+        "CPUs": node.total_cpus,
+        "CPUReserved": node.reserved_cpus,
+        "Memory": node.memory,
+        "MemoryTotal": node.total_memory,
+        "MemoryReserved": node.reserved_memory,
+    }

@@ -1,0 +1,169 @@
+"""Volumes and the commands for them. Docker's API does not have them.
+
+The JSON of a volume includes the nodes' reports and the services that use the volume.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from core.model import (
+    Availability,
+    LocalState,
+    LocalVolume,
+    Node,
+    NodeState,
+    Volume,
+    VolumeAction,
+    VolumeCommand,
+    VolumeRuns,
+    VolumeTransfer,
+)
+from core.volumes import settings_of
+from manager.store import View
+from manager.volumes import binding, problems, transfers
+from manager.volumes.runs import backup_status
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.json_types import Json, omit_none, show_meta, show_time, sorted_by_key
+from pyswarm.daemon.wire.names import api_name
+
+_KEYS: Mapping[VolumeAction, tuple[str, ...]] = {
+    VolumeAction.UPDATE: ("Labels", "RemovedLabels"),
+    VolumeAction.ADOPT: ("Node", "Copy", "NodeIsOff"),
+    VolumeAction.FORGET: ("NodeIsOff",),
+    VolumeAction.MOVE: ("Node",),
+    VolumeAction.CANCEL: (),
+    VolumeAction.BACKUP: (),
+    VolumeAction.RESTORE: ("Node", "Snapshot", "Target", "NewName", "NodeIsOff"),
+}
+
+
+def read_command(action: VolumeAction, name: str, body: object) -> VolumeCommand:
+    """Return the command. Keys that the action would ignore are refused."""
+    fields = Fields(body)
+    fields.refuse_others(but=_KEYS[action])
+    return VolumeCommand(
+        action,
+        name,
+        node=fields.text("Node"),
+        copy_id=fields.text("Copy"),
+        labels=fields.labels("Labels"),
+        removed_labels=fields.texts("RemovedLabels"),
+        snapshot=fields.text("Snapshot"),
+        target=fields.text("Target"),
+        new_name=fields.text("NewName"),
+        node_is_off=fields.flag("NodeIsOff"),
+    )
+
+
+def show_volume(view: View, volume: Volume, now: int) -> Json:
+    name, home, left = volume.spec.name, view.node(volume.node_id), volume.left
+    local = _local(home, name)
+    return {
+        **show_meta(volume.id, volume.meta),
+        **_show_place(view, volume, is_bound=True),
+        "NodeState": _node_state(home) if volume.node_id else "",
+        "Generation": volume.generation,
+        "Size": local.size if local is not None else 0,
+        "Placement": binding.policy_of(view, volume.labels).value,
+        "Labels": sorted_by_key(volume.labels),
+        "Problems": problems.of_volume(view, volume, now),
+        "Removing": volume.removed or bool(volume.removals),
+        "RemovalError": volume.removal_error,
+        **omit_none(
+            Left=left and {"Hostname": left.hostname, **_times(At=left.at), "Reason": left.reason},
+            Transfer=volume.transfer and _show_transfer(view, volume, volume.transfer),
+        ),
+        **_show_schedules(view, volume, now),
+        "Snapshots": [
+            {"ID": item.id, **_times(At=item.at), "Size": item.size, "Current": item.tag == volume.data_tag}
+            for item in volume.snapshots
+        ],
+        "Copies": [copy for node in view.find(Node, "volume", name) for copy in _show_copies(view, volume, node)],
+    }
+
+
+def show_unbound(view: View, volume: Volume) -> Json:
+    """Return a volume of a node's engine. `volume` has only its name and its node."""
+    return _show_place(view, volume, is_bound=False)
+
+
+def _show_place(view: View, volume: Volume, is_bound: bool) -> Json:
+    return {
+        "Name": volume.spec.name,
+        "Bound": is_bound,
+        "NodeID": volume.node_id,
+        "Hostname": _hostname(view, volume.node_id, volume.hostname) if volume.node_id else "",
+        "Services": sorted(service.spec.name for service in binding.users_of(view, volume.spec.name)),
+    }
+
+
+def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> Json:
+    progress = transfers.progress_of(view, volume)
+    return {
+        "ID": transfer.id,
+        "Kind": "move" if transfer.is_move else "restore",
+        "Hostname": _hostname(view, transfer.to_node),
+        "Step": api_name(transfer.step),
+        "Copied": progress.copied,
+        "Total": progress.total,
+        **_times(StartedAt=transfer.started_at, DataAt=transfer.data_at),
+        "Error": transfer.error,
+    }
+
+
+def _show_schedules(view: View, volume: Volume, now: int) -> Json:
+    """Return `Backup` and `Standby`, each if it is scheduled or has run. `Every` is 0 if it is not scheduled."""
+    settings, shown = settings_of(volume.labels), Json()
+    if (backup := settings.backup) is not None or volume.backup.place:
+        target = backup.target if backup else volume.backup.place
+        shown["Backup"] = {"Target": target, **_show_runs(volume.backup, backup.every if backup else 0, now)}
+        if volume.backup.run_id:
+            progress = backup_status(view, volume)
+            shown["Backup"] |= {"Copied": progress.copied, "Total": progress.total}
+    if (standby := settings.standby) is not None or volume.standby.place:
+        host = _hostname(view, volume.standby.place or (standby.node if standby else ""))
+        shown["Standby"] = {"Hostname": host, **_show_runs(volume.standby, standby.every if standby else 0, now)}
+    return shown
+
+
+def _show_runs(runs: VolumeRuns, every: int, now: int) -> Json:
+    return {
+        "Every": every,
+        "Running": bool(runs.run_id),
+        **_times(StartedAt=runs.started_at, FinishedAt=runs.finished_at, DataAt=runs.data_at),
+        "Error": runs.error,
+        "Overdue": every > 0 and problems.is_overdue(runs, every, now),
+    }
+
+
+def _show_copies(view: View, volume: Volume, node: Node) -> Iterator[Json]:
+    """Yield the node's copies of the volume. An engine's volume with the same name counts, except on the home."""
+    place = {"NodeID": node.id, "Hostname": _hostname(view, node.id)}
+    if node.id != volume.node_id and (local := _local(node, volume.spec.name)) is not None:
+        yield {**place, "ID": "", "Kind": "volume", "Size": local.size}
+    for copy in node.volumes.copies_of(volume.spec.name) if node.volumes is not None else ():
+        times = _times(At=copy.at, ExpiresAt=copy.expires_at)
+        yield {**place, "ID": copy.id, "Kind": api_name(copy.kind), "Size": copy.size, **times}
+
+
+def _local(node: Node | None, name: str) -> LocalVolume | None:
+    """Return the node's report on its engine's volume, if the volume exists."""
+    local = node.volumes.named(name) if node is not None and node.volumes is not None else None
+    return local if local is not None and local.state is LocalState.PRESENT else None
+
+
+def _node_state(node: Node | None) -> str:
+    if node is None:
+        return "removed"
+    if node.status.state is not NodeState.READY:
+        return "down"
+    return "drain" if node.spec.availability is Availability.DRAIN else "ready"
+
+
+def _hostname(view: View, node_id: str, former: str = "") -> str:
+    """Return the node's hostname. For a removed node, return `former` or the id."""
+    node = view.node(node_id)
+    return (node.description.hostname if node is not None and node.description else "") or former or node_id
+
+
+def _times(**times: int) -> Json:
+    return {key: show_time(at) for key, at in times.items() if at}

@@ -1,0 +1,68 @@
+"""`withdraw` removes a new node from the cluster if the node's manager could not start."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import grpc
+from structlog.testing import capture_logs
+
+from core.errors import NotLeader
+from core.model import Role
+from core.rpc import abort
+from identity.access import Context
+from identity.credentials import Credentials
+from proto import control_pb2 as pb
+from proto.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
+from pyswarm.daemon.node.enrollment import withdraw
+from tests.support.certificates import Issuer
+
+UNREACHABLE = "127.0.0.1:1"
+
+
+class FakeManager(ControlServicer):
+    """Records the ids of removed nodes. If `leader` is set, the manager refuses each removal and names this leader."""
+
+    def __init__(self, leader: str | None = None) -> None:
+        self.leader = leader
+        self.removed: list[tuple[str, bool]] = []
+
+    async def RemoveNode(self, request: pb.RemoveNodeRequest, context: Context) -> pb.Empty:
+        if self.leader is not None:
+            await abort(context, NotLeader(self.leader))
+        self.removed.append((request.ref, request.force))
+        return pb.Empty()
+
+
+@asynccontextmanager
+async def serving(manager: FakeManager, credentials: Credentials) -> AsyncIterator[str]:
+    server = grpc.aio.server()
+    add_ControlServicer_to_server(manager, server)
+    port = server.add_secure_port("127.0.0.1:0", credentials.server_credentials())
+    await server.start()
+    try:
+        yield f"127.0.0.1:{port}"
+    finally:
+        await server.stop(0)
+
+
+async def test_withdraw_skips_unreachable_managers_and_followers() -> None:
+    credentials = Issuer().credentials(role=Role.MANAGER)
+    leading = FakeManager()
+    async with serving(leading, credentials) as leader, serving(FakeManager(leader), credentials) as follower:
+        await withdraw([UNREACHABLE, follower], credentials)
+    assert leading.removed == [(credentials.identity.node_id, True)]
+
+
+async def test_withdraw_ends_if_a_refusing_manager_names_itself_as_leader() -> None:
+    credentials = Issuer().credentials(role=Role.MANAGER)
+    one = FakeManager()
+    async with serving(one, credentials) as addr:
+        one.leader = addr
+        await withdraw([addr], credentials)
+    assert one.removed == []
+
+
+async def test_withdraw_without_managers_does_nothing() -> None:
+    with capture_logs() as logged:
+        await withdraw([], Issuer().credentials(role=Role.MANAGER))
+    assert logged == []

@@ -1,0 +1,1 @@
+"""Calls that users make to this node's Docker Engine: through the local daemon, or forwarded by a manager."""

@@ -1,0 +1,150 @@
+"""Ends a command in a container when the user who started it is gone. Docker would let the command run."""
+
+import asyncio
+import os
+import signal
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import psutil
+
+from core.errors import Unavailable
+from core.files import make_private_folder
+from core.logs import logger
+from worker.engine_calls.container_processes import is_in_container
+from worker.engine_calls.local_engine import EngineGone, LocalEngine
+
+HANG_UP_SECONDS = 10.0
+"""Seconds between SIGHUP and SIGKILL."""
+_CHECK_SECONDS = 0.2
+_RETRY_SECONDS = 5.0
+"""Seconds between attempts to reach an engine that does not answer."""
+
+log = logger("node.exec")
+
+
+class Cleanup:
+    """The commands that run for users of other nodes.
+
+    `folder` has an empty file for each command, named after its id in the engine. A restarted daemon reads
+    these names, and ends the commands.
+    """
+
+    def __init__(self, engine: LocalEngine, folder: Path) -> None:
+        self._engine = engine
+        self._folder = folder
+        self._ending: dict[asyncio.Task[None], asyncio.Event] = {}
+
+    def resume(self) -> None:
+        """End the commands that ran when the daemon was killed."""
+        make_private_folder(self._folder)
+        for file in self._folder.iterdir():
+            self.end(file.name)
+
+    def started(self, exec_id: str) -> None:
+        (self._folder / exec_id).touch()
+
+    def ended(self, exec_id: str) -> None:
+        (self._folder / exec_id).unlink(missing_ok=True)
+
+    def end(self, exec_id: str) -> None:
+        """Send SIGHUP to the command and its children, and SIGKILL to those that are left after HANG_UP_SECONDS."""
+        hurry = asyncio.Event()
+        ending = asyncio.create_task(self._end(exec_id, hurry))
+        self._ending[ending] = hurry
+        ending.add_done_callback(self._ending.pop)
+
+    async def close(self) -> None:
+        """Send SIGKILL now, because the daemon stops."""
+        for hurry in self._ending.values():
+            hurry.set()
+        if self._ending:
+            await asyncio.wait(tuple(self._ending))
+
+    async def _end(self, exec_id: str, hurry: asyncio.Event) -> None:
+        leader = await self._find(exec_id, hurry)
+        if leader is None:
+            return
+        if leader:
+            log.info("ending a command in a container, because its user is gone", id=exec_id)
+            await _end_session(leader, hurry)
+        self.ended(exec_id)
+
+    async def _find(self, exec_id: str, hurry: asyncio.Event) -> int | None:
+        """Return the result of `_process` when the engine answers, or None if the daemon stops first."""
+        is_logged = False
+        while True:
+            try:
+                return await self._process(exec_id)
+            except Unavailable as error:
+                if not is_logged:
+                    log.warning("a command in a container may still run", id=exec_id, reason=error.message)
+                    is_logged = True
+            await _pause(hurry, _RETRY_SECONDS)
+            if hurry.is_set():
+                return None
+
+    async def _process(self, exec_id: str) -> int:
+        """Return the command's process id, or 0 if the process has ended or does not start within HANG_UP_SECONDS.
+
+        Raises Unavailable if the engine does not answer.
+        """
+        end = time.monotonic() + HANG_UP_SECONDS
+        while True:
+            details = await self._inspect(exec_id)
+            if details.get("Running") and details["Pid"]:
+                process = int(details["Pid"])
+                return process if is_in_container(process, details["ContainerID"]) else 0
+            if not details or details["ExitCode"] is not None or time.monotonic() > end:
+                return 0
+            await asyncio.sleep(_CHECK_SECONDS)
+
+    async def _inspect(self, exec_id: str) -> dict[str, Any]:
+        """Return the engine's description of a command; empty if the engine has no such command."""
+        if not await self._engine.is_served():
+            raise EngineGone(self._engine.url)
+        try:
+            async with (
+                asyncio.timeout(HANG_UP_SECONDS),
+                self._engine.ask("GET", f"/exec/{exec_id}/json", None) as answer,
+            ):
+                return dict(await answer.json()) if answer.status == 200 else {}
+        except (aiohttp.ClientError, TimeoutError):
+            raise EngineGone(self._engine.url) from None
+
+
+async def _end_session(leader: int, hurry: asyncio.Event) -> None:
+    """End all processes of the session that `leader` leads. The engine starts each command in a new session."""
+    _signal(leader, signal.SIGHUP)
+    with suppress(TimeoutError):
+        async with asyncio.timeout(HANG_UP_SECONDS):
+            while _members(leader) and not hurry.is_set():
+                await _pause(hurry, _CHECK_SECONDS)
+    _signal(leader, signal.SIGKILL)
+
+
+async def _pause(hurry: asyncio.Event, seconds: float) -> None:
+    """Return after `seconds`, or as soon as `hurry` is set."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await hurry.wait()
+
+
+def _signal(leader: int, number: signal.Signals) -> None:
+    for process in _members(leader):
+        with suppress(ProcessLookupError):
+            os.kill(process, number)
+
+
+def _members(leader: int) -> list[int]:
+    return [process for process in psutil.pids() if _session_of(process) == leader]
+
+
+def _session_of(process: int) -> int:
+    try:
+        return os.getsid(process)
+    except ProcessLookupError:
+        return 0

@@ -1,0 +1,79 @@
+"""Tells a manager about the container of one of this node's tasks: its health check and its sockets."""
+
+import asyncio
+import time
+from collections.abc import Callable, Collection, Mapping
+from datetime import datetime
+from typing import Any
+from urllib.parse import quote
+
+from core.clock import SECOND
+from core.errors import NotFound, Unavailable
+from core.model import Protocol, Task
+from core.streams import Stream
+from proto.streams_pb2 import ContainerFacts, FactsRequest, HealthResult, ListeningSocket, StreamFrame
+from worker.engine_calls.local_engine import EngineGone, LocalEngine
+from worker.executor.docker.health import decisive_check
+from worker.listeners import listeners_of
+from worker.task_manager import TaskManager
+
+_MAX_SOCKETS = 1_000
+"""The maximum number of sockets in a response, besides those on the task's target ports."""
+
+
+async def serve_facts(
+    engine: LocalEngine, tasks: Callable[[], Collection[TaskManager]], request: FactsRequest, stream: Stream
+) -> None:
+    """Send the facts. Raises NotFound for a task of another node, and Unavailable if the engine does not answer."""
+    task = next((manager.task for manager in tasks() if manager.task.id == request.task_id), None)
+    if task is None:
+        raise NotFound(f"task {request.task_id} is not on this node")
+    try:
+        facts = await _facts(engine, task)
+    except EngineGone:
+        raise Unavailable("the node's Docker Engine does not answer") from None
+    await stream.send(StreamFrame(facts=facts))
+
+
+async def _facts(engine: LocalEngine, task: Task) -> ContainerFacts:
+    container = await _inspect(engine, f"/containers/{quote(task.name)}/json")
+    if container is None:
+        image = await _inspect(engine, f"/images/{quote(task.spec.container.image, safe='/:@')}/json")
+        return ContainerFacts(lacks_image=image is None)
+    state, check = container["State"], container["Config"].get("Healthcheck") or {}
+    test, last = check.get("Test") or [], decisive_check(state, check)
+    facts = ContainerFacts(
+        is_running=state["Running"],
+        health_test=[] if test[:1] == ["NONE"] else test,
+        failed_checks=state["Health"]["FailingStreak"] if last else 0,
+        last_check=HealthResult(exit_code=last["ExitCode"], output=last["Output"]) if last else None,
+    )
+    if state["Running"] and task.ports:
+        facts.run_time = int((time.time() - datetime.fromisoformat(state["StartedAt"]).timestamp()) * SECOND)
+        sockets = await asyncio.to_thread(_sockets, state["Pid"], task)
+        facts.has_sockets = sockets is not None
+        facts.sockets.extend(sockets or ())
+    return facts
+
+
+async def _inspect(engine: LocalEngine, path: str) -> Mapping[str, Any] | None:
+    """Return the engine's description of an object, or None if the object does not exist."""
+    async with engine.ask("GET", path, None) as response:
+        if response.status == 404:
+            return None
+        if response.status != 200:
+            raise Unavailable(f"the node's Docker Engine has answered with status {response.status}")
+        description: Mapping[str, Any] = await response.json()
+        return description
+
+
+def _sockets(pid: int, task: Task) -> list[ListeningSocket] | None:
+    """Return the sockets in the network of the process `pid`, or None if the process has ended."""
+    targets = {port.target_port for port in task.ports}
+    found: list[ListeningSocket] = []
+    for protocol in {port.protocol for port in task.ports} - {Protocol.SCTP}:
+        if (listeners := listeners_of(pid, protocol)) is None:
+            return None
+        found += (ListeningSocket(protocol=protocol, address=item.address, port=item.port) for item in set(listeners))
+    found.sort(key=lambda socket: (socket.port not in targets, socket.port, socket.address))
+    return found[: sum(socket.port in targets for socket in found) + _MAX_SOCKETS]

@@ -1,0 +1,222 @@
+"""Forwards the managers' calls to this node's Docker Engine."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
+from contextlib import asynccontextmanager, suppress
+
+import aiohttp
+import psutil
+
+from core.errors import NotFound, PyswarmError, Unavailable
+from core.hijack import Connection, take_over
+from core.model import ContainerStatus
+from core.streams import MAX_DATA, Stream
+from proto.streams_pb2 import EngineAnswer, EngineCall, ExecExit, Header, StreamFrame, TerminalSize
+from worker.engine_calls.allowed import path_of
+from worker.engine_calls.cleanup import Cleanup
+from worker.engine_calls.compatibility import UnsupportedCall, number
+from worker.engine_calls.late_size import SIZE_AT_START, with_size
+from worker.engine_calls.local_engine import EngineGone, LocalEngine
+from worker.engine_calls.network_names import NetworkNames
+from worker.network.state import KnownNetwork
+from worker.task_manager import TaskManager
+
+_FIRST_CHECK, _LAST_CHECK = 0.01, 1.0
+"""When a command's output has ended, the node checks repeatedly whether the command has ended too. These are
+the first and the longest pause between two checks, in seconds. The pause doubles after each check."""
+_DETACH_SECONDS = 0.3
+"""If a program still runs this long after its terminal's output has ended, its user has detached from it."""
+
+
+class EngineCalls:
+    """`tasks` returns this node's tasks. Only their containers can be reached.
+
+    `networks` returns the cluster's networks on this node.
+    """
+
+    def __init__(
+        self,
+        engine: LocalEngine,
+        tasks: Callable[[], Collection[TaskManager]],
+        networks: Callable[[], Iterable[KnownNetwork]],
+        cleanup: Cleanup,
+    ) -> None:
+        self._engine = engine
+        self._tasks = tasks
+        self._networks = networks
+        self._cleanup = cleanup
+
+    async def serve(self, call: EngineCall, stream: Stream) -> None:
+        """Make the call, and send the engine's answer. Raises PermissionDenied for calls that `allowed` omits."""
+        container = self._container(call.task_id)
+        path = path_of(call, container.container_id)
+        headers = [(header.name, header.value) for header in call.headers]
+        try:
+            if not call.is_raw:
+                if call.action == "exec":
+                    call.body = await with_size(self._engine, container, call.body)
+                body = stream.data() if call.more_body else call.body or None
+                async with self._engine.ask(call.method, path, call.version or None, headers, body) as answer:
+                    if _shows_container(call, answer):
+                        await self._show_container(answer, stream)
+                    else:
+                        await _pass_back(answer, stream)
+            elif call.exec_id:
+                await self._run_command(call, path, headers, stream)
+            else:
+                await self._open_raw(call, path, headers, stream)
+        except EngineGone:
+            raise Unavailable("the Docker Engine on the container's node does not answer: is it running?") from None
+        except UnsupportedCall as error:
+            await stream.send(StreamFrame(answer=EngineAnswer(status=400, reason="Refused")))
+            await stream.send_data(json.dumps({"message": str(error)}).encode())
+
+    def _container(self, task_id: str) -> ContainerStatus:
+        for manager in self._tasks():
+            container = manager.status.container
+            if manager.task.id == task_id and container is not None and container.container_id:
+                return container
+        raise NotFound(f"task {task_id} has no container on this node")
+
+    async def _show_container(self, answer: aiohttp.ClientResponse, stream: Stream) -> None:
+        """Send the engine's description of a container with the names of the cluster's networks."""
+        try:
+            body = NetworkNames(self._networks()).show_in(await answer.read())
+        except aiohttp.ClientError:
+            raise _incomplete() from None
+        head = _head(answer)
+        headers = [header for header in head.headers if header.name.lower() != "content-length"]
+        await stream.send(StreamFrame(answer=EngineAnswer(status=head.status, reason=head.reason, headers=headers)))
+        await stream.send_data(body)
+
+    async def _open_raw(self, call: EngineCall, path: str, headers: list[tuple[str, str]], stream: Stream) -> None:
+        async with self._upgraded(call, path, headers, call.version, stream) as connection:
+            if connection is not None:
+                await _copy(connection, stream)
+
+    async def _run_command(self, call: EngineCall, path: str, headers: list[tuple[str, str]], stream: Stream) -> None:
+        """Start a command, and end it if its user detaches or the manager closes the stream."""
+        options = json.loads(call.body)
+        size = options.get("ConsoleSize")
+        version = max(call.version or SIZE_AT_START, SIZE_AT_START, key=number) if size else call.version
+        self._cleanup.started(call.exec_id)
+        is_running = True
+        try:
+            async with self._upgraded(call, path, headers, version, stream) as connection:
+                if connection is None:
+                    is_running = False
+                else:
+                    if size and number(self._engine.api_version) < number(SIZE_AT_START):
+                        await self._resize(call.exec_id, TerminalSize(height=size[0], width=size[1]))
+                    await _copy(connection, stream, lambda new: self._resize(call.exec_id, new))
+                    description = await self._until_ended(call.exec_id, has_terminal=options.get("Tty", False))
+                    is_running = json.loads(description)["Running"]
+                    await stream.send(StreamFrame(exit=ExecExit(inspected=description)))
+        finally:
+            if is_running:
+                self._cleanup.end(call.exec_id)
+            else:
+                self._cleanup.ended(call.exec_id)
+
+    @asynccontextmanager
+    async def _upgraded(
+        self, call: EngineCall, path: str, headers: list[tuple[str, str]], version: str, stream: Stream
+    ) -> AsyncIterator[Connection | None]:
+        """Make the call, and send the head of the answer.
+
+        Yield the raw stream, or None if the engine refuses the call.
+        """
+        headers = [*headers, ("Connection", "Upgrade"), ("Upgrade", "tcp")]
+        async with self._engine.ask(call.method, path, version or None, headers, call.body) as answer:
+            if answer.status != 101 or answer.connection is None or answer.connection.transport is None:
+                await _pass_back(answer, stream)
+                yield None
+                return
+            await stream.send(StreamFrame(answer=_head(answer)))
+            reader, writer = take_over(answer.connection.transport, answer.connection.protocol, is_client=True)
+            try:
+                yield reader, writer
+            finally:
+                writer.close()
+
+    async def _resize(self, exec_id: str, size: TerminalSize) -> None:
+        """Set the size of the command's terminal. The engine answers when the command has started."""
+        query = f"h={size.height}&w={size.width}"
+        with suppress(Unavailable):
+            async with self._engine.ask("POST", f"/exec/{exec_id}/resize?{query}", None) as answer:
+                await answer.read()
+
+    async def _until_ended(self, exec_id: str, has_terminal: bool) -> bytes:
+        """Wait until a command has an exit code, and return the engine's description of the command.
+
+        If the user has pressed the detach keys, return the description while the command still runs.
+        """
+        pause = _FIRST_CHECK
+        while True:
+            async with self._engine.ask("GET", f"/exec/{exec_id}/json", None) as answer:
+                description = await answer.read()
+            if answer.status != 200:
+                raise Unavailable("the engine has no record of the command any more, but the command may still run")
+            command = json.loads(description)
+            if not command["Running"] or (has_terminal and pause > _DETACH_SECONDS and _is_alive(command["Pid"])):
+                return description
+            await asyncio.sleep(pause)
+            pause = min(2 * pause, _LAST_CHECK)
+
+
+def _shows_container(call: EngineCall, answer: aiohttp.ClientResponse) -> bool:
+    is_plain = answer.status == 200 and not answer.headers.get("Content-Encoding")
+    return call.action == "json" and not call.exec_id and is_plain
+
+
+def _is_alive(process: int) -> bool:
+    with suppress(psutil.NoSuchProcess):
+        return psutil.Process(process).status() != psutil.STATUS_ZOMBIE
+    return False
+
+
+async def _copy(
+    connection: Connection, stream: Stream, resize: Callable[[TerminalSize], Awaitable[None]] | None = None
+) -> None:
+    """Copy data in both directions until the engine ends the raw stream."""
+    reader, writer = connection
+    writing = asyncio.create_task(_write_input(stream, writer, resize))
+    try:
+        while data := await reader.read(MAX_DATA):
+            await stream.send(StreamFrame(data=data))
+    finally:
+        writing.cancel()
+        await asyncio.wait([writing])
+
+
+async def _write_input(
+    stream: Stream, writer: asyncio.StreamWriter, resize: Callable[[TerminalSize], Awaitable[None]] | None
+) -> None:
+    """Write the manager's data until its end. A lost connection is handled by the StreamServer."""
+    with suppress(PyswarmError, OSError):
+        async for frame in stream:
+            if resize is not None and frame.WhichOneof("body") == "size":
+                await resize(frame.size)
+            else:
+                writer.write(frame.data)
+                await writer.drain()
+        writer.write_eof()
+
+
+def _head(answer: aiohttp.ClientResponse) -> EngineAnswer:
+    headers = [Header(name=name, value=value) for name, value in answer.headers.items()]
+    return EngineAnswer(status=answer.status, reason=answer.reason or "", headers=headers)
+
+
+async def _pass_back(answer: aiohttp.ClientResponse, stream: Stream) -> None:
+    await stream.send(StreamFrame(answer=_head(answer)))
+    try:
+        async for data in answer.content.iter_any():
+            await stream.send_data(data)
+    except aiohttp.ClientError:
+        raise _incomplete() from None
+
+
+def _incomplete() -> Unavailable:
+    return Unavailable("the engine sent an incomplete response")

@@ -8,7 +8,6 @@ from core.ids import is_id
 from core.model import Node
 from manager.control.cluster import read_cluster, without_keys
 from pyswarm.common.http import answer, read_body
-from pyswarm.daemon.api.listed_nodes import take_node
 from pyswarm.daemon.http.errors import ask
 from pyswarm.daemon.http.request import JSON_CACHE, NODE, control, filters, flag, version
 from pyswarm.daemon.http.response import answer_list, done
@@ -22,8 +21,7 @@ async def list_nodes(request: web.Request) -> web.StreamResponse:
 
 
 async def inspect(request: web.Request) -> web.Response:
-    ref = request.match_info["ref"]
-    node = take_node(request, ref) or await ask(control(request).get_node(ref))
+    node = await ask(control(request).get_node(request.match_info["ref"]))
     return answer(_shower(request)(node))
 
 

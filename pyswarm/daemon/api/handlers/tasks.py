@@ -6,7 +6,6 @@ from aiohttp import web
 
 from core.model import Network, Task
 from pyswarm.common.http import answer, as_json
-from pyswarm.daemon.api.listed_nodes import remember_nodes
 from pyswarm.daemon.http.errors import ask
 from pyswarm.daemon.http.request import JSON_CACHE, control, filters
 from pyswarm.daemon.http.response import answer_list, merge
@@ -15,9 +14,7 @@ from pyswarm.daemon.wire.task import show_spec, show_without_spec
 
 async def list_tasks(request: web.Request) -> web.StreamResponse:
     tasks = await ask(control(request).list_tasks(filters(request)))
-    response = await answer_list(request, tasks, await _shower(request, tasks))
-    remember_nodes(request, tasks)
-    return response
+    return await answer_list(request, tasks, await _shower(request, tasks))
 
 
 async def inspect(request: web.Request) -> web.Response:

@@ -97,7 +97,7 @@ class Manager:
             invite=self._dispatcher.invite,
         )
         self.control = RoutedControl(self._local_control, self._raft, credentials)
-        self.streams = Streams(self.control.invite_node, config.addr)
+        self.streams = Streams(self.store, self.control.invite_node, config.addr)
         self.authority = Authority(self.store, replicator, self._raft, credentials, WallClock(), new_id)
         self._roles = RoleManager(self.store, replicator, self._raft, self._dispatcher.is_worker)
         self._loop = LeaderLoop(

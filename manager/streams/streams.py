@@ -6,11 +6,14 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from secrets import compare_digest, token_bytes
+from typing import Any
 
 from core.errors import DeadlineExceeded, PermissionDenied, Unavailable
 from core.ids import new_id
-from core.streams import Stream
+from core.model import Node, NodeState
+from core.streams import Call, Stream
 from identity.access import Context, peer_identity
+from manager.store import Commit, Store
 from proto.streams_pb2 import StreamFrame, StreamRequest
 from proto.streams_pb2_grpc import StreamsServicer
 
@@ -31,14 +34,59 @@ class _Invited:
     closed: asyncio.Event = field(default_factory=asyncio.Event)
 
 
-class Streams(StreamsServicer):
-    """`addr` is this manager's host:port, to which invited nodes open their streams within `open_seconds`."""
+class _AbortableCall:
+    """A call whose reads and writes can be ended at once. gRPC notices a dead peer only when a ping fails."""
 
-    def __init__(self, invite: Invite, addr: str, open_seconds: float = 10.0) -> None:
+    def __init__(self, call: Call) -> None:
+        self._call = call
+        self._reason = ""
+        self._waiting: set[asyncio.Timeout] = set()
+
+    async def read(self) -> Any:
+        async with self._until_aborted():
+            return await self._call.read()
+
+    async def write(self, message: StreamFrame, /) -> None:
+        async with self._until_aborted():
+            await self._call.write(message)
+
+    def abort(self, reason: str) -> None:
+        """Make all pending and later reads and writes raise Unavailable."""
+        if not self._reason:
+            self._reason = reason
+            for timeout in self._waiting:
+                timeout.reschedule(0)
+
+    @asynccontextmanager
+    async def _until_aborted(self) -> AsyncIterator[None]:
+        if self._reason:
+            raise Unavailable(self._reason)
+        try:
+            async with asyncio.timeout(None) as timeout:
+                self._waiting.add(timeout)
+                try:
+                    yield
+                finally:
+                    self._waiting.discard(timeout)
+        except TimeoutError:
+            raise Unavailable(self._reason) from None
+
+
+class Streams(StreamsServicer):
+    """`addr` is this manager's host:port, to which invited nodes open their streams within `open_seconds`.
+
+    A node's streams raise Unavailable as soon as `store` shows that the node is down or removed.
+    """
+
+    def __init__(self, store: Store, invite: Invite, addr: str, open_seconds: float = 10.0) -> None:
+        self._store = store
         self._invite = invite
         self._addr = addr
         self._open_seconds = open_seconds
         self._invited: dict[str, _Invited] = {}
+        self._calls: dict[str, set[_AbortableCall]] = {}
+        """The open calls. The keys are node ids."""
+        store.watch(self._store_changed)
 
     @asynccontextmanager
     async def open(self, node_id: str, request: StreamRequest) -> AsyncIterator[Stream]:
@@ -81,5 +129,28 @@ class Streams(StreamsServicer):
         ):
             raise PermissionDenied("this node was not invited to open a stream, or the invitation has ended")
         del self._invited[first.ticket.id]
-        invited.stream.set_result(Stream(context))
-        await invited.closed.wait()
+        call, calls = _AbortableCall(context), self._calls.setdefault(invited.node_id, set())
+        calls.add(call)
+        try:
+            invited.stream.set_result(Stream(call))
+            await invited.closed.wait()
+        finally:
+            calls.remove(call)
+            if not calls:
+                del self._calls[invited.node_id]
+
+    def _store_changed(self, commit: Commit) -> None:
+        if not self._calls:
+            return
+        changed = (event.object.id for event in commit.events if isinstance(event.object, Node))
+        for node_id in self._calls if commit.restored else self._calls.keys() & changed:
+            node = self._store.node(node_id)
+            if node is None:
+                self._abort(node_id, "the node was removed from the cluster")
+            elif node.status.state is NodeState.DOWN:
+                name = node.description.hostname if node.description is not None else node_id
+                self._abort(node_id, f"node {name} is down")
+
+    def _abort(self, node_id: str, reason: str) -> None:
+        for call in self._calls[node_id]:
+            call.abort(f"the connection between the manager and the node was lost: {reason}")

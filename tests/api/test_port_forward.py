@@ -73,7 +73,7 @@ async def tasks(node: FakeNode, cluster: MemoryCluster, monkeypatch: pytest.Monk
         agent.accept(StreamInvitation(id=stream_id, ticket=ticket, addr=addr))
 
     port = free_port()
-    streams = Streams(invite, f"{LOOPBACK}:{port}")
+    streams = Streams(cluster.store, invite, f"{LOOPBACK}:{port}")
     server = grpc.aio.server(interceptors=[AccessInterceptor(lambda *_: None)], options=list(SERVER_OPTIONS))
     add_StreamsServicer_to_server(streams, server)
     server.add_secure_port(streams._addr, issuer.credentials("m", Role.MANAGER).server_credentials())

@@ -136,7 +136,8 @@ class FakeNode:
 
     def streams(self) -> Streams:
         """Return streams that fail at once, because no node accepts invitations."""
-        return Streams(self.control().invite_node, "", open_seconds=0)
+        invite = self.control().invite_node
+        return Streams(self.cluster.store, invite, "", open_seconds=0)
 
     def attachments(self) -> Attachments | None:
         if self.cluster is None:

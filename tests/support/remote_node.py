@@ -69,7 +69,7 @@ async def remote_node(manager: FakeNode, engine: PrivateEngine, folder: Path) ->
         assert node_id == w1.id
         server.accept(StreamInvitation(id=stream_id, ticket=ticket, addr=address))
 
-    streams = Streams(invite, "")
+    streams = Streams(cluster.store, invite, "")
     manager.streams = lambda: streams
     listener = grpc.aio.server(interceptors=[AccessInterceptor(lambda *_: None)], options=list(SERVER_OPTIONS))
     add_StreamsServicer_to_server(streams, listener)

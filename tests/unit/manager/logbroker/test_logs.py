@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 import grpc
 import pytest
 
+from core.clock import SECOND, ManualClock
 from core.errors import InvalidArgument, Unavailable
 from core.model import LogLine, LogOptions, Node, NodeDescription, Service, Task, TaskState
 from manager.logbroker.subscription import LineBuffer, Timeouts
@@ -148,6 +149,19 @@ async def test_LOG_01_log_ends_if_a_node_disconnects() -> None:
                 await one.next("logs")
                 one.call.cancel()
                 assert "it disconnected before its log was complete" in (await reader.end())[-1]
+
+
+async def test_followed_log_names_a_node_that_is_down_while_its_connection_seems_open() -> None:
+    clock = ManualClock()
+    async with leading(clock, prepare=web) as leader, leader.agent("n1") as one:
+        await one.welcomed()
+        async with reading(leader, FOLLOW, "a") as reader:
+            await one.next("logs")
+            clock.advance(60 * SECOND)
+            await eventually("the reader gets a warning", lambda: reader.texts)
+            assert reader.texts == [
+                "warning: incomplete log from node host: it disconnected before its log was complete"
+            ]
 
 
 async def test_LOG_01_log_ends_if_a_node_does_not_answer() -> None:

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from typing import Any
 
 import grpc
@@ -10,11 +11,12 @@ import pytest
 
 from core.codec import encode
 from core.errors import FailedPrecondition, NotFound, Unavailable
-from core.model import NodeDescription, Role
+from core.model import Node, NodeDescription, NodeState, NodeStatus, Role
 from core.streams import MAX_DATA, Stream
 from identity.access import AccessInterceptor
 from identity.channels import SERVER_OPTIONS
 from manager.control.remote import RemoteControl
+from manager.store import Store
 from manager.streams import Streams
 from proto.dispatcher_pb2 import Register
 from proto.streams_pb2 import EngineCall, StreamFrame, StreamInvitation, StreamRequest, StreamTicket
@@ -30,11 +32,11 @@ REQUEST = StreamRequest(engine_call=EngineCall(task_id="t"))
 class World:
     """A manager and the node `w`. `invite` is called with each invitation to the node."""
 
-    def __init__(self, serve: Serve) -> None:
+    def __init__(self, serve: Serve, store: Store) -> None:
         self.issuer = Issuer()
         self.node = StreamServer(self.issuer.credentials("w").channel, {"engine_call": serve})
         self.invite: Callable[[StreamInvitation], Awaitable[None]] = self.accept
-        self.streams = Streams(self._invite, "")
+        self.streams = Streams(store, self._invite, "")
 
     async def accept(self, invitation: StreamInvitation) -> None:
         self.node.accept(invitation)
@@ -44,8 +46,8 @@ class World:
 
 
 @asynccontextmanager
-async def world(serve: Serve) -> AsyncIterator[World]:
-    made = World(serve)
+async def world(serve: Serve, store: Store | None = None) -> AsyncIterator[World]:
+    made = World(serve, store or Store())
     server = grpc.aio.server(interceptors=[AccessInterceptor(lambda *_: None)], options=list(SERVER_OPTIONS))
     add_StreamsServicer_to_server(made.streams, server)
     port = server.add_secure_port("127.0.0.1:0", made.issuer.credentials("m", Role.MANAGER).server_credentials())
@@ -188,8 +190,36 @@ async def test_node_that_does_not_connect_in_time_is_unavailable():
         """The node gets the invitation, but cannot reach the manager."""
 
     with pytest.raises(Unavailable, match=r"not connected to this manager within 0.01 s: can it reach m:2377"):
-        async with Streams(invite, "m:2377", open_seconds=0.01).open("w", REQUEST):
+        async with Streams(Store(), invite, "m:2377", open_seconds=0.01).open("w", REQUEST):
             pass
+
+
+@pytest.mark.parametrize("reason", ["node host is down", "the node was removed from the cluster"])
+async def test_waiting_reader_and_writer_get_an_error_when_the_node_is_down_or_removed(reason: str):
+    async def hang(request: Any, stream: Stream) -> None:
+        await asyncio.Event().wait()
+
+    async def flood(stream: Stream) -> None:
+        while True:
+            await stream.send_data(bytes(MAX_DATA))
+
+    async def set_state(node_id: str, state: NodeState) -> None:
+        await leader.change(lambda tx: tx.update(replace(tx.node(node_id), status=NodeStatus(state))))
+
+    node = Node(id="w", description=NodeDescription(hostname="host"))
+    async with leading() as leader, world(hang, leader.store) as made:
+        await leader.change(lambda tx: tx.create(node))
+        async with made.streams.open("w", REQUEST) as stream:
+            waiting = [asyncio.create_task(stream.receive()), asyncio.create_task(flood(stream))]
+            await set_state("n1", NodeState.DOWN)
+            await set_state("w", NodeState.READY)
+            assert not (await asyncio.wait(waiting, timeout=0.2))[0]
+            await (
+                set_state("w", NodeState.DOWN) if "down" in reason else leader.change(lambda tx: tx.delete(Node, "w"))
+            )
+            for call in (*waiting, stream.end()):
+                with pytest.raises(Unavailable, match=f"was lost: {reason}"):
+                    await asyncio.wait_for(call, 30)
 
 
 async def test_leader_invites_connected_nodes_whose_version_has_streams():

@@ -6,9 +6,6 @@ MIN_REMOVALS = 100
 """A log with at most this number of removals keeps them all."""
 
 LARGE_CLUSTER = 300
-"""From this number of nodes on, each node receives only entries for the nodes with which it exchanges packets.
-In smaller clusters, each node receives entries for all other nodes, even before it gets a task with published
-ports."""
 
 T = TypeVar("T")
 

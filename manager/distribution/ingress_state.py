@@ -22,7 +22,6 @@ from core.model import (
 )
 from core.port_table import Ports, PortTable, item_of
 from core.proxy_protocol import proxy_versions
-from manager.distribution import change_log
 from manager.distribution.change_log import Log
 from manager.store import Event, EventKind, View
 from proto import dispatcher_pb2 as pb
@@ -79,10 +78,6 @@ class IngressTable:
             self._messages.clear()
             self._whole.clear()
         return Change(is_new, tuple(stopping))
-
-    @property
-    def is_large(self) -> bool:
-        return len(self._nodes) >= change_log.LARGE_CLUSTER
 
     @property
     def ports_version(self) -> int:
@@ -216,13 +211,17 @@ class NodePorts:
         self._has_nodes = False
 
     def next(self, table: IngressTable, tasks: Iterable[Task]) -> pb.DispatcherMessage | None:
-        """Return the changes since the last call. `tasks` are the node's tasks."""
+        """Return the changes since the last call. `tasks` are the node's tasks.
+
+        The node receives the ids of all nodes once it has a published task. Its relay needs them to accept the
+        connections that other nodes forward.
+        """
         if not self.accepts_changes:
             if self._version == table.version:
                 return None
             self._version = table.version
             return table.whole_message(self.accepts_host_addresses)
-        needs_nodes = self._has_nodes or not table.is_large or any(map(is_published, tasks))
+        needs_nodes = self._has_nodes or any(map(is_published, tasks))
         if self._version == table.version and self._has_nodes == needs_nodes:
             return None
         version, self._version = self._version, table.version

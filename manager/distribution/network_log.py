@@ -7,6 +7,7 @@ node already has.
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
+from heapq import nsmallest
 
 from core.codec import dump, encode
 from core.model import NetworkChange, NetworkPeer, NetworkService, NetworkSettings, NetworkUpdate
@@ -19,9 +20,9 @@ MAX_ENTRIES = 5_000
 class NetworkLog:
     """One network. `settings` is None until the allocator has assigned the network's subnets.
 
-    In the ingress network, each node is an entrance: a peer that forwards connections to containers. In large clusters,
-    only nodes with containers in this network receive all entrances. The others receive only their own entrance and the
-    entrances on nodes with containers. So the entrance of a new node is sent to few nodes.
+    In the ingress network, each node is an entrance: a peer that forwards connections to containers. Only nodes with
+    containers in this network receive all entrances. The others receive only their own entrance and the shared ones:
+    those on nodes with containers, and those of two sample nodes. So the entrance of a new node is sent to few nodes.
     """
 
     def __init__(self) -> None:
@@ -29,14 +30,15 @@ class NetworkLog:
         self.set_at = -1
         """The version of the last change of `settings`."""
         self.peers: Log[NetworkPeer] = Log()
-        """The containers, and the entrances on their nodes."""
+        """The containers, and the shared entrances."""
         self.services: Log[NetworkService] = Log()
         self.entrances: Log[NetworkPeer] = Log()
         """All entrances. The keys are node ids."""
         self.users: Counter[str] = Counter()
         """Maps node ids to the number of the network's containers on the node."""
-        self._changed_at = -1
-        """The version of the last change."""
+        self._samples: set[str] = set()
+        """The two lowest ids in `entrances`. With them, every node knows another node before any task runs, and can
+        check its firewall and its link to the other nodes."""
         self._encoded: dict[tuple[int, int | None], list[bytes]] = {}
         """A cache for `changes_since`, because many nodes receive the same changes."""
         self._encoded_entrances: dict[str, bytes] = {}
@@ -52,9 +54,8 @@ class NetworkLog:
         """The version of the last change that all nodes with this network receive."""
         return max(self.set_at, self.peers.changed_at, self.services.changed_at)
 
-    def changed(self, version: int) -> None:
-        """Record that the network has changed in `version`. Call this after each change."""
-        self._changed_at = version
+    def changed(self) -> None:
+        """Clear the cache of messages. Call this after each change."""
         self._encoded.clear()
 
     def set_entrance(self, node_id: str, entrance: NetworkPeer | None, version: int) -> bool:
@@ -63,33 +64,34 @@ class NetworkLog:
             return False
         self._encoded_entrances.pop(node_id, None)
         self.entrances.put(node_id, entrance, version)
-        if node_id in self.users:
-            self.peers.put(node_id, entrance, version)
+        self._update_sharing(node_id, version)
+        if entrance is not None:
+            self._choose_samples({*self._samples, node_id}, version)
+        elif node_id in self._samples:
+            self._choose_samples({item.node_id for item in self.entrances.since(-1)[0]}, version)
         return True
+
+    def clear_entrances(self, version: int) -> None:
+        self._choose_samples(set(), version)
+        self.entrances.clear()
 
     def add_user(self, node_id: str, version: int) -> None:
         """Add a container of the node."""
         self.users[node_id] += 1
-        entrance = self.entrances.get(node_id)
-        if self.users[node_id] == 1 and entrance is not None:
-            self.peers.put(node_id, entrance, version)
+        self._update_sharing(node_id, version)
 
     def remove_user(self, node_id: str, version: int) -> None:
         """Remove a container of the node."""
         self.users[node_id] -= 1
-        if self.users[node_id]:
-            return
-        del self.users[node_id]
-        entrance = self.entrances.get(node_id)
-        if entrance is not None:
-            self.peers.put(node_id, None, version)
-            self.entrances.put(node_id, entrance, version)  # nodes that need all entrances must receive it again
+        if not self.users[node_id]:
+            del self.users[node_id]
+            self._update_sharing(node_id, version)
 
     def changes_since(self, network_id: str, version: int, entrances: int | None, node_id: str) -> list[bytes]:
         """Return the changes after `version`, or the whole network if necessary, as serialized NetworkUpdates.
 
         The result also contains the changes of all entrances after the version `entrances`. If `entrances` is None, the
-        only entrances in the result are the node's own and those on nodes with containers.
+        only entrances in the result are the node's own and the shared ones.
 
         Serialized NetworkUpdates can be concatenated to one update with all their changes.
         """
@@ -107,12 +109,29 @@ class NetworkLog:
             found.append(dump(NetworkUpdate(changes=(NetworkChange(network_id, peers=(own,)),))))
         return found
 
+    def _is_shared(self, node_id: str) -> bool:
+        return node_id in self.users or node_id in self._samples
+
+    def _choose_samples(self, candidates: set[str], version: int) -> None:
+        before, self._samples = self._samples, set(nsmallest(2, candidates))
+        for node_id in sorted(before ^ self._samples):
+            self._update_sharing(node_id, version)
+
+    def _update_sharing(self, node_id: str, version: int) -> None:
+        """Add the node's entrance to `peers` if it is shared, and otherwise remove it from there."""
+        entrance = self.entrances.get(node_id)
+        wanted = entrance if self._is_shared(node_id) else None
+        if wanted != self.peers.get(node_id):
+            self.peers.put(node_id, wanted, version)
+            if wanted is None and entrance is not None:
+                self.entrances.put(node_id, entrance, version)  # nodes that need all entrances must receive it again
+
     def _changes_since(self, network_id: str, version: int, entrances_since: int | None) -> Iterator[NetworkChange]:
         peers, removed_peers = self.peers.since(version)
         services, removed_services = self.services.since(version)
         if entrances_since is not None:
             entrances, removed_entrances = self.entrances.since(entrances_since)
-            peers += [entrance for entrance in entrances if entrance.node_id not in self.users]
+            peers += [entrance for entrance in entrances if not self._is_shared(entrance.node_id)]
             removed_peers += removed_entrances
         if version == -1:
             begin = NetworkChange(network_id, self.settings)

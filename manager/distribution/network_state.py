@@ -20,14 +20,14 @@ from core.model import (
     Task,
     TaskState,
 )
-from manager.dispatcher.assignments import PART
-from manager.distribution import change_log
 from manager.distribution.network_entries import entries_of, peers_of, peers_of_container, reach_of, settings_of
 from manager.distribution.network_log import NetworkLog
 from manager.store import Event, EventKind, View
 
 FEATURE = "overlay"
 """Only nodes with this network feature receive networks."""
+PART = 4 << 20
+"""The maximum number of bytes of changes in one message."""
 Networks = tuple[str, ...]
 """The ids of a task's networks."""
 
@@ -105,8 +105,7 @@ class NetworkTable:
             effect.nodes |= self._users_of(changed - self._ingress)
             for network_id in changed & self._ingress:
                 network = self._networks[network_id]
-                is_shared = network.shared_at == version or not self._is_large
-                concerned = self._nodes if is_shared else self._nodes & network.users.keys()
+                concerned = self._nodes if network.shared_at == version else self._nodes & network.users.keys()
                 effect.others |= concerned - effect.nodes
         for network_id in changed:
             if self._networks[network_id].is_unused:
@@ -129,15 +128,11 @@ class NetworkTable:
 
     def needs_entrances(self, node_id: str, network_id: str) -> bool:
         """Return whether the node receives all entrances of the network."""
-        return not self._is_large or node_id in self._networks[network_id].users
+        return node_id in self._networks[network_id].users
 
     def changes_since(self, network_id: str, version: int, entrances: int | None, node_id: str) -> list[bytes]:
         """See NetworkLog.changes_since."""
         return self._networks[network_id].changes_since(network_id, version, entrances, node_id)
-
-    @property
-    def _is_large(self) -> bool:
-        return len(self._nodes) >= change_log.LARGE_CLUSTER
 
     def _network(self, network_id: str) -> NetworkLog:
         network = self._networks.get(network_id)
@@ -166,12 +161,12 @@ class NetworkTable:
             self._ingress.add(item.id)
         else:
             self._ingress.discard(item.id)
-            network.entrances.clear()
+            network.clear_entrances(version)
         settings = None if deleted or not item.subnets else settings_of(item, view.cluster)
         if settings == network.settings and not deleted:
             return set()
         network.settings, network.set_at = settings, version
-        network.changed(version)
+        network.changed()
         return {item.id}
 
     def _update_node(self, event: Event, node: Node, view: View) -> Iterable[Task]:
@@ -192,7 +187,7 @@ class NetworkTable:
         for network_id in changed:
             network = self._network(network_id)
             network.services.put(service.id, entries.get(network_id), version)
-            network.changed(version)
+            network.changed()
         return changed
 
     def _update_task(self, task: Task, view: View | None, version: int, effect: Effect) -> set[str]:
@@ -224,7 +219,7 @@ class NetworkTable:
         entrance = NetworkPeer(node.id, node_id=node.id, node_addr=reach_of(node)[0]) if supported else None
         changed = {key for key in self._ingress if self._network(key).set_entrance(node.id, entrance, version)}
         for network_id in changed:
-            self._networks[network_id].changed(version)
+            self._networks[network_id].changed()
             effect.nodes.add(node.id)
         return changed
 
@@ -239,7 +234,7 @@ class NetworkTable:
         for network_id in changed:
             network = self._network(network_id)
             network.peers.put(peer_id, peers.get(network_id), version)
-            network.changed(version)
+            network.changed()
             effect.nodes.add(node_id)
             if network_id not in old:
                 network.add_user(node_id, version)

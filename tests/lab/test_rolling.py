@@ -38,6 +38,22 @@ def versions(cluster: Cluster) -> set[str]:
     return {task["Spec"]["ContainerSpec"]["Env"][0] for task in cluster.running("web")}
 
 
+def test_no_request_fails_when_a_node_gets_its_first_published_task(cluster: Cluster) -> None:
+    """A node learns of the other nodes only with this task. This test runs before `web` has tasks on every node."""
+    cluster.pyswarm("m1", "update", *PATIENT)
+    rolling = ("--update-order", "start-first", "--update-monitor", "1s", "--constraint", "node.hostname==m1")
+    cluster.serve("single", 1, PORT + 1, "m1", *rolling)
+    for host in cluster.hosts:
+        cluster.answers(host, PORT + 1, 1)
+    with load_on([(host.address, PORT + 1) for host in cluster.hosts]) as load:
+        for count, (old, new) in enumerate((("m1", "w1"), ("w1", "m2")), 2):
+            move = ("--constraint-rm", f"node.hostname=={old}", "--constraint-add", f"node.hostname=={new}")
+            cluster.pyswarm("m1", "service", "update", *move, "single")
+            wait_for("the new task responds", lambda count=count: len(load.seen.answers) == count)
+    cluster.pyswarm("m1", "service", "rm", "single")
+    assert not load.seen.failures
+
+
 @pytest.mark.parametrize("order", ["stop-first", "start-first"])
 def test_no_request_fails_while_all_tasks_are_replaced(web: Cluster, order: str) -> None:
     during = rounds = 0

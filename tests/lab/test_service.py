@@ -190,8 +190,8 @@ def test_task_sees_the_address_of_the_client_through_every_node(web: Cluster, na
 
 
 def test_nodes_and_tasks_reach_a_published_port_through_every_node(web: Cluster, named: Container) -> None:
-    """For clients inside the cluster, the relay process forwards the connections instead of the kernel."""
+    """The relay forwards the connections of nodes that the entry node knows, and the kernel those of the others."""
     nodes = [host.address for host in web.hosts]
-    clients = [host.command(*python(ASK, host.address, "127.0.0.1")) for host in web.hosts]
+    clients = [host.command(*python(ASK, *nodes, "127.0.0.1")) for host in web.hosts]
     for command in (*clients, named.python(ASK, *nodes)):
         assert subprocess.run(command, capture_output=True, text=True).stdout == "reached\n"

@@ -130,7 +130,10 @@ class NetworkRules:
             assert str(number) != subnet.gateway, f"{address} is the gateway's address"
 
     def check_settled(self) -> None:
-        """Each node must know exactly the networks that it uses, and all tasks in these networks."""
+        """Each node must know exactly the networks that it uses, and all tasks in these networks.
+
+        In the ingress network, a node with tasks must know all nodes. The others know those with tasks and two samples.
+        """
         store = self._world.cluster.store
         tasks = [task for task in store.tasks() if TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING]
         ingress = {network.id for network in store.networks() if network.spec.ingress}
@@ -140,7 +143,9 @@ class NetworkRules:
                 network_id: {task.id for task in tasks if _is_in(task, network_id)} for network_id in used | ingress
             }
             for network_id in ingress:
-                expected[network_id] |= {other.id for other in store.nodes()}
+                everyone = sorted(other.id for other in store.nodes())
+                serving = {task.node_id for task in tasks if _is_in(task, network_id)}
+                expected[network_id].update(everyone if node.id in serving else {node.id, *serving, *everyone[:2]})
             peers = self._world.agents[node.id].networks_held.peers
             assert {network_id: set(found) for network_id, found in peers.items()} == expected, node.id
             others = [found for network_id, found in peers.items() if network_id not in ingress]

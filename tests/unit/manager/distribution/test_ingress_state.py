@@ -276,10 +276,7 @@ def test_nodes_receive_only_the_changes() -> None:
     assert agent.table.state(0).ports == world.table.state().ports
 
 
-def test_only_nodes_with_published_tasks_receive_the_ids_of_all_nodes_in_a_large_cluster(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(change_log, "LARGE_CLUSTER", 2)
+def test_only_nodes_with_published_tasks_receive_the_ids_of_all_nodes() -> None:
     world = web()
     world.put(Node(id="n2", status=READY))
     agent = Agent(world, "n2")

@@ -127,7 +127,6 @@ def test_service_has_its_names_and_virtual_ips_in_each_network() -> None:
 @pytest.mark.parametrize("seed", range(6))
 def test_late_nodes_receive_the_same_networks_as_new_nodes(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(change_log, "MIN_REMOVALS", 3)
-    monkeypatch.setattr(change_log, "LARGE_CLUSTER", (0, 300)[seed % 2])
     random = Random(seed)
     nodes = [f"n{number}" for number in range(5)]
     world = World(BACK, INGRESS, *map(node, nodes))

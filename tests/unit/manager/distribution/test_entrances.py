@@ -5,8 +5,6 @@ Each node is an entrance: it forwards connections to published ports.
 
 from dataclasses import replace
 
-import pytest
-
 from core.model import (
     Network,
     NetworkPeer,
@@ -15,10 +13,12 @@ from core.model import (
     NodeState,
     TaskState,
 )
-from manager.distribution import change_log
 from manager.distribution.network_state import Effect
 from tests.support.instructions import count_instructions
 from tests.support.network_world import INGRESS, OVERLAY, World, node, peer, task
+
+SAMPLES = node("m1"), node("m2")
+"""The nodes with the lowest ids, whose entrances all nodes receive."""
 
 
 def test_every_node_that_supports_networks_receives_the_ingress_network() -> None:
@@ -38,27 +38,13 @@ def test_every_node_that_supports_networks_receives_the_ingress_network() -> Non
         assert not world.held[node_id]
 
 
-@pytest.fixture
-def large_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(change_log, "LARGE_CLUSTER", 0)
-
-
-def test_all_nodes_of_a_small_cluster_receive_all_entrances_of_the_ingress_network() -> None:
-    world = World(INGRESS, node("n1"), node("n2"))
-    world.updates("n1")
-    assert world.put(node("n3")) == Effect(nodes={"n3"}, others={"n1", "n2"})
-    world.check("n1")
-    assert world.held["n1"]["ing"].keys() == {"settings", "n1", "n2", "n3"}
-
-
-@pytest.mark.usefixtures("large_cluster")
 def test_nodes_with_published_tasks_receive_all_entrances_of_the_ingress_network() -> None:
-    world = World(node("n1"), node("n2"), node("n3"), node("old", NodeDescription("old", level=1)))
+    world = World(*SAMPLES, node("n1"), node("n2"), node("n3"), node("old", NodeDescription("old", level=1)))
     world.put(INGRESS)
     world.put(node("n2", state=NodeState.DOWN), task("a", networks=("ing",)))
     world.check("n1")
     assert peer(world, "n2", "ing") == NetworkPeer("n2", node_id="n2", node_addr="addr-n2")
-    assert world.held["n1"]["ing"].keys() == {"settings", "a", "n1", "n2", "n3"}
+    assert world.held["n1"]["ing"].keys() == {"settings", "a", "m1", "m2", "n1", "n2", "n3"}
     effect = world.put(node("n2", replace(OVERLAY, data_path_addr="192.0.2.7")), node("old"))
     assert effect == Effect(nodes={"n2", "old"}, others={"n1"}), "n3 needs neither entrance"
     world.check("n1")
@@ -69,9 +55,8 @@ def test_nodes_with_published_tasks_receive_all_entrances_of_the_ingress_network
     assert "n2" not in world.held["n1"]["ing"]
 
 
-@pytest.mark.usefixtures("large_cluster")
 def test_other_nodes_receive_their_own_entrance_and_those_of_nodes_with_published_tasks() -> None:
-    world = World(INGRESS, node("n1"), node("n2"), node("n3"))
+    world = World(INGRESS, *SAMPLES, node("n1"), node("n2"), node("n3"))
     for items, received in (
         ((), {"n1"}),
         ((task("a", "n2", networks=("ing",)),), {"n1", "n2", "a"}),
@@ -82,13 +67,25 @@ def test_other_nodes_receive_their_own_entrance_and_those_of_nodes_with_publishe
         world.put(*items)
         for node_id in ("n1", "n2", "n3"):
             world.check(node_id)
-        assert world.held["n1"]["ing"].keys() - {"settings"} == received
+        assert world.held["n1"]["ing"].keys() == {"settings", "m1", "m2", *received}
     world.put(node("n1", replace(OVERLAY, data_path_addr="192.0.2.7")))
     world.check("n1")
     assert peer(world, "n1", "ing").node_addr == "192.0.2.7"
 
 
-@pytest.mark.usefixtures("large_cluster")
+def test_every_node_knows_another_node_before_any_task_runs() -> None:
+    """Otherwise a node would not report that its firewall closes the ports between nodes."""
+    world, present = World(INGRESS), set[str]()
+    for node_id in ("n3", "n4", "n5", "n2", "n1", "n2", "n1", "n3", "n3", "n5"):
+        effect = world.remove(Node, node_id) if node_id in present else world.put(node(node_id))
+        present ^= {node_id}
+        for item in effect.nodes | effect.others:
+            world.updates(item)
+        for item in present:
+            assert world.held[item]["ing"].keys() == {"settings", item, *sorted(present)[:2]}
+            world.check(item)
+
+
 def test_entrances_are_not_encoded_again_for_each_node_with_a_published_task() -> None:
     def encoding_work(count: int) -> int:
         world = World(INGRESS, *(node(f"n{number}") for number in range(count)))

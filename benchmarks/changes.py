@@ -25,9 +25,9 @@ from core.model import (
     TaskStatus,
 )
 from manager.control.services import create_service, update_service
+from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
 from manager.store import Store, Transaction, encode_entry
-from manager.turns import Turns
 
 ROUNDS = 5
 _NOW = 1_800_000_000 * 10**9
@@ -39,7 +39,7 @@ class Leader:
 
     def __init__(self, store: Store) -> None:
         self.store = store
-        self._turns = Turns(new_controllers(new_id, lambda node_id: False))
+        self._runner = ControllerRunner(new_controllers(new_id, lambda node_id: False))
         self.change(lambda tx: None)
 
     def change(self, decide: Callable[[Transaction], object]) -> None:
@@ -48,7 +48,7 @@ class Leader:
         decide(transaction)
         events = transaction.events_since(0)
         while True:
-            wake_up = self._turns.take(transaction, events, _NOW)
+            wake_up = self._runner.run_turn(transaction, events, _NOW)
             changes = transaction.changes()
             transaction.rollback()
             if changes:
@@ -56,7 +56,7 @@ class Leader:
                 request_id = str(self.store.index).encode()
                 self.store.expect(request_id, changes, _NOW)
                 self.store.apply(self.store.index + 1, request_id, entry)
-            if self._turns.started and (wake_up is None or wake_up > _NOW):
+            if self._runner.started and (wake_up is None or wake_up > _NOW):
                 return
             transaction, events = self.store.transaction(), ()
 

@@ -40,7 +40,7 @@ from core.model import (
     TaskState,
 )
 from manager.ca import new_cluster
-from manager.config import Founding, ManagerConfig
+from manager.config import Bootstrap, ManagerConfig
 from manager.dispatcher import DispatcherServicer
 from manager.dispatcher.liveness import reconnection_spread
 from manager.manager import Manager
@@ -114,8 +114,8 @@ async def leader(agents: int, spec: ClusterSpec | None = None) -> AsyncIterator[
         config = ManagerConfig(
             Path(folder), f"127.0.0.1:{PORT}", "127.0.0.1", PORT, is_large=reconnection_spread(agents) > 0
         )
-        manager = Manager(config, authority.credentials(own.id, Role.MANAGER), SteadyClock(), founding=True)
-        await manager.start(Founding(cluster, own), ())
+        manager = Manager(config, authority.credentials(own.id, Role.MANAGER), SteadyClock(), bootstrap=True)
+        await manager.start(Bootstrap(cluster, own), ())
         try:
             node_ids = [new_id() for _ in range(agents)]
             await add_nodes(manager, [Node(id=node_id) for node_id in node_ids])

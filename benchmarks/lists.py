@@ -60,7 +60,7 @@ from core.model import (
     TaskStatus,
 )
 from manager.ca import new_cluster
-from manager.config import Founding, ManagerConfig
+from manager.config import Bootstrap, ManagerConfig
 from manager.manager import Manager
 from manager.store import Transaction
 
@@ -187,14 +187,14 @@ async def serving(manager: Manager) -> AsyncIterator[Path]:
 
 
 @asynccontextmanager
-async def running(authority: Authority, node_id: str, port: int, founding: Founding | None) -> AsyncIterator[Manager]:
-    """Run a manager. Without `founding`, it joins the cluster of the first manager."""
+async def running(authority: Authority, node_id: str, port: int, bootstrap: Bootstrap | None) -> AsyncIterator[Manager]:
+    """Run a manager. Without `bootstrap`, it joins the cluster of the first manager."""
     credentials = authority.credentials(node_id, Role.MANAGER)
     credentials.timeout_factor = _PATIENCE
     with TemporaryDirectory() as folder:
         config = ManagerConfig(Path(folder), f"127.0.0.1:{port}", "127.0.0.1", port)
-        manager = Manager(config, credentials, SteadyClock(), founding=founding is not None)
-        await manager.start(founding, [f"127.0.0.1:{PORT}"])
+        manager = Manager(config, credentials, SteadyClock(), bootstrap=bootstrap is not None)
+        await manager.start(bootstrap, [f"127.0.0.1:{PORT}"])
         try:
             yield manager
         finally:
@@ -292,7 +292,7 @@ async def measure(arguments: argparse.Namespace) -> dict[str, Any]:
     cluster = new_cluster(time.time_ns(), new_id)
     authority = Authority(cluster.id, cluster.root_ca.cert, cluster.root_ca.key)
     node = _manager_node()
-    async with running(authority, node.id, PORT, Founding(cluster, node)) as manager:
+    async with running(authority, node.id, PORT, Bootstrap(cluster, node)) as manager:
         await fill(manager, authority, arguments.nodes, arguments.tasks)
         report_progress("the store is full")
         async with follower(manager, authority) as other, serving(manager) as own:

@@ -26,7 +26,7 @@ from core.model import (
     TaskSpec,
     TaskState,
 )
-from manager.config import Founding, ManagerConfig
+from manager.config import Bootstrap, ManagerConfig
 from manager.dispatcher.leader_term import LeaderTerm
 from manager.dispatcher.session import AgentSession
 from manager.manager import Manager
@@ -195,16 +195,16 @@ def _run(setup: Setup, number: int, is_new: bool, shared: Sequence[Shared]) -> N
 
 
 async def _manage(setup: Setup, number: int, is_new: bool, shared: Sequence[Shared]) -> None:
-    node_id, port, founds = setup.managers[number], PORT + number * _PORTS, is_new and number == 0
+    node_id, port, bootstraps = setup.managers[number], PORT + number * _PORTS, is_new and number == 0
     config = ManagerConfig(setup.folder / node_id, ADDRESSES[number], "127.0.0.1", port, is_large=True)
-    manager = Manager(config, setup.authority.credentials(node_id, Role.MANAGER), SteadyClock(), founding=founds)
+    manager = Manager(config, setup.authority.credentials(node_id, Role.MANAGER), SteadyClock(), bootstrap=bootstraps)
     watch = Watch(manager)
-    if founds:
-        await manager.start(Founding(codec.load(Cluster, setup.cluster), _manager_node(node_id)), ())
+    if bootstraps:
+        await manager.start(Bootstrap(codec.load(Cluster, setup.cluster), _manager_node(node_id)), ())
         await _create_nodes(manager, setup)
     else:
         await manager.start(None, ADDRESSES[:1])
-    creates_service = founds
+    creates_service = bootstraps
     while True:
         if creates_service and have_standbys(_states(shared), len(setup.agents)):
             creates_service = False

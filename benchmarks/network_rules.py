@@ -18,8 +18,8 @@ from core.linux.filter_tables import FilterTables
 from core.linux.nftables import Nftables
 from core.model import Binding, IngressNetwork, NetworkPeer, NetworkService, NetworkSettings, Protocol, Subnet
 from ingress.kernel.ports import KernelPorts
+from worker.network.dns.zones import zones
 from worker.network.kernel import Kernel
-from worker.network.names import zones
 from worker.network.plan import bridge_name, device_name
 from worker.network.rules import rules
 from worker.network.state import KnownNetwork, Networks

@@ -39,7 +39,7 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class Settings:
     folder: Path
     addr: str
-    founder: str
+    first_member: str
     """The address of the member that forms the cluster."""
     node_id: str
     authority: Authority
@@ -126,8 +126,10 @@ def _run(settings: Settings) -> None:
 
 async def _serve(settings: Settings) -> None:
     credentials = settings.authority.credentials(settings.node_id, Role.MANAGER)
-    machine, founding = settings.machine(), settings.addr == settings.founder
-    node = open_member(settings.folder, settings.addr, credentials, machine, bootstrap=founding, timing=settings.timing)
+    machine, bootstrap = settings.machine(), settings.addr == settings.first_member
+    node = open_member(
+        settings.folder, settings.addr, credentials, machine, bootstrap=bootstrap, timing=settings.timing
+    )
     server = grpc.aio.server(options=list(SERVER_OPTIONS))
     add_RaftServicer_to_server(node.servicer, server)
     holds = Holds(node) if settings.watched else None
@@ -136,7 +138,7 @@ async def _serve(settings: Settings) -> None:
     await server.start()
     await node.start()
     if not node.joined:
-        await node.join(settings.founder)
+        await node.join(settings.first_member)
     await node.ended()
 
 

@@ -29,9 +29,9 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
+from manager.controller_runner import ControllerRunner
 from manager.scheduler import Scheduler
 from manager.store import Commit, Store, encode_entry
-from manager.turns import Turns
 
 
 @dataclass(frozen=True)
@@ -72,7 +72,7 @@ class Bench:
     def __init__(self, shape: Shape) -> None:
         self._store = Store()
         self._seen = 0
-        self._turns = Turns([Scheduler(lambda node_id: False)])
+        self._runner = ControllerRunner([Scheduler(lambda node_id: False)])
         self._entries = 0
         self.decided = self.committed = 0.0
         transaction = self._store.transaction()
@@ -103,7 +103,7 @@ class Bench:
         """Run the scheduler once, and commit its changes. Return whether to run it again."""
         begin = time.process_time()
         transaction = self._store.transaction()
-        wake_up = self._turns.take(transaction, (), 0)
+        wake_up = self._runner.run_turn(transaction, (), 0)
         decided = time.process_time()
         changes = transaction.changes()
         self._entries += 1

@@ -33,9 +33,9 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
+from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
 from manager.store import Change, EventKind, Store, encode_entry
-from manager.turns import Turns
 
 REPLICAS = 100
 _PER_ENTRY = 500
@@ -87,15 +87,15 @@ def _task(service: Service, slot: int, node: int) -> Task:
 
 def start_up(store: Store) -> dict[str, Any]:
     """Run the controllers of a new leader until they have no work left, and measure their CPU time."""
-    turns, held = Turns(new_controllers(new_id, lambda node_id: False)), []
+    runner, held = ControllerRunner(new_controllers(new_id, lambda node_id: False)), []
     while True:
         begin = time.process_time()
         transaction = store.transaction()
-        wake_up = turns.take(transaction, (), _NOW)
+        wake_up = runner.run_turn(transaction, (), _NOW)
         assert not transaction.changes(), "a controller changed the cluster, although no work was pending"
         transaction.rollback()
         held.append(time.process_time() - begin)
-        if turns.started and (wake_up is None or wake_up > _NOW):
+        if runner.started and (wake_up is None or wake_up > _NOW):
             break
     return {"s": round(sum(held), 3), "turns": len(held), "longest_turn_ms": round(max(held) * 1000, 1)}
 

@@ -1,1 +1,1 @@
-"""The code that all packages share: model, codec, ids, units, errors, clocks, back-off, templates and logging."""
+"""The code that all packages share: model, codec, ids, units, errors, clocks, backoff, templates and logging."""

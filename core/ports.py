@@ -6,5 +6,5 @@ JOINING_OFFSET = 1
 """A manager issues certificates to joining nodes at its own port plus this number."""
 RELAY_PORT = 7947
 """The port of every node for connections between relays, which forward the traffic of published ports."""
-NAMES_PORT = 53
+DNS_PORT = 53
 """The DNS port. On every node, containers send their DNS queries to this port."""

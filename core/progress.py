@@ -5,7 +5,7 @@ JOINING = "joining the managers: "
 _MEGABYTE = 10**6
 
 
-def describe_arrival(received: int, total: int, read: int) -> str:
+def describe_snapshot(received: int, total: int, read: int) -> str:
     """Return a text with the progress of a manager that receives the cluster's state, and then reads it from its disk.
 
     The arguments are numbers of bytes. `total` is 0 if it is unknown.

@@ -20,11 +20,11 @@ from identity.credentials import Credentials
 from ingress import control, process
 from ingress.channel import Channel
 from ingress.control import Message, Settings
+from ingress.dns_sync import RelayDNS
 from ingress.handover import listening_sockets
 from ingress.kernel.ages import Ages, seconds_to_next_start
 from ingress.kernel.ports import KernelPorts
 from ingress.plan import EMPTY, START_TIME, Plan, difference, plan, targets, to_json, unserved_without_kernel
-from ingress.relay_names import RelayNames
 
 STOP_LIMIT = 5.0
 """Seconds after which a relay that does not stop is killed."""
@@ -70,7 +70,7 @@ class RelayPorts:
         self._connected = asyncio.Event()
         self._lock = asyncio.Lock()
         """Protects the relay's plan and certificate."""
-        self.names = RelayNames(self._connected)
+        self.dns = RelayDNS(self._connected)
         self.kernel = KernelPorts(credentials.identity.node_id, self._settings.address)
         self._network: IngressNetwork | None = None
         self._ages = Ages()
@@ -224,7 +224,7 @@ class RelayPorts:
             self._applied = None
             if self._wanted is not None:
                 await self._send_plan()
-            await self.names.connect(channel)
+            await self.dns.connect(channel)
         self._connected.set()
 
     async def _start_relay(self, sockets: Sequence[socket.socket]) -> Channel:
@@ -291,7 +291,7 @@ class RelayPorts:
             self._on_ports(IngressAck(int(event["version"]), self.unserved))
             self._forward_soon()
         elif event["event"] == "names":
-            self.names.errors_changed(event)
+            self.dns.errors_changed(event)
         else:
             _log_event(event)
 

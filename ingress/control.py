@@ -15,7 +15,7 @@ Never change the calls `hello` and `stop`, because daemons use them to replace r
     event: "log"    message, fields
 
 A plan is the relay's configuration (see ingress.plan). `base` is the version of the plan to change, or null to replace
-the whole plan. The names of services and tasks (see ingress.names) are changed in the same way.
+the whole plan. The names of services and tasks (see ingress.dns.table) are changed in the same way.
 """
 
 import json
@@ -23,7 +23,7 @@ import struct
 from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
-from core.ports import NAMES_PORT, RELAY_PORT
+from core.ports import DNS_PORT, RELAY_PORT
 
 VERSION = 4
 """The version of the relay. If a running relay has another version, the daemon replaces it."""
@@ -47,7 +47,7 @@ class Settings(NamedTuple):
     """The address for connections from other relays; empty for all addresses of the host."""
     relay_port: int = RELAY_PORT
     """The port for connections between relays. It is the same on all nodes."""
-    names_port: int = NAMES_PORT
+    names_port: int = DNS_PORT
     """The port on which the containers' DNS server listens. This server forwards queries to the same port of other DNS
     servers."""
 

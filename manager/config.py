@@ -54,7 +54,7 @@ class ManagerConfig:
 
 
 @dataclass(frozen=True)
-class Founding:
+class Bootstrap:
     """The first objects of a new cluster."""
 
     cluster: Cluster

@@ -19,8 +19,8 @@ from manager.orchestrator import (
     UpdateSupervisor,
     VersionReaper,
 )
+from manager.orchestrator.volume_keeper import VolumeKeeper
 from manager.scheduler import Scheduler
-from manager.volumes.keeper import VolumeKeeper
 from manager.volumes.placement import VolumePlacement
 
 

@@ -7,10 +7,10 @@ from functools import partial
 from core.clock import SECOND, Clock
 from core.errors import PyswarmError
 from core.logs import logger
+from manager.controller_runner import ControllerRunner
 from manager.orchestrator.controller import Controller
 from manager.replicator import Replicator
 from manager.store import Commit, Event, Store, Transaction
-from manager.turns import Turns
 
 _SHORTEST_PAUSE = 0.1
 _LONGEST_PAUSE = 5.0
@@ -71,19 +71,19 @@ class LeaderLoop:
         """Run turns until one fails or a snapshot replaces the store."""
         self._events.clear()
         self._restored = self._entry_seen = False
-        turns = Turns(self._controllers())
+        runner = ControllerRunner(self._controllers())
         while not self._restored:
             self._wake.clear()
-            wake_up = await self._replicator.update(partial(self._turn, turns), last=True)
-            if turns.started:
+            wake_up = await self._replicator.update(partial(self._turn, runner), last=True)
+            if runner.started:
                 self._pause = _SHORTEST_PAUSE
             if not self._events:
                 await self._sleep_until(wake_up)
 
-    def _turn(self, turns: Turns, tx: Transaction) -> int | None:
+    def _turn(self, runner: ControllerRunner, tx: Transaction) -> int | None:
         events = [*self._events, *tx.events_since(0)]
         self._events.clear()
-        wake_up = turns.take(tx, events, self._clock.now())
+        wake_up = runner.run_turn(tx, events, self._clock.now())
         self._entry_seen = bool(tx.changes())
         return wake_up
 

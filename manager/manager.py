@@ -22,7 +22,7 @@ from identity.model import NodeIdentity
 from manager.attachments import AttachmentsServicer
 from manager.backup import write_copy
 from manager.ca import Authority, NodeCAService, authorize, bootstrap_server, only_root
-from manager.config import Founding, ManagerConfig, timing_for
+from manager.config import Bootstrap, ManagerConfig, timing_for
 from manager.control import Control, RoutedControl, add_control_to_server
 from manager.controllers import new_controllers
 from manager.dispatcher import Dispatcher, DispatcherServicer
@@ -56,7 +56,7 @@ log = logger("manager")
 class Manager:
     """Must be created on the event loop."""
 
-    def __init__(self, config: ManagerConfig, credentials: Credentials, clock: Clock, *, founding: bool) -> None:
+    def __init__(self, config: ManagerConfig, credentials: Credentials, clock: Clock, *, bootstrap: bool) -> None:
         self.store = Store()
         self._config = config
         self._credentials = credentials
@@ -67,7 +67,7 @@ class Manager:
                 config.addr,
                 credentials,
                 self.store,
-                bootstrap=founding,
+                bootstrap=bootstrap,
                 timing=timing_for(credentials.timeout_factor, *self.store.size()),
                 unlock_key=key,
             ),
@@ -117,10 +117,10 @@ class Manager:
         return self._raft.leadership.is_leader
 
     @property
-    def arrival(self) -> str:
+    def join_progress(self) -> str:
         """A message for the user: how much of the cluster's state has arrived."""
         applied = self._raft.applied
-        return str(self._raft.arrival) or (describe_log(applied) if applied else "")
+        return str(self._raft.snapshot_progress) or (describe_log(applied) if applied else "")
 
     @property
     def members(self) -> Sequence[Member]:
@@ -156,8 +156,8 @@ class Manager:
         failure = await self._raft.ended()
         return failure.message if failure is not None else None
 
-    async def start(self, founding: Founding | None, managers: Sequence[str]) -> None:
-        """Create a cluster if `founding` is set. Otherwise, join a cluster through one of `managers` (host:port).
+    async def start(self, bootstrap: Bootstrap | None, managers: Sequence[str]) -> None:
+        """Create a cluster if `bootstrap` is set. Otherwise, join a cluster through one of `managers` (host:port).
 
         A restarted manager does neither, because it is a member already. If the cluster has no other
         manager, this manager leads when `start` returns.
@@ -166,8 +166,8 @@ class Manager:
         """
         await self._serve()
         await self._raft.start()
-        if founding is not None:
-            await self._found(founding)
+        if bootstrap is not None:
+            await self._bootstrap(bootstrap)
         elif not self._raft.joined:
             await join(self._raft, managers)
         else:
@@ -215,12 +215,12 @@ class Manager:
             await each.start()
             self._servers.append(each)
 
-    async def _found(self, founding: Founding) -> None:
+    async def _bootstrap(self, bootstrap: Bootstrap) -> None:
         await self._until_leading()
 
         def create(tx: Transaction) -> None:
-            tx.create(founding.cluster)
-            tx.create(founding.node)
+            tx.create(bootstrap.cluster)
+            tx.create(bootstrap.node)
             create_ingress_network(tx, new_id())
 
         await self._replicator.update(create)

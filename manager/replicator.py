@@ -11,9 +11,9 @@ from core.clock import Clock
 from core.codec import dump
 from core.errors import NotLeader, ResourceExhausted, UnknownOutcome
 from core.model import StoreObject, Task
-from manager.outdated import held_back
 from manager.store import Change, Event, Store, Transaction, encode_entry
 from manager.store.level import TooNew, at_level, check_level, level_of
+from manager.version_skew import held_back
 from raft import Consensus
 
 T = TypeVar("T")

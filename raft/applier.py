@@ -10,8 +10,8 @@ from proto import raft_pb2 as pb
 from raft import codec
 from raft.algorithm.events import Committed, Freeze
 from raft.api import StateMachine
-from raft.arrival import Arrival
 from raft.membership import Change, Configuration
+from raft.snapshot_progress import SnapshotProgress
 from raft.storage.snapshot import Snapshot
 
 REMEMBERED = 4096
@@ -44,11 +44,11 @@ class Applier:
         """The committed list of members."""
         self.index = 0
         """The index of the last applied entry. The caller of `committed` sets it."""
-        self.arrival = Arrival()
+        self.snapshot_progress = SnapshotProgress()
 
     def progress(self) -> object:
         """Return a value that changes whenever more of the log or of a snapshot has arrived."""
-        return self.arrival.received, self.arrival.read, self.index
+        return self.snapshot_progress.received, self.snapshot_progress.read, self.index
 
     def committed(self, entry: Committed) -> int:
         """Apply an entry, unless an earlier entry with the same request was applied.
@@ -73,7 +73,7 @@ class Applier:
 
         Any thread may call `thaw`. A running member calls the returned function on the event loop.
         """
-        install_machine = self._machine.thaw(snapshot.index, self.arrival.read_all(snapshot.chunks()))
+        install_machine = self._machine.thaw(snapshot.index, self.snapshot_progress.read_all(snapshot.chunks()))
         ledger = Ledger((request.request_id, request.index) for request in snapshot.state.requests)
         configuration = codec.decode_configuration(snapshot.state)
 

@@ -25,6 +25,7 @@ from raft.algorithm import events as ev
 from raft.algorithm.algorithm import Algorithm
 from raft.api import MAX_COMMAND, MAX_REQUEST_ID, Leadership, Member, StateMachine, Timing
 from raft.applier import Applier
+from raft.cluster_view import ClusterView
 from raft.joining import join_cluster
 from raft.levels import Levels
 from raft.members import Members
@@ -33,7 +34,6 @@ from raft.messages import Message, PreVoteRequest, VoteRequest
 from raft.proposals import Proposals
 from raft.rotation import rotate_key
 from raft.snapshots import Snapshots
-from raft.standing import Standing
 from raft.storage.snapshot import Snapshot
 from raft.storage.state import State
 from raft.thread import Mailbox, RaftThread
@@ -59,7 +59,7 @@ class RaftNode:
         self._credentials = credentials
         self._timing = timing
         self._applier = Applier(machine)
-        self.arrival = self._applier.arrival
+        self.snapshot_progress = self._applier.snapshot_progress
         loop = asyncio.get_running_loop()
         self._mailbox = Mailbox(loop)
         self._mailbox.stuck_after = timing.silence
@@ -67,12 +67,10 @@ class RaftNode:
         self._algorithm = Algorithm(state, timing, self._mailbox, Random())
         self._thread = RaftThread(self._algorithm, loop, self._fail)
         self._links = Links(self.own, credentials, self._algorithm.post, self._moved, self._was_removed)
-        self._standing = Standing(self.own, self._links.reachable, state.membership.current)
+        self._view = ClusterView(self.own, self._links.reachable, state.membership.current)
         self.levels = Levels(self.own.node_id, lambda: self.configuration.peers)
-        self._proposals = Proposals(self._standing, self._applier, self._algorithm, timing)
-        self._members = Members(
-            self._standing, self._proposals, self._links, self.levels, credentials, timing, self._spawn
-        )
+        self._proposals = Proposals(self._view, self._applier, self._algorithm, timing)
+        self._members = Members(self._view, self._proposals, self._links, self.levels, credentials, timing, self._spawn)
         self._servicer = Servicer(self)
         self._snapshots = Snapshots(state, self._applier, self._links, self._algorithm.post, self._spawn)
         self._watchers: list[Callable[[Leadership], None]] = []
@@ -104,7 +102,7 @@ class RaftNode:
 
     async def stop(self) -> None:
         """Stop the member; nothing is written to disk afterwards. A leader first hands over its leadership."""
-        if self._standing.status.is_leader and self._standing.count_reachable() > 1:
+        if self._view.status.is_leader and self._view.count_reachable() > 1:
             await self._hand_over()
         self._end(ShuttingDown())
         await self._thread.stop()
@@ -130,11 +128,11 @@ class RaftNode:
         asking = asyncio.create_task(
             join_cluster(self._credentials, addr, self.own, self._timing, self._applier.progress)
         )
-        asking.add_done_callback(lambda _: self._standing.notify())
+        asking.add_done_callback(lambda _: self._view.notify())
         try:
             # The manager at `addr` may stop before it answers. So the wait also ends when this node becomes a voter. If
             # the node was a voter before this call, only the answer ends the wait.
-            await self._standing.until(
+            await self._view.until(
                 lambda: asking.done() or (new and self._is_voter()), 2 * self._timing.catch_up, self._applier.progress
             )
             if asking.done():
@@ -142,7 +140,7 @@ class RaftNode:
         finally:
             asking.cancel()
             await asyncio.gather(asking, return_exceptions=True)
-        await self._standing.until(self._is_voter, self._timing.catch_up, self._applier.progress)
+        await self._view.until(self._is_voter, self._timing.catch_up, self._applier.progress)
         return self.members()
 
     def _is_voter(self) -> bool:
@@ -152,29 +150,29 @@ class RaftNode:
 
     @property
     def leadership(self) -> Leadership:
-        return self._standing.leadership
+        return self._view.leadership
 
     async def propose(self, command: bytes, request_id: bytes) -> int:
         if len(command) > MAX_COMMAND:
             raise ResourceExhausted(f"a change of {len(command)} bytes exceeds the limit of {MAX_COMMAND}")
         if not 0 < len(request_id) <= MAX_REQUEST_ID:
             raise InvalidArgument(f"a request id must have 1 to {MAX_REQUEST_ID} bytes")
-        self._standing.check_leader()
+        self._view.check_leader()
         return await self._proposals.propose(ev.Propose(request_id, codec.encode_proposal(request_id, command)))
 
     async def read_barrier(self) -> None:
-        self._standing.check_running()
-        if not self._standing.status.leader or self._standing.is_silent():
-            raise self._standing.no_answer()
+        self._view.check_running()
+        if not self._view.status.leader or self._view.lacks_quorum():
+            raise self._view.no_answer()
         await self._proposals.confirm_read()
 
     @property
     def has_quorum(self) -> bool:
-        return self._standing.has_quorum()
+        return self._view.has_quorum()
 
     def no_leader(self) -> PyswarmError:
-        standing = self._standing
-        return standing.failure or (standing.no_leader() if standing.has_quorum() else standing.no_quorum())
+        view = self._view
+        return view.failure or (view.no_leader() if view.has_quorum() else view.no_quorum())
 
     def watch_leadership(self, callback: Callable[[Leadership], None]) -> Callable[[], None]:
         self._watchers.append(callback)
@@ -186,11 +184,11 @@ class RaftNode:
         return unwatch
 
     async def transfer_leadership(self) -> None:
-        self._standing.check_leader()
+        self._view.check_leader()
         if len(self.configuration.voters) < 2:
             raise FailedPrecondition("there is no other manager to lead")
         await self._hand_over()
-        if self._standing.status.is_leader:
+        if self._view.status.is_leader:
             raise FailedPrecondition("no other manager is up to date enough to lead; try again in a moment")
 
     async def rotate_key(self, unlock_key: bytes | None = None) -> None:
@@ -201,7 +199,7 @@ class RaftNode:
         Raises InvalidArgument if the unlock key has another length. Raises UnknownOutcome if the rotation takes too
         long; it then continues in the background, also after a restart.
         """
-        await rotate_key(unlock_key, self._standing, self._algorithm.post, self._timing)
+        await rotate_key(unlock_key, self._view, self._algorithm.post, self._timing)
 
     def set_snapshots(self, every: int, older: int = 0) -> None:
         """Take a snapshot after `every` entries instead of `Timing.snapshot_entries`.
@@ -218,11 +216,11 @@ class RaftNode:
             self._algorithm.post(ev.NewTiming(timing))
 
     async def _hand_over(self) -> None:
-        own_term = self._standing.status.term
-        self._algorithm.post(ev.HandOver())
+        own_term = self._view.status.term
+        self._algorithm.post(ev.TransferLeadership())
         try:
-            await self._standing.until(
-                lambda: bool(self._standing.status.leader) and self._standing.status.term > own_term,
+            await self._view.until(
+                lambda: bool(self._view.status.leader) and self._view.status.term > own_term,
                 3 * self._timing.hand_over // 2,
             )
         except UnknownOutcome:
@@ -238,7 +236,7 @@ class RaftNode:
 
     async def remove_member(self, node_id: str) -> None:
         if node_id == self.own.node_id:
-            self._standing.check_leader()
+            self._view.check_leader()
             self._members.check_removable(node_id)
             await self.transfer_leadership()
             raise NotLeader(self.leadership.leader_addr)
@@ -283,7 +281,7 @@ class RaftNode:
             case ev.Status():
                 self._changed_status(output)
             case ev.Configured():
-                self._standing.configuration = output.configuration
+                self._view.configuration = output.configuration
                 self._links.follow(output.configuration)
                 self._announce()
             case ev.CaughtUp():
@@ -305,24 +303,24 @@ class RaftNode:
         self._mailbox.release()
 
     def _changed_status(self, status: ev.Status) -> None:
-        self._standing.status = status
-        lost = not status.is_leader and self._standing.count_reachable() < self.configuration.quorum()
-        if lost or self._standing.is_silent():
+        self._view.status = status
+        lost = not status.is_leader and self._view.count_reachable() < self.configuration.quorum()
+        if lost or self._view.lacks_quorum():
             self._proposals.quorum_lost()
         self._announce()
 
     def _members_committed(self) -> None:
-        self._standing.committed = self._applier.configuration
+        self._view.committed = self._applier.configuration
         self._servicer.refuse_removed()
         self._announce()
 
     def _announce(self) -> None:
-        status, before = self._standing.status, self.leadership
+        status, before = self._view.status, self.leadership
         leader = self.configuration.peers.get(status.leader)
-        ready = status.is_leader and self._applier.index >= status.ready_at and self._standing.failure is None
+        ready = status.is_leader and self._applier.index >= status.ready_at and self._view.failure is None
         now = Leadership(status.term, status.leader, "" if leader is None else leader.addr, ready)
-        self._standing.leadership = now
-        self._standing.notify()
+        self._view.leadership = now
+        self._view.notify()
         if now == before:
             return
         if now.is_leader and not before.is_leader:
@@ -333,20 +331,20 @@ class RaftNode:
     def _loop_blocked(self) -> None:
         """Hand over the leadership, because a blocked event loop serves no requests. Runs in the Raft thread."""
         log.warning("the event loop of this manager is blocked; if it leads, it hands over the leadership")
-        self._algorithm.post(ev.HandOver())
+        self._algorithm.post(ev.TransferLeadership())
 
     # -- called by the transport
 
     @property
     def configuration(self) -> Configuration:
-        return self._standing.configuration
+        return self._view.configuration
 
     @property
     def removed_members(self) -> frozenset[int]:
-        return self._standing.committed.removed
+        return self._view.committed.removed
 
     def check_running(self) -> None:
-        self._standing.check_running()
+        self._view.check_running()
 
     async def received(self, sender: str, message: Message, size: int) -> None:
         if self.levels.is_outdated(sender) and isinstance(message, VoteRequest | PreVoteRequest):
@@ -354,7 +352,7 @@ class RaftNode:
         self._received += size
         self._algorithm.post(ev.Received(sender, message, size))
         # While the disk is slow, slow down the sender instead of filling the memory.
-        while self._received - self._algorithm.taken > _MAX_BACKLOG and self._standing.failure is None:  # noqa: ASYNC110
+        while self._received - self._algorithm.taken > _MAX_BACKLOG and self._view.failure is None:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
 
     def seen_at(self, sender: str, addr: str) -> None:
@@ -379,14 +377,14 @@ class RaftNode:
         log.error("this manager stops", reason=reason.message)
         self._algorithm.quit = True
         self._mailbox.close()
-        self._standing.status = ev.Status(self._standing.status.term, "", False, 0)
+        self._view.status = ev.Status(self._view.status.term, "", False, 0)
         self._end(reason)
         self._servicer.close()
         self._spawn(self._links.close())
 
     def _end(self, reason: PyswarmError) -> None:
-        if self._standing.failure is None:
-            self._standing.failure = reason
+        if self._view.failure is None:
+            self._view.failure = reason
             self._ended.set_result(None if isinstance(reason, ShuttingDown) else reason)
         self._proposals.end(reason)
         self._announce()

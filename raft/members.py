@@ -9,11 +9,11 @@ from core.logs import logger
 from core.words import agreeing
 from identity.credentials import Credentials
 from raft.api import Member, Timing
+from raft.cluster_view import ClusterView
 from raft.joining import probe
 from raft.levels import Levels
 from raft.membership import Change, ChangePending, Peer, check_join
 from raft.proposals import Proposals
-from raft.standing import Standing
 from raft.transport.links import Links
 
 log = logger("raft.members")
@@ -22,7 +22,7 @@ log = logger("raft.members")
 class Members:
     def __init__(
         self,
-        standing: Standing,
+        view: ClusterView,
         proposals: Proposals,
         links: Links,
         levels: Levels,
@@ -30,7 +30,7 @@ class Members:
         timing: Timing,
         spawn: Callable[[Coroutine[Any, Any, None]], None],
     ) -> None:
-        self._standing = standing
+        self._view = view
         self._proposals = proposals
         self._links = links
         self._levels = levels
@@ -39,13 +39,13 @@ class Members:
         self._spawn = spawn
 
     def list(self) -> tuple[Member, ...]:
-        leader = self._standing.status.leader
-        peers = sorted(self._standing.configuration.peers.values(), key=lambda peer: peer.node_id)
+        leader = self._view.status.leader
+        peers = sorted(self._view.configuration.peers.values(), key=lambda peer: peer.node_id)
         return tuple(
             Member(
                 peer.node_id,
                 peer.addr,
-                self._standing.reachable(peer.node_id),
+                self._view.reachable(peer.node_id),
                 peer.node_id == leader,
                 peer.learner,
                 self._levels.of(peer.node_id),
@@ -55,14 +55,14 @@ class Members:
 
     def is_voter(self, node_id: str) -> bool:
         """Only the committed configuration counts."""
-        return node_id in self._standing.committed.voters
+        return node_id in self._view.committed.voters
 
     async def add(self, node_id: str, addr: str, incarnation: int, level: int) -> None:
         """Add a learner and wait until it is a voter. If the member exists, update its address."""
-        self._standing.check_leader()
+        self._view.check_leader()
         peer = Peer(node_id, addr, incarnation, learner=True)
-        check_join(self._standing.configuration, peer)
-        held = self._standing.configuration.peers.get(node_id)
+        check_join(self._view.configuration, peer)
+        held = self._view.configuration.peers.get(node_id)
         if held is None or held.addr != addr:
             await probe(self._credentials, peer)
             self._levels.begin_join(node_id, level)
@@ -71,16 +71,16 @@ class Members:
             finally:
                 self._levels.end_join(node_id)
         # `caught_up` makes the new member a voter. If the leader changes, the new leader does this.
-        await self._standing.until(lambda: self.is_voter(node_id), self._timing.catch_up)
+        await self._view.until(lambda: self.is_voter(node_id), self._timing.catch_up)
 
     async def remove(self, node_id: str) -> None:
         """Remove another member. The leader cannot remove itself."""
-        self._standing.check_leader()
+        self._view.check_leader()
         await self._proposals.change(Change(self.check_removable(node_id), remove=True))
 
     def check_removable(self, node_id: str) -> Peer:
         """Raises FailedPrecondition if there is no such member, or if the remaining members would have no quorum."""
-        configuration = self._standing.configuration
+        configuration = self._view.configuration
         peer = configuration.peers.get(node_id)
         if peer is None:
             raise FailedPrecondition(f"node {node_id} is not a manager")
@@ -89,7 +89,7 @@ class Members:
             raise FailedPrecondition(
                 "the last manager cannot be removed; to end the whole cluster, run `pyswarm leave --force` on it"
             )
-        reachable = sum(map(self._standing.reachable, remaining))
+        reachable = sum(map(self._view.reachable, remaining))
         if reachable < len(remaining) // 2 + 1:
             raise FailedPrecondition(
                 f"without {node_id} the cluster would lose its quorum: only {reachable} of the {len(remaining)} "
@@ -105,8 +105,8 @@ class Members:
     async def _make_voter(self, node_id: str) -> None:
         """Make the learner a voter. Retry only while it is connected. A disconnected voter would count for the
         quorum, but could not vote."""
-        while self._standing.leadership.is_leader and self._standing.reachable(node_id):
-            peer = self._standing.configuration.peers.get(node_id)
+        while self._view.leadership.is_leader and self._view.reachable(node_id):
+            peer = self._view.configuration.peers.get(node_id)
             if peer is None or not peer.learner:
                 return
             try:
@@ -116,12 +116,12 @@ class Members:
 
     def record_addresses(self) -> None:
         """If this member leads, write the changed addresses of members into the log."""
-        if self._standing.leadership.is_leader:
+        if self._view.leadership.is_leader:
             for node_id in self._moved():
                 self._spawn(self._record_address(node_id))
 
     async def _record_address(self, node_id: str) -> None:
-        while self._standing.leadership.is_leader and (peer := self._moved().get(node_id)) is not None:
+        while self._view.leadership.is_leader and (peer := self._moved().get(node_id)) is not None:
             try:
                 await self._proposals.change(Change(peer))
             except (ChangePending, UnknownOutcome) as error:
@@ -129,8 +129,8 @@ class Members:
 
     def _moved(self) -> dict[str, Peer]:
         """Map node ids to members whose new address is not in the log yet."""
-        own = self._standing.own
-        known = self._standing.configuration.peers.get(own.node_id)
+        own = self._view.own
+        known = self._view.configuration.peers.get(own.node_id)
         moved = {peer.node_id: peer for peer in self._links.moved()}
         if known is not None and known.addr != own.addr:
             moved[own.node_id] = replace(known, addr=own.addr)

@@ -12,8 +12,8 @@ from raft.algorithm.algorithm import Algorithm
 from raft.algorithm.core import clock
 from raft.api import Timing
 from raft.applier import Applier
+from raft.cluster_view import ClusterView
 from raft.membership import Change, ChangePending
-from raft.standing import Standing
 
 _CHANGE_RETRY = 0.02
 _MAY_BE_MADE_LATER = "The change may still be made: check before you repeat it"
@@ -78,8 +78,8 @@ class Waiters:
 
 
 class Proposals:
-    def __init__(self, standing: Standing, applier: Applier, algorithm: Algorithm, timing: Timing) -> None:
-        self._standing = standing
+    def __init__(self, view: ClusterView, applier: Applier, algorithm: Algorithm, timing: Timing) -> None:
+        self._view = view
         self._applier = applier
         self._algorithm = algorithm
         self.timing = timing
@@ -97,7 +97,7 @@ class Proposals:
             self._algorithm.post(event)
         done, _ = await asyncio.wait((future,), timeout=self.timing.request / SECOND)
         if not done:
-            situation = self._standing.describe()
+            situation = self._view.describe()
             raise UnknownOutcome(f"the change was not confirmed in time ({situation}). {_MAY_BE_MADE_LATER}")
         return future.result()
 
@@ -119,7 +119,7 @@ class Proposals:
 
         Raises NoQuorum, NotLeader, or Unavailable if the leader does not answer.
         """
-        has_lease = self._standing.leadership.is_leader and clock() * SECOND < self._algorithm.lease_until
+        has_lease = self._view.leadership.is_leader and clock() * SECOND < self._algorithm.lease_until
         # With a lease, this leader knows the latest committed command, but may not have applied it yet.
         if has_lease and self._applier.index >= self._algorithm.latest:
             return
@@ -130,7 +130,7 @@ class Proposals:
             async with asyncio.timeout(self.timing.silence / SECOND):
                 await readable
         except TimeoutError:
-            raise self._standing.no_answer() from None
+            raise self._view.no_answer() from None
         finally:
             del self._reads[ticket]
 
@@ -145,7 +145,7 @@ class Proposals:
         self._waiters.written(output.request_id, output.index)
 
     def refused(self, output: ev.Refused) -> None:
-        error = self._standing.no_leader() if isinstance(output.error, NotLeader) else output.error
+        error = self._view.no_leader() if isinstance(output.error, NotLeader) else output.error
         self._waiters.fail(output.request_id, error)
 
     def committed(self, output: ev.Committed) -> None:
@@ -156,7 +156,7 @@ class Proposals:
 
         Entries of another leader have replaced them.
         """
-        self._waiters.fail_written(index, lambda: NotLeader(self._standing.leadership.leader_addr))
+        self._waiters.fail_written(index, lambda: NotLeader(self._view.leadership.leader_addr))
 
     def restored(self, index: int) -> None:
         """End the waits for proposals that were written at or before `index`, the end of an installed snapshot.
@@ -170,7 +170,7 @@ class Proposals:
         self._waiters.fail_written(index, UnknownOutcome)
 
     def quorum_lost(self) -> None:
-        situation = self._standing.describe()
+        situation = self._view.describe()
         self._waiters.fail_all(
             lambda: UnknownOutcome(
                 f"the cluster lost its quorum before the change was confirmed ({situation}). {_MAY_BE_MADE_LATER}"

@@ -5,25 +5,25 @@ from collections.abc import Callable
 
 from raft.algorithm.events import Event, RotateKey
 from raft.api import Timing
-from raft.standing import Standing
+from raft.cluster_view import ClusterView
 from raft.storage.keys import check_unlock_key
 
 
 async def rotate_key(
-    unlock_key: bytes | None, standing: Standing, post: Callable[[Event], None], timing: Timing
+    unlock_key: bytes | None, view: ClusterView, post: Callable[[Event], None], timing: Timing
 ) -> None:
     """Rotate the data key; see RaftNode.rotate_key."""
     check_unlock_key(unlock_key or b"")
-    standing.check_running()
+    view.check_running()
     loop = asyncio.get_running_loop()
     finished = asyncio.Event()
 
     def finish() -> None:
         finished.set()
-        standing.notify()
+        view.notify()
 
     def done() -> None:
         loop.call_soon_threadsafe(finish)
 
     post(RotateKey(unlock_key, done))
-    await standing.until(finished.is_set, timing.catch_up)
+    await view.until(finished.is_set, timing.catch_up)

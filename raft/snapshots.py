@@ -105,7 +105,7 @@ class Snapshots:
         self._receiving = True
         path = self._state.folder / f"{FILE}.{next(_NUMBERS)}"
         try:
-            arriving = self._applier.arrival.receive(parts, sender)
+            arriving = self._applier.snapshot_progress.receive(parts, sender)
             term = await receive_snapshot(arriving, path, self._state.owner, self._state.keys.current)
             loop = asyncio.get_running_loop()
             answer: asyncio.Future[pb.RaftSnapshotInstalled] = loop.create_future()

@@ -9,8 +9,8 @@ from time import monotonic
 from core.clock import SECOND
 from raft.algorithm.algorithm import Algorithm
 from raft.algorithm.events import Output, Quit
-from raft.awake import AwakeClock
 from raft.messages import Message
+from raft.pause_aware_clock import PauseAwareClock
 
 _SLICE = 0.005
 """Seconds for which outputs may block the event loop."""
@@ -34,7 +34,7 @@ class Mailbox:
         self._messages: deque[tuple[str, Message]] = deque()
         self._outputs: deque[Output] = deque()
         self._scheduled = False
-        self._clock = AwakeClock(_STEP)
+        self._clock = PauseAwareClock(_STEP)
         self._waits_since = 0
         self._held = False
         self._send: Callable[[str, Message], None] | None = None

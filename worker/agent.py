@@ -12,14 +12,14 @@ from core import codec
 from core.clock import SECOND, Clock
 from core.errors import FailedPrecondition
 from core.model import (
-    Dependency,
-    DependencyKey,
     IngressAck,
     IngressChange,
     IngressState,
     NetworkError,
     NetworkUpdate,
     PublishedPorts,
+    SecretOrConfig,
+    SecretOrConfigKey,
     Task,
     TaskState,
     TaskStatus,
@@ -263,7 +263,7 @@ class Agent:
         self._standbys.follow(managers, times)
         self._on_info(info)
 
-    def on_dependencies(self, complete: bool, items: list[Dependency], removed: list[DependencyKey]) -> None:
+    def on_dependencies(self, complete: bool, items: list[SecretOrConfig], removed: list[SecretOrConfigKey]) -> None:
         if complete:
             self._dependencies.replace(items)
         else:

@@ -9,15 +9,15 @@ from collections.abc import Callable, Mapping
 from core.gotemplate import Template, TemplateError
 from core.model import (
     ConfigReference,
-    Dependency,
-    DependencyKey,
     NodeDescription,
     Reference,
     Secret,
+    SecretOrConfig,
+    SecretOrConfigKey,
     SecretReference,
     Task,
 )
-from core.model.dependencies import key_of, noun_of, references_of
+from core.model.secrets_and_configs import key_of, noun_of, references_of
 from core.task_template import FUNCTIONS, context
 
 MAX_SIZE = 1000 << 10
@@ -25,7 +25,7 @@ MAX_SIZE = 1000 << 10
 
 
 def expand_payload(
-    item: Dependency, task: Task, node: NodeDescription, dependencies: Mapping[DependencyKey, Dependency]
+    item: SecretOrConfig, task: Task, node: NodeDescription, dependencies: Mapping[SecretOrConfigKey, SecretOrConfig]
 ) -> bytes:
     """Expand the template in `item` for `task`. `dependencies` contains the task's secrets and configs.
 
@@ -53,7 +53,7 @@ def expand_payload(
 
 
 def _data_of(
-    kind: type[Reference], task: Task, dependencies: Mapping[DependencyKey, Dependency]
+    kind: type[Reference], task: Task, dependencies: Mapping[SecretOrConfigKey, SecretOrConfig]
 ) -> Callable[[str], str]:
     """Return the template function `secret` or `config`.
 

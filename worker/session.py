@@ -7,14 +7,12 @@ from typing import Protocol
 import grpc
 
 from core import codec
-from core.batching import combined, separated
+from core.batching import batch, unbatch
 from core.clock import SECOND
 from core.errors import DeadlineExceeded, FailedPrecondition, Unavailable
 from core.logs import logger
 from core.model import (
     Config,
-    Dependency,
-    DependencyKey,
     IngressAck,
     IngressChange,
     IngressState,
@@ -22,6 +20,8 @@ from core.model import (
     NetworkUpdate,
     NodeVolumes,
     Secret,
+    SecretOrConfig,
+    SecretOrConfigKey,
     Task,
     VolumeOrders,
 )
@@ -59,7 +59,7 @@ class Handler(Protocol):
 
     def on_welcome(self, term: int) -> None: ...
     def on_info(self, info: pb.SessionInfo) -> None: ...
-    def on_dependencies(self, complete: bool, items: list[Dependency], removed: list[DependencyKey]) -> None:
+    def on_dependencies(self, complete: bool, items: list[SecretOrConfig], removed: list[SecretOrConfigKey]) -> None:
         """Secrets and configs arrive before the tasks that use them.
 
         If `complete` is true, `items` contains all secrets and configs of the node.
@@ -140,7 +140,7 @@ class Session:
             for message in first.following:
                 self._handle(message)
             while True:
-                for message in separated(await self._receive()):
+                for message in unbatch(await self._receive()):
                     self._handle(message)
         except TimeoutError as error:
             raise DeadlineExceeded(f"the manager did not answer within {limit:g} s") from error
@@ -274,7 +274,7 @@ class Session:
                 await self._wake.wait()
                 self._wake.clear()
                 messages = self._next_messages()
-                for message in combined(messages) if self._accepts_following else messages:
+                for message in batch(messages) if self._accepts_following else messages:
                     await self._call.write(message)
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError) as error:
             log.debug("the stream has ended", error=str(error))
@@ -315,16 +315,16 @@ class Session:
         self._wake.set()
 
 
-def _dependencies(parts: Iterable[pb.Assignments]) -> list[Dependency]:
-    found: list[Dependency] = []
+def _dependencies(parts: Iterable[pb.Assignments]) -> list[SecretOrConfig]:
+    found: list[SecretOrConfig] = []
     for part in parts:
         found += [codec.decode(Secret, secret) for secret in part.secrets]
         found += [codec.decode(Config, config) for config in part.configs]
     return found
 
 
-def _removed_dependencies(assignments: pb.Assignments) -> list[DependencyKey]:
-    secrets: list[DependencyKey] = [(Secret, secret_id) for secret_id in assignments.removed_secrets]
+def _removed_dependencies(assignments: pb.Assignments) -> list[SecretOrConfigKey]:
+    secrets: list[SecretOrConfigKey] = [(Secret, secret_id) for secret_id in assignments.removed_secrets]
     return [*secrets, *((Config, config_id) for config_id in assignments.removed_configs)]
 
 

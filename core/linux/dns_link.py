@@ -3,7 +3,7 @@
 The relay creates the link, and the daemon's rules send the containers' queries through it.
 """
 
-NAMES_LINK = "pyswarm-dns"
+DNS_LINK = "pyswarm-dns"
 """The name of the host's end."""
-NAMES_MAC = "02:70:73:77:00:35"
+DNS_MAC = "02:70:73:77:00:35"
 """The MAC address of both ends."""

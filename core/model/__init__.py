@@ -16,7 +16,7 @@ from core.model.container import (
     Ulimit,
     VolumeOptions,
 )
-from core.model.dependencies import Dependency, DependencyKey, DependencyKind, DependencySpec, Reference
+from core.model.dns import DNSClient, DNSService, DNSZone
 from core.model.explanation import Explanation, NodeVerdict, Objection
 from core.model.ingress import (
     Backend,
@@ -28,7 +28,6 @@ from core.model.ingress import (
     PublishedPorts,
 )
 from core.model.logs import LogLine, LogOptions
-from core.model.names import Asker, Names, NameZone
 from core.model.network import (
     NetworkAck,
     NetworkAddress,
@@ -60,6 +59,13 @@ from core.model.objects import (
     StoreObject,
     Task,
     Volume,
+)
+from core.model.secrets_and_configs import (
+    Reference,
+    SecretOrConfig,
+    SecretOrConfigKey,
+    SecretOrConfigKind,
+    SecretOrConfigSpec,
 )
 from core.model.spec import (
     Binding,
@@ -135,7 +141,6 @@ from core.model.volumes import (
 )
 
 __all__ = [
-    "Asker",
     "AttachedContainer",
     "Availability",
     "Backend",
@@ -152,13 +157,12 @@ __all__ = [
     "ContainerSpec",
     "ContainerStatus",
     "CopyKind",
+    "DNSClient",
     "DNSConfig",
+    "DNSService",
+    "DNSZone",
     "DataLeft",
-    "Dependency",
     "DependencyCondition",
-    "DependencyKey",
-    "DependencyKind",
-    "DependencySpec",
     "Endpoint",
     "EndpointMode",
     "EndpointSpec",
@@ -182,8 +186,6 @@ __all__ = [
     "Meta",
     "Mount",
     "MountType",
-    "NameZone",
-    "Names",
     "Network",
     "NetworkAck",
     "NetworkAddress",
@@ -225,6 +227,10 @@ __all__ = [
     "RootRotation",
     "SELinuxContext",
     "Secret",
+    "SecretOrConfig",
+    "SecretOrConfigKey",
+    "SecretOrConfigKind",
+    "SecretOrConfigSpec",
     "SecretReference",
     "SecretSpec",
     "Service",

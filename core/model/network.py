@@ -92,7 +92,7 @@ class NetworkPeer:
     """Whether new connections to the service may go to this container."""
 
     @property
-    def is_entrance(self) -> bool:
+    def is_ingress_endpoint(self) -> bool:
         """Whether the peer is a node that forwards published ports."""
         return self.task_id == self.node_id
 

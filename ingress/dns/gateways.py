@@ -8,9 +8,9 @@ from functools import partial
 from ipaddress import ip_address
 
 from core.clock import SECOND
-from ingress.dns.clients import Clients
 from ingress.dns.namespace import ServerNamespace
-from ingress.relay.loop import READ, Loop
+from ingress.dns.tcp import TcpListener
+from ingress.io.loop import READ, Loop
 
 BIND_RETRY = 1 * SECOND
 MAX_READS = 64
@@ -98,7 +98,7 @@ class _Gateway:
         self._loop = loop
         self._respond = respond
         self._sock: socket.socket | None = None
-        self._clients: Clients | None = None
+        self._clients: TcpListener | None = None
 
     @property
     def is_bound(self) -> bool:
@@ -107,7 +107,7 @@ class _Gateway:
     def bind(self, port: int) -> None:
         """Raises OSError if the port is in use."""
         if self._clients is None:
-            self._clients = Clients(self._loop, self.address, port, self._respond)
+            self._clients = TcpListener(self._loop, self.address, port, self._respond)
         if self._sock is None:
             self._sock = _bound_socket(self.address, port)
             self._loop.watch(self._sock, READ, self)

@@ -11,7 +11,7 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from core.linux.dns_link import NAMES_LINK, NAMES_MAC
+from core.linux.dns_link import DNS_LINK, DNS_MAC
 
 _CLONE_NEWNET = 0x40000000
 _CURRENT = "/proc/thread-self/ns/net"
@@ -26,7 +26,7 @@ route add local default dev lo table local
 """
 # Nothing splits packets on their way to a container, so they must fit the MTU of any network.
 _LINK = f"""
-link set server address {NAMES_MAC} arp off up
+link set server address {DNS_MAC} arp off up
 route add default dev server mtu lock 576
 """
 
@@ -51,7 +51,7 @@ class ServerNamespace:
         if not self._link or self._link != _link_number():
             _delete_link()  # the kernel deletes the link of a killed relay with a delay
             namespace = f"/proc/{os.getpid()}/fd/{self._file}"
-            _ip(f"link add {NAMES_LINK} address {NAMES_MAC} up type veth peer name server netns {namespace}")
+            _ip(f"link add {DNS_LINK} address {DNS_MAC} up type veth peer name server netns {namespace}")
             with self.entered():
                 _ip(_LINK)
             self._link = _link_number()
@@ -90,7 +90,7 @@ def _check(result: int) -> None:
 
 def _link_number() -> int:
     try:
-        return socket.if_nametoindex(NAMES_LINK)
+        return socket.if_nametoindex(DNS_LINK)
     except OSError:
         return 0
 
@@ -98,7 +98,7 @@ def _link_number() -> int:
 def _delete_link() -> None:
     if _link_number():
         with suppress(OSError):  # the kernel was faster
-            _ip(f"link delete {NAMES_LINK}")
+            _ip(f"link delete {DNS_LINK}")
 
 
 def _ip(commands: str) -> None:

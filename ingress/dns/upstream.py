@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 
 from core.clock import SECOND
 from ingress.dns.wire import NOT_IMPLEMENTED, REFUSED, SERVER_FAILURE, Query, answers, response_code
-from ingress.relay.loop import READ, Loop, Timer
-from ingress.relay.sockets import Dial
+from ingress.io.loop import READ, Loop, Timer
+from ingress.io.sockets import Dial
 
 # A query should end before the client's time-out of 4 or 5 seconds.
 SERVER_LIMIT = 1 * SECOND

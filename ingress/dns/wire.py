@@ -131,7 +131,7 @@ def _labels(name: str) -> bytes | None:
 
 
 def encoded_records(values: Sequence[str]) -> Records:
-    """Encode a value of `NameZone.records`. A name that is not valid in DNS gives no record."""
+    """Encode a value of `DNSZone.records`. A name that is not valid in DNS gives no record."""
     if values and values[0].endswith("."):
         name = _labels(values[0])
         return Records(b"", b"", _RECORD.pack(_QUESTION_NAME, _PTR, _INTERNET, _TTL, len(name)) + name if name else b"")

@@ -16,7 +16,7 @@ from core.model import Binding, IngressNetwork, PublishedPort
 from ingress.kernel.addresses import ipv4_addresses
 from ingress.kernel.flows import is_outdated
 from ingress.kernel.links import clean, is_prepared, prepare
-from ingress.kernel.rules import SHORTCUTS, TABLES, Bridge, forwarded_udp_ports, marks_of_task, shortcuts, tables
+from ingress.kernel.rules import FAST_PATH, TABLES, Bridge, fast_path_table, forwarded_udp_ports, marks_of_task, tables
 from ingress.kernel.user_rules import UserRules
 from ingress.plan import Targets
 
@@ -37,7 +37,7 @@ class KernelPorts:
         self._address = address
         self._lock = asyncio.Lock()
         self._tables: FilterTables | None = None
-        self._shortcuts: OptionalTable | None = None
+        self._fast_path: OptionalTable | None = None
         self._connections = Connections()
         self._prepared: object = None
         """The network's links and nodes at the last call of `prepare`; None if `prepare` must be called again."""
@@ -73,7 +73,7 @@ class KernelPorts:
     def restore(self, changes: HostChanges) -> set[Part]:
         """Do the same as `repair`, but synchronously."""
         restored = set()
-        for found in (self._tables, self._shortcuts):
+        for found in (self._tables, self._fast_path):
             if found is not None and found.repair(changes):
                 restored.add(Part.NFTABLES)
         if restored:
@@ -117,18 +117,18 @@ class KernelPorts:
         self._wanted = (targets, network, starting) if network is not None else None
         if network is None:
             self._prepared, self._udp_ports = None, frozenset()
-            if self._tables is not None and self._shortcuts is not None:
-                self._shortcuts.remove()
+            if self._tables is not None and self._fast_path is not None:
+                self._fast_path.remove()
                 self._tables.remove(TABLES)
             return
         indexes = socket.if_nametoindex(network.bridge), socket.if_nametoindex(network.device)
-        if self._tables is None or self._shortcuts is None:
+        if self._tables is None or self._fast_path is None:
             nftables = Nftables()
-            self._tables, self._shortcuts = FilterTables(nftables), OptionalTable(nftables, SHORTCUTS)
+            self._tables, self._fast_path = FilterTables(nftables), OptionalTable(nftables, FAST_PATH)
         is_due = time.monotonic() - self._checked > CHECK_PERIOD
         if is_due:
             self._tables.check()
-            self._shortcuts.check()
+            self._fast_path.check()
             self._checked = time.monotonic()
         links = (indexes, network.nodes.keys())
         if is_due or self._prepared != links:
@@ -136,7 +136,7 @@ class KernelPorts:
             self._prepared, self._bridge = links, Bridge(indexes[0], ipv4_addresses(network.bridge))
         self._tables.apply(tables(targets, network, self._bridge, self._node_id, starting, self._address))
         bridges = {name: number for number, name in socket.if_nameindex() if name.startswith("psw")}
-        self._shortcuts.apply(shortcuts(network, self._node_id, indexes[1], bridges))
+        self._fast_path.apply(fast_path_table(network, self._node_id, indexes[1], bridges))
         self._forget_removed(targets, frozenset(network.tasks.values()))
         self._forget_outdated_flows(forwarded_udp_ports(targets))
 
@@ -168,7 +168,7 @@ def remove_from_kernel() -> None:
     UserRules().remove()
     nftables = Nftables()
     try:
-        OptionalTable(nftables, SHORTCUTS).remove()
+        OptionalTable(nftables, FAST_PATH).remove()
         remove_tables(nftables, TABLES)
     finally:
         nftables.close()

@@ -20,7 +20,7 @@ from core.model.network import node_mac_address
 from ingress.plan import Target, Targets
 
 TABLES = ("inet pyswarm_ports", "bridge pyswarm_ports")
-SHORTCUTS = "netdev pyswarm_ports"
+FAST_PATH = "netdev pyswarm_ports"
 
 ANSWERS, ANSWERS_MASK = 0x70730000, 0xFFFF0000
 """The upper half of the mark of packets that return to the client through another node. The lower half is the
@@ -153,7 +153,7 @@ def _is_forwarded(port: Binding) -> bool:
     return ":" not in port.host_ip and not is_loopback(port.host_ip)
 
 
-def shortcuts(network: IngressNetwork, node_id: str, device: int, bridges: Mapping[str, int]) -> Table:
+def fast_path_table(network: IngressNetwork, node_id: str, device: int, bridges: Mapping[str, int]) -> Table:
     """Return a table that sends the tasks' answers to their entry nodes without the host's routing.
 
     `device` is the interface number of the network's VXLAN device. `bridges` maps the names of all bridges with
@@ -165,7 +165,7 @@ def shortcuts(network: IngressNetwork, node_id: str, device: int, bridges: Mappi
     )
     chains = {f"from_{number}": name for name, number in bridges.items()}
     return Table(
-        name=SHORTCUTS,
+        name=FAST_PATH,
         sets=_BRIDGE_SETS,
         hooks={chain: f'type filter hook ingress device "{name}" priority 0;' for chain, name in chains.items()},
         chains=dict.fromkeys(chains, (send,)),

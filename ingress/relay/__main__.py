@@ -9,9 +9,9 @@ import sys
 from collections.abc import Sequence
 
 from core.errors import PyswarmError
-from core.ports import NAMES_PORT, RELAY_PORT
+from core.ports import DNS_PORT, RELAY_PORT
 from ingress.control import READY, Settings
-from ingress.relay.capacity import Capacity, raise_file_limit
+from ingress.io.capacity import Capacity, raise_file_limit
 from ingress.relay.relay import Relay
 
 GC_THRESHOLD = 20_000
@@ -25,9 +25,7 @@ def main() -> int:
     parser.add_argument("--address", default="", help="address of the published ports (default: all)")
     parser.add_argument("--relay-address", default="", help="address that other relays connect to (default: all)")
     parser.add_argument("--relay-port", type=int, default=RELAY_PORT, help="port of all relays (default: %(default)s)")
-    parser.add_argument(
-        "--names-port", type=int, default=NAMES_PORT, help="port for DNS queries (default: %(default)s)"
-    )
+    parser.add_argument("--names-port", type=int, default=DNS_PORT, help="port for DNS queries (default: %(default)s)")
     parser.add_argument(
         "--sockets", type=int, nargs="*", default=[], help="file descriptors of inherited listening sockets"
     )

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
 from ingress.control import LENGTH_SIZE, Message, body_length, pack, unpack
-from ingress.relay.loop import READ, WRITE, Loop
+from ingress.io.loop import READ, WRITE, Loop
 
 MAX_CLIENTS = 8
 MAX_UNSENT = 1024 * 1024

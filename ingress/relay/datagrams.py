@@ -8,8 +8,8 @@ import socket
 import struct
 from collections.abc import Iterator
 
+from ingress.io.loop import READ, Loop
 from ingress.relay.leg import Ended, Leg, end
-from ingress.relay.loop import READ, Loop
 
 MAX_READS = 64
 """The maximum number of datagrams that are read from one socket in a turn of the loop."""

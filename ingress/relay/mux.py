@@ -7,6 +7,8 @@ from collections.abc import Callable
 
 from core.clock import MILLISECOND, SECOND
 from core.errors import PyswarmError
+from ingress.io.loop import Loop
+from ingress.relay.flow_control import Budget
 from ingress.relay.frames import (
     DATA,
     GOAWAY,
@@ -22,10 +24,8 @@ from ingress.relay.frames import (
     parse_window,
     split,
 )
-from ingress.relay.loop import Loop
 from ingress.relay.stream import Answer, Stream
 from ingress.relay.tls import Peer, SecureSocket
-from ingress.relay.windows import Budget
 
 HALF_LIFE = 50 * MILLISECOND
 BUSY = 1024 * 1024

@@ -8,21 +8,21 @@ import ssl
 from collections.abc import Callable, Mapping
 from functools import partial
 
+from core.client_addresses import source_of_address
 from core.errors import PermissionDenied
-from core.sources import source_of_address
+from ingress.io.capacity import SourceCapacity
+from ingress.io.loop import WRITE
+from ingress.io.sockets import Dial, Listener, tune_for_relays
 from ingress.plan import UDP_SUFFIX, ExportKey
-from ingress.relay.arrival import Arrival
-from ingress.relay.capacity import SourceCapacity
 from ingress.relay.datagrams import DatagramLeg
+from ingress.relay.flow_control import Budget
 from ingress.relay.leg import join
-from ingress.relay.loop import WRITE
 from ingress.relay.mux import Mux
+from ingress.relay.preamble import PreambleReader
 from ingress.relay.service import Resources
-from ingress.relay.sockets import Dial, Listener, tune_for_relays
 from ingress.relay.stream import Stream
 from ingress.relay.tcp import TcpLeg
 from ingress.relay.tls import Peer, SecureSocket, Tls
-from ingress.relay.windows import Budget
 
 MAX_HANDSHAKES = 128
 """The maximum number of connections that are not authenticated yet."""
@@ -30,7 +30,7 @@ MAX_HANDSHAKES_PER_SOURCE = 32
 """The maximum for one source address. A relay opens at most four connections, so eight nodes can share an address."""
 
 
-class Entrance:
+class PeerListener:
     """Only nodes of the cluster may connect, and only to containers with published ports."""
 
     def __init__(self, resources: Resources, budget: Budget, report: Callable[..., None], bulk_socket: str) -> None:
@@ -101,7 +101,7 @@ class Entrance:
         if self._tls is None or not self._handshakes.admit(source):
             sock.close()
             return
-        Arrival(self._resources.loop, sock, self._bulk_socket, partial(self._arrived, source))
+        PreambleReader(self._resources.loop, sock, self._bulk_socket, partial(self._arrived, source))
 
     def _arrived(self, source: str, sock: socket.socket | None, is_refused: bool) -> None:
         tls = self._tls

@@ -7,12 +7,12 @@ from random import Random
 
 from core.backoff import Backoff
 from core.clock import SECOND
-from ingress.relay.loop import Loop
+from ingress.io.loop import Loop
+from ingress.io.sockets import Dial, tune_for_relays
+from ingress.relay.flow_control import Budget
 from ingress.relay.mux import BUSY, Mux
-from ingress.relay.sockets import Dial, tune_for_relays
 from ingress.relay.stream import Answer, Stream
 from ingress.relay.tls import Peer, SecureSocket, Tls
-from ingress.relay.windows import Budget
 
 MAX_CONNECTIONS = 4
 """The maximum number of connections to one relay. New streams prefer connections without a bulk transfer."""

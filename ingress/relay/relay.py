@@ -17,19 +17,19 @@ from core.model import Protocol as Transport
 from identity.model import PemBundle
 from ingress import control
 from ingress.control import Message, Settings
-from ingress.dns.server import NameServer
-from ingress.names import name_change_from_json
+from ingress.dns.server import DNSServer
+from ingress.dns.table import dns_change_from_json
+from ingress.io.capacity import Capacity
+from ingress.io.loop import Loop
+from ingress.io.sockets import inherited_sockets
 from ingress.plan import EMPTY, Remote, from_json, patched
-from ingress.relay.capacity import Capacity
 from ingress.relay.control import ControlServer
-from ingress.relay.loop import Loop
-from ingress.relay.peer_listener import Entrance
+from ingress.relay.flow_control import Budget
+from ingress.relay.peer_listener import PeerListener
 from ingress.relay.peers import Peers
 from ingress.relay.service import Counters, Resources, Service
-from ingress.relay.sockets import inherited_sockets
 from ingress.relay.tls import Tls
 from ingress.relay.udp import UdpPort
-from ingress.relay.windows import Budget
 
 BIND_RETRY = 1 * SECOND
 MAX_LOGS = 20
@@ -54,10 +54,10 @@ class Relay:
         self._peers = Peers(self.loop, settings.relay_port, budget, self._log)
         self._inherited = inherited_sockets(sockets)
         self._resources = Resources(self.loop, self._peers, capacity, self._counters, self._inherited)
-        self._entrance = Entrance(self._resources, budget, self._log, bulk.socket_path(path))
+        self._peer_listener = PeerListener(self._resources, budget, self._log, bulk.socket_path(path))
         self._ports: dict[Binding, Service | UdpPort] = {}
-        self._names = NameServer(self.loop, self._send_name_errors, settings.names_port)
-        self._names_version = 0
+        self._dns = DNSServer(self.loop, self._send_dns_errors, settings.names_port)
+        self._dns_version = 0
         self._plan = EMPTY
         self._identity: tuple[PemBundle, str] | None = None
         self._errors: _Errors = {}
@@ -68,7 +68,7 @@ class Relay:
         self._calls = {
             "hello": self._hello,
             "plan": self._set_plan,
-            "names": self._set_names,
+            "names": self._set_dns,
             "tls": self._set_tls,
             "stats": self._stats,
             "stop": self._stop,
@@ -107,7 +107,7 @@ class Relay:
         for binding, port in self._ports.items():
             if isinstance(port, Service):
                 port.proxy_version = new.proxied.get(binding, 0)
-        self._entrance.admit(new.exports, new.nodes)
+        self._peer_listener.admit(new.exports, new.nodes)
         remotes = (backend for backends in new.listeners.values() for backend in backends)
         self._peers.keep({(item.node_id, item.address) for item in remotes if isinstance(item, Remote)})
         self._bind()
@@ -117,19 +117,19 @@ class Relay:
             self._bind()
         return {"errors": self._port_errors()}
 
-    def _set_names(self, message: Message) -> Message:
-        change = name_change_from_json(message.get("change"))
+    def _set_dns(self, message: Message) -> Message:
+        change = dns_change_from_json(message.get("change"))
         version, base = message.get("version"), message.get("base")
         if type(version) is not int or version <= 0:
             raise InvalidArgument("the version of the names must be a whole number above 0")
         if base is None:
-            self._names.replace(change)
-        elif base == self._names_version:
-            self._names.change(change)
+            self._dns.replace(change)
+        elif base == self._dns_version:
+            self._dns.change(change)
         else:
-            raise FailedPrecondition(f"the relay has version {self._names_version} of the names, not {base}")
-        self._names_version = version
-        return {"errors": self._names.errors}
+            raise FailedPrecondition(f"the relay has version {self._dns_version} of the names, not {base}")
+        self._dns_version = version
+        return {"errors": self._dns.errors}
 
     def _set_tls(self, message: Message) -> Message:
         fields = [message.get(name) for name in ("key", "certificate", "root", "cluster_id")]
@@ -141,7 +141,7 @@ class Relay:
             tls = Tls(bundle, cluster_id)
             self._identity = (bundle, cluster_id)
             self._peers.use(tls)
-            self._entrance.use(tls)
+            self._peer_listener.use(tls)
         return {}
 
     def _stats(self, message: Message) -> Message:
@@ -149,11 +149,11 @@ class Relay:
             "pid": os.getpid(),
             **self._counters.as_dict(),
             "open": self._capacity.used,
-            "relays_in": self._entrance.connections,
+            "relays_in": self._peer_listener.connections,
             "relays_out": self._peers.connections,
             "plan_version": self._plan.version,
-            "names_answered": self._names.queries,
-            "names_forwarded": self._names.forwarded,
+            "names_answered": self._dns.queries,
+            "names_forwarded": self._dns.forwarded,
         }
 
     def _stop(self, message: Message) -> Message:
@@ -163,8 +163,8 @@ class Relay:
         self._stopping = True
         for port in self._ports.values():
             port.close()
-        self._names.close()
-        self._entrance.retire()
+        self._dns.close()
+        self._peer_listener.retire()
         self.loop.at_end_of_turn(self._control.close)
         self._end_at(self.loop.now + drain)
         return {}
@@ -181,9 +181,9 @@ class Relay:
         for binding, port in self._ports.items():
             if not port.bound:
                 _try_to_bind(port, binding.host_ip or self._settings.address, binding, errors)
-        if not self._entrance.bound:
-            entrance = Binding(Transport.TCP, self._settings.relay_port)
-            _try_to_bind(self._entrance, self._settings.relay_address, entrance, errors)
+        if not self._peer_listener.bound:
+            binding = Binding(Transport.TCP, self._settings.relay_port)
+            _try_to_bind(self._peer_listener, self._settings.relay_address, binding, errors)
         changed = errors != self._errors
         self._errors = errors
         if errors and not self._retrying:
@@ -200,7 +200,7 @@ class Relay:
     def _port_errors(self) -> list[tuple[Binding, str]]:
         return sorted(self._errors.items())
 
-    def _send_name_errors(self, errors: Mapping[str, str]) -> None:
+    def _send_dns_errors(self, errors: Mapping[str, str]) -> None:
         self._control.send_event({"event": "names", "errors": errors})
 
     def _log(self, message: str, **fields: str) -> None:

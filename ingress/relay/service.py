@@ -6,14 +6,14 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from core.clock import MILLISECOND, SECOND
+from ingress.io.capacity import Capacity
+from ingress.io.loop import WRITE, Loop, Timer
+from ingress.io.sockets import Dial, InheritedSockets, Listener
 from ingress.plan import Local, Route
 from ingress.relay.balance import Balancer, Choice
-from ingress.relay.capacity import Capacity
 from ingress.relay.leg import Leg, join
-from ingress.relay.loop import WRITE, Loop, Timer
 from ingress.relay.peers import Peers
-from ingress.relay.proxy import proxy_header
-from ingress.relay.sockets import Dial, InheritedSockets, Listener
+from ingress.relay.proxy_protocol import proxy_header
 from ingress.relay.stream import Stream
 from ingress.relay.tcp import TcpLeg
 

@@ -6,9 +6,9 @@ Many streams share one TLS connection.
 from collections.abc import Callable
 from typing import Protocol
 
+from ingress.relay.flow_control import Budget, ReceiveWindow, SendWindow
 from ingress.relay.frames import DATA, FIN, MAX_PAYLOAD, OPENED, REFUSED, RESET, WINDOW, ProtocolError, window_payload
 from ingress.relay.leg import Ended, Leg, end
-from ingress.relay.windows import Budget, ReceiveWindow, SendWindow
 
 Answer = Callable[[bool], None]
 

@@ -4,9 +4,9 @@ import os
 import socket
 from collections import deque
 
+from ingress.io.loop import READ, WRITE, Loop
+from ingress.io.sockets import reset_on_close
 from ingress.relay.leg import Ended, Leg, end
-from ingress.relay.loop import READ, WRITE, Loop
-from ingress.relay.sockets import reset_on_close
 
 PIPE_SIZE = 64 * 1024
 """In bytes."""
@@ -67,17 +67,17 @@ _buffer = memoryview(bytearray(CHUNK))
 
 class TcpLeg:
     __slots__ = (
-        "_ended",
+        "_closed",
         "_events",
-        "_finished",
-        "_finishing",
         "_full_chunks",
         "_inflow",
         "_loop",
         "_pending",
-        "_saw_end",
+        "_read_eof",
+        "_shutdown_pending",
         "_sock",
         "_unsent_by_other",
+        "_write_shut",
         "on_ended",
         "other",
     )
@@ -95,10 +95,10 @@ class TcpLeg:
         self._unsent_by_other = 0
         """Bytes that this leg has read and the other leg has not sent. This leg reads only while this number is 0."""
         self._full_chunks = 0
-        self._saw_end = False
-        self._finishing = False
-        self._finished = False
-        self._ended = False
+        self._read_eof = False
+        self._shutdown_pending = False
+        self._write_shut = False
+        self._closed = False
         self.other: Leg | None = None
         self.on_ended: Ended | None = None
 
@@ -115,14 +115,14 @@ class TcpLeg:
     def ready(self, events: int) -> None:
         if events & WRITE:
             self._flush()
-        if events & ~WRITE and not self._ended:
-            if self._saw_end:
+        if events & ~WRITE and not self._closed:
+            if self._read_eof:
                 self._fail()
             else:
                 self._read()
 
     def write(self, data: memoryview) -> int:
-        if self._ended:
+        if self._closed:
             return len(data)
         sent = 0
         if not self._pending:
@@ -138,7 +138,7 @@ class TcpLeg:
             self._watch()
         return sent
 
-    def pour(self, source: socket.socket) -> tuple[int, int]:
+    def splice_from(self, source: socket.socket) -> tuple[int, int]:
         """Move data from `source` through the pipe to this leg's socket. Return the numbers of bytes read and sent.
 
         Raises OSError if `source` cannot be read.
@@ -159,21 +159,21 @@ class TcpLeg:
 
     def passed_on(self, count: int) -> None:
         self._unsent_by_other -= count
-        if not self._unsent_by_other and not self._ended:
+        if not self._unsent_by_other and not self._closed:
             self._watch()
 
     def finish(self) -> None:
-        self._finishing = True
+        self._shutdown_pending = True
         if not self._has_unsent:
-            self._shut()
+            self._shutdown_write()
 
     def abort(self) -> None:
-        if not self._ended:
+        if not self._closed:
             reset_on_close(self._sock)
-            self._end()
+            self._close()
 
     def open_inflow(self) -> bool:
-        """Open the pipe that `pour` needs. Return false if this fails."""
+        """Open the pipe that `splice_from` needs. Return false if this fails."""
         if self._inflow is None:
             try:
                 self._inflow = Pipe()
@@ -190,7 +190,7 @@ class TcpLeg:
         assert other is not None
         try:
             if self._full_chunks == BULK_CHUNKS and isinstance(other, TcpLeg) and other.open_inflow():
-                count, passed = other.pour(self._sock)
+                count, passed = other.splice_from(self._sock)
             else:
                 count = self._sock.recv_into(_buffer)
                 passed = other.write(_buffer[:count]) if count else 0
@@ -201,15 +201,15 @@ class TcpLeg:
             self._fail()
             return
         if not count:
-            self._on_end(other)
+            self._on_eof(other)
         elif passed < count:
             self._unsent_by_other += count - passed
             self._watch()
 
-    def _on_end(self, other: Leg) -> None:
-        self._saw_end = True
-        if self._finished:
-            self._end()
+    def _on_eof(self, other: Leg) -> None:
+        self._read_eof = True
+        if self._write_shut:
+            self._close()
         else:
             self._watch()
         other.finish()
@@ -232,19 +232,19 @@ class TcpLeg:
             self._fail()
             return
         self._watch()
-        if self._finishing and not self._finished and not self._has_unsent:
-            self._shut()
+        if self._shutdown_pending and not self._write_shut and not self._has_unsent:
+            self._shutdown_write()
 
     def _report_sent(self, count: int) -> None:
         if self.other is not None and count:
             self.other.passed_on(count)
 
-    def _shut(self) -> None:
-        if self._ended:
+    def _shutdown_write(self) -> None:
+        if self._closed:
             return
-        self._finished = True
-        if self._saw_end:
-            self._end()
+        self._write_shut = True
+        if self._read_eof:
+            self._close()
             return
         try:
             self._sock.shutdown(socket.SHUT_WR)
@@ -257,8 +257,8 @@ class TcpLeg:
         if other is not None:
             other.abort()
 
-    def _end(self) -> None:
-        self._ended = True
+    def _close(self) -> None:
+        self._closed = True
         self._loop.discard(self._sock)
         if self._inflow is not None:
             self._inflow.close()
@@ -271,11 +271,11 @@ class TcpLeg:
         epoll reports a broken connection again and again, even if no events are requested. So do not watch the socket
         while reading is paused and there is nothing to send.
         """
-        reading = not self._saw_end and not self._unsent_by_other
+        reading = not self._read_eof and not self._unsent_by_other
         events = (READ if reading else 0) | (WRITE if self._has_unsent else 0)
-        if events == self._events or self._ended:
+        if events == self._events or self._closed:
             return
-        if not events and not self._saw_end:
+        if not events and not self._read_eof:
             if self._events is not None:
                 self._loop.unwatch(self._sock)
             self._events = None

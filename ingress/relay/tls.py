@@ -10,7 +10,7 @@ from core.clock import SECOND
 from core.errors import InvalidArgument
 from identity.model import PemBundle
 from identity.tls import tls_context, verified_peer
-from ingress.relay.loop import READ, WRITE, Loop
+from ingress.io.loop import READ, WRITE, Loop
 
 
 class TlsSession(NamedTuple):

@@ -8,13 +8,13 @@ from typing import Any, NamedTuple
 
 from core.clock import SECOND
 from core.host_addresses import ANY_IPV4, ANY_IPV6
+from ingress.io.loop import READ, Timer
+from ingress.io.sockets import bind_early
 from ingress.plan import Local, Route
 from ingress.relay.balance import Balancer, Choice
 from ingress.relay.datagrams import MAX_DATAGRAM, MAX_READS, DatagramLeg, Datagrams, Sender
 from ingress.relay.leg import Ended, Leg, join
-from ingress.relay.loop import READ, Timer
 from ingress.relay.service import ANSWER_LIMIT, Resources
-from ingress.relay.sockets import bind_early
 from ingress.relay.stream import Stream
 
 IDLE_LIMIT = 60 * SECOND

@@ -3,8 +3,8 @@
 from collections import OrderedDict
 from urllib.parse import unquote
 
+from core.client_addresses import source_of_address
 from core.clock import SECOND
-from core.sources import source_of_address
 
 
 class RateLimit:

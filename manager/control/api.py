@@ -7,8 +7,6 @@ from typing import NamedTuple, Protocol, TypeVar
 from core.model import (
     Cluster,
     ClusterSpec,
-    DependencyKind,
-    DependencySpec,
     Explanation,
     LogLine,
     LogOptions,
@@ -16,6 +14,8 @@ from core.model import (
     NetworkSpec,
     Node,
     NodeSpec,
+    SecretOrConfigKind,
+    SecretOrConfigSpec,
     Service,
     ServiceSpec,
     StoreObject,
@@ -120,19 +120,25 @@ class LeaderApi(Protocol):
 
     async def explain_task(self, ref: str) -> Explanation: ...
 
-    async def create_dependency(self, spec: DependencySpec, request_id: bytes) -> str:
+    async def create_secret_or_config(self, spec: SecretOrConfigSpec, request_id: bytes) -> str:
         """Create a secret or config and return its id. Repeated calls with the same `request_id` create one object."""
         ...
 
-    async def update_dependency(self, item_id: str, version: int, spec: DependencySpec) -> None:
+    async def update_secret_or_config(self, item_id: str, version: int, spec: SecretOrConfigSpec) -> None:
         """Replace the labels of a secret or config. Raises InvalidArgument for any other change.
 
         Empty data in `spec` means unchanged data.
         """
         ...
 
-    async def add_dependency_version(
-        self, kind: DependencyKind, ref: str, data: bytes, request_id: bytes, keep_services: bool = False, by: str = ""
+    async def add_secret_or_config_version(
+        self,
+        kind: SecretOrConfigKind,
+        ref: str,
+        data: bytes,
+        request_id: bytes,
+        keep_services: bool = False,
+        by: str = "",
     ) -> str:
         """Create a new version of a secret or config with `data`, and return the version's id.
 
@@ -146,7 +152,7 @@ class LeaderApi(Protocol):
         """
         ...
 
-    async def remove_dependency(self, kind: DependencyKind, ref: str) -> None:
+    async def remove_secret_or_config(self, kind: SecretOrConfigKind, ref: str) -> None:
         """Remove a secret or config with all its versions. Raises InvalidArgument while a service uses a version."""
         ...
 
@@ -228,7 +234,7 @@ class ControlApi(LeaderApi, Protocol):
         """Return this manager's store, for answers that depend on several objects. It has confidential data."""
         ...
 
-    async def has_data(self, kind: DependencyKind, ref: str, data: bytes) -> bool:
+    async def has_data(self, kind: SecretOrConfigKind, ref: str, data: bytes) -> bool:
         """Return whether the newest version of a secret or config has this data."""
         ...
 

@@ -29,12 +29,22 @@ class LeaderCalls:
     dry_run_service = LeaderCall(Api.dry_run_service, READ, pb.DryRunServiceRequest, model.Explanation)
     explain_service = LeaderCall(Api.explain_service, READ, pb.GetRequest, model.Explanation)
     explain_task = LeaderCall(Api.explain_task, READ, pb.GetRequest, model.Explanation)
-    create_dependency = LeaderCall(Api.create_dependency, REPEATABLE, pb.CreateDependencyRequest, pb.ObjectId)
-    update_dependency = LeaderCall(Api.update_dependency, WRITE, pb.UpdateDependencyRequest, pb.Empty)
-    add_dependency_version = LeaderCall(
-        Api.add_dependency_version, REPEATABLE, pb.AddDependencyVersionRequest, pb.ObjectId
+    create_secret_or_config = LeaderCall(
+        Api.create_secret_or_config, REPEATABLE, pb.CreateDependencyRequest, pb.ObjectId, rpc="CreateDependency"
     )
-    remove_dependency = LeaderCall(Api.remove_dependency, WRITE, pb.DependencyRef, pb.Empty)
+    update_secret_or_config = LeaderCall(
+        Api.update_secret_or_config, WRITE, pb.UpdateDependencyRequest, pb.Empty, rpc="UpdateDependency"
+    )
+    add_secret_or_config_version = LeaderCall(
+        Api.add_secret_or_config_version,
+        REPEATABLE,
+        pb.AddDependencyVersionRequest,
+        pb.ObjectId,
+        rpc="AddDependencyVersion",
+    )
+    remove_secret_or_config = LeaderCall(
+        Api.remove_secret_or_config, WRITE, pb.DependencyRef, pb.Empty, rpc="RemoveDependency"
+    )
     create_network = LeaderCall(Api.create_network, REPEATABLE, pb.CreateNetworkRequest, model.Network)
     remove_network = LeaderCall(Api.remove_network, WRITE, pb.GetRequest, pb.Empty)
     create_object = LeaderCall(Api.create_object, REPEATABLE, pb.CreateObjectRequest, pb.ObjectId)

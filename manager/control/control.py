@@ -13,8 +13,6 @@ from core.ids import ID_LENGTH, base36, new_id
 from core.model import (
     Cluster,
     ClusterSpec,
-    DependencyKind,
-    DependencySpec,
     Explanation,
     LogLine,
     LogOptions,
@@ -22,6 +20,8 @@ from core.model import (
     NetworkSpec,
     Node,
     NodeSpec,
+    SecretOrConfigKind,
+    SecretOrConfigSpec,
     Service,
     ServiceSpec,
     StoreObject,
@@ -30,9 +30,9 @@ from core.model import (
     Volume,
     VolumeCommand,
 )
-from core.model.dependencies import kind_of
+from core.model.secrets_and_configs import kind_of
 from manager.control import cluster as clusters
-from manager.control import dependencies, nodes, services
+from manager.control import nodes, secrets_and_configs, services
 from manager.control.api import NOTHING, Filters, K, Rotations, State
 from manager.control.counts import KnownCounts, TaskCounts
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
@@ -51,9 +51,9 @@ from manager.control.validation import (
     validate_service_spec,
 )
 from manager.control.validation.checks import check_size
-from manager.outdated import check_kind
 from manager.replicator import Replicator
 from manager.store import STORED, Kind, Store, View, lookup
+from manager.version_skew import check_kind
 from manager.volumes import commands
 from manager.watch import Changes, Selector, Watches
 from proto import streams_pb2
@@ -208,30 +208,36 @@ class Control:
     async def invite_node(self, node_id: str, stream_id: str, ticket: bytes, addr: str) -> None:
         self._invite(node_id, streams_pb2.StreamInvitation(id=stream_id, ticket=ticket, addr=addr))
 
-    async def create_dependency(self, spec: DependencySpec, request_id: bytes) -> str:
+    async def create_secret_or_config(self, spec: SecretOrConfigSpec, request_id: bytes) -> str:
         return await self._create(kind_of(spec), spec, request_id)
 
-    async def update_dependency(self, item_id: str, version: int, spec: DependencySpec) -> None:
+    async def update_secret_or_config(self, item_id: str, version: int, spec: SecretOrConfigSpec) -> None:
         validate_labels(spec)
-        await self._replicator.update(lambda tx: dependencies.update(tx, item_id, version, spec))
+        await self._replicator.update(lambda tx: secrets_and_configs.update(tx, item_id, version, spec))
 
-    async def has_data(self, kind: DependencyKind, ref: str, data: bytes) -> bool:
+    async def has_data(self, kind: SecretOrConfigKind, ref: str, data: bytes) -> bool:
         await self._read_barrier()
         return versions_of(self._store, lookup(self._store, kind, ref))[-1].spec.data == data
 
-    async def add_dependency_version(
-        self, kind: DependencyKind, ref: str, data: bytes, request_id: bytes, keep_services: bool = False, by: str = ""
+    async def add_secret_or_config_version(
+        self,
+        kind: SecretOrConfigKind,
+        ref: str,
+        data: bytes,
+        request_id: bytes,
+        keep_services: bool = False,
+        by: str = "",
     ) -> str:
         made_id = _id_for(request_id)
         validate_data(kind, data)
         services_left = True
         while services_left:
             version_id, services_left = await self._replicator.update(
-                lambda tx: dependencies.add_version(tx, kind, ref, data, made_id, keep_services, by)
+                lambda tx: secrets_and_configs.add_version(tx, kind, ref, data, made_id, keep_services, by)
             )
         return version_id
 
-    async def remove_dependency(self, kind: DependencyKind, ref: str) -> None:
+    async def remove_secret_or_config(self, kind: SecretOrConfigKind, ref: str) -> None:
         await self._remove(kind, ref)
 
     async def create_network(self, spec: NetworkSpec, request_id: bytes) -> Network:

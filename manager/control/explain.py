@@ -27,12 +27,12 @@ from manager.control.remedies import (
     remedy,
     unserved_ports,
 )
+from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
 from manager.orchestrator.ordered import ORDERED
 from manager.scheduler.verdicts import verdicts
 from manager.store import Transaction
 from manager.tasks import example_task, host_of, is_dead, is_live
-from manager.turns import Turns
 from manager.volumes import problems
 
 
@@ -115,10 +115,10 @@ def dry_run(scratch: Scratch, service_id: str, spec: ServiceSpec, ids: IdSource)
     begin = tx.mark
     # No task gets healthy in the copy, so an ordered service would place only its first slot.
     services.create_service(tx, service_id, replace(spec, labels={**spec.labels, ORDERED: "false"}), scratch.now)
-    turns = Turns(new_controllers(ids, scratch.suspects.__contains__))
-    wake_up = turns.take(tx, tx.events_since(begin), scratch.now)
+    runner = ControllerRunner(new_controllers(ids, scratch.suspects.__contains__))
+    wake_up = runner.run_turn(tx, tx.events_since(begin), scratch.now)
     while wake_up is not None and wake_up <= scratch.now:
-        wake_up = turns.take(tx, (), scratch.now)
+        wake_up = runner.run_turn(tx, (), scratch.now)
     service = tx.service(service_id)
     assert service is not None, "the controllers do not remove services"
     tasks = list(tx.tasks_of_service(service_id))

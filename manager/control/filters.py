@@ -67,7 +67,7 @@ def filter_services(view: View, filters: Filters) -> Selection[Service]:
     return filter_objects(view, Service, filters, tests)
 
 
-def dependency_filter(kind: type[D]) -> Callable[[View, Filters], Selection[D]]:
+def secret_or_config_filter(kind: type[D]) -> Callable[[View, Filters], Selection[D]]:
     """Return the function that selects secrets or configs, each in its newest version."""
 
     def select(view: View, filters: Filters) -> Selection[D]:

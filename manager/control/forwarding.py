@@ -9,7 +9,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, get_
 from google.protobuf.message import Message
 
 from core.errors import NoQuorum, NotLeader, Unavailable, UnknownOutcome
-from core.model.dependencies import DependencyKey, DependencyKind
+from core.model.secrets_and_configs import SecretOrConfigKey, SecretOrConfigKind
 from manager.control.messages import Converter, converter, result_converter
 
 P = ParamSpec("P")
@@ -122,9 +122,9 @@ class LeaderCall(Call[P, T]):
         """The conversion of each argument. `kind` and `ref` of a secret or config are sent as one field, `of`."""
         hints = get_type_hints(self.method)
         del hints["return"]
-        if hints.get("kind") == DependencyKind:
+        if hints.get("kind") == SecretOrConfigKind:
             del hints["kind"], hints["ref"]
-            hints["of"] = DependencyKey
+            hints["of"] = SecretOrConfigKey
         return {name: converter(hint) for name, hint in hints.items()}
 
     @cached_property

@@ -21,11 +21,11 @@ from core.model import (
     Task,
     Volume,
 )
-from manager.control import dependencies, filters, networks, objects
+from manager.control import filters, networks, objects, secrets_and_configs
 from manager.control.api import Filters
 from manager.control.cluster import without_keys
 from manager.control.filters import Selection
-from manager.control.validation import validate_dependency_spec, validate_network_spec
+from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
 from manager.control.validation.checks import check_size
 from manager.store import STORED, Transaction, View
 from manager.volumes import commands
@@ -67,8 +67,12 @@ def _checked_writes(
     )
 
 
-def _dependency_writes(kind: type[Secret] | type[Config]) -> Writes:
-    return Writes(validate_dependency_spec, dependencies.create, lambda tx, ref: dependencies.remove(tx, kind, ref))
+def _secret_or_config_writes(kind: type[Secret] | type[Config]) -> Writes:
+    return Writes(
+        validate_secret_or_config_spec,
+        secrets_and_configs.create,
+        lambda tx, ref: secrets_and_configs.remove(tx, kind, ref),
+    )
 
 
 _ALL: tuple[ControlKind[Any], ...] = (
@@ -80,8 +84,13 @@ _ALL: tuple[ControlKind[Any], ...] = (
         writes=Writes(validate_network_spec, networks.create_network, networks.remove_network),
     ),
     ControlKind(Service, filters.filter_services),
-    ControlKind(Secret, filters.dependency_filter(Secret), dependencies.without_data, _dependency_writes(Secret)),
-    ControlKind(Config, filters.dependency_filter(Config), writes=_dependency_writes(Config)),
+    ControlKind(
+        Secret,
+        filters.secret_or_config_filter(Secret),
+        secrets_and_configs.without_data,
+        _secret_or_config_writes(Secret),
+    ),
+    ControlKind(Config, filters.secret_or_config_filter(Config), writes=_secret_or_config_writes(Config)),
     ControlKind(Task, filters.filter_tasks),
     ControlKind(AttachedContainer),
     ControlKind(Volume, filters.filter_volumes),

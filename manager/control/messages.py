@@ -14,8 +14,8 @@ from google.protobuf.message import Message
 
 from core.codec import contents, decode, encode
 from core.errors import FailedPrecondition, InvalidArgument
-from core.model import Config, ConfigSpec, DependencySpec, Secret, SecretSpec, StoreObject
-from core.model.dependencies import DependencyKey, kind_of, noun_of
+from core.model import Config, ConfigSpec, Secret, SecretOrConfigSpec, SecretSpec, StoreObject
+from core.model.secrets_and_configs import SecretOrConfigKey, kind_of, noun_of
 from manager.control.api import Filters
 from manager.store import KINDS, STORED, Kind
 from proto import control_pb2 as pb
@@ -82,22 +82,22 @@ def _unpack_filters(filters: Any) -> Filters:
     return {key: tuple(found.values) for key, found in filters.items()}
 
 
-def _pack_dependency(spec: DependencySpec) -> pb.DependencySpec:
+def _pack_secret_or_config(spec: SecretOrConfigSpec) -> pb.DependencySpec:
     return pb.DependencySpec(**{noun_of(kind_of(spec)): encode(spec)})
 
 
-def _unpack_dependency(message: pb.DependencySpec) -> DependencySpec:
+def _unpack_secret_or_config(message: pb.DependencySpec) -> SecretOrConfigSpec:
     if message.WhichOneof("spec") == "secret":
         return decode(SecretSpec, message.secret)
     return decode(ConfigSpec, message.config)
 
 
-def _pack_reference(key: DependencyKey) -> dict[str, str]:
+def _pack_reference(key: SecretOrConfigKey) -> dict[str, str]:
     kind, ref = key
     return {noun_of(kind): ref}
 
 
-def _unpack_reference(message: pb.DependencyRef) -> DependencyKey:
+def _unpack_reference(message: pb.DependencyRef) -> SecretOrConfigKey:
     if message.WhichOneof("ref") == "secret":
         return Secret, message.secret
     return Config, message.config
@@ -120,8 +120,8 @@ def _unpack_kind(key: str) -> Kind:
 
 _SPECIAL: dict[Any, Converter] = {
     Filters: Converter(_pack_filters, _unpack_filters),
-    DependencySpec: Converter(_pack_dependency, _unpack_dependency),
-    DependencyKey: Converter(_pack_reference, _unpack_reference),
+    SecretOrConfigSpec: Converter(_pack_secret_or_config, _unpack_secret_or_config),
+    SecretOrConfigKey: Converter(_pack_reference, _unpack_reference),
     StoreObject: Converter(_pack_object, _unpack_object),
     Kind: Converter(lambda kind: STORED[kind].key, _unpack_kind),
 }

@@ -3,22 +3,22 @@
 from collections.abc import Collection, Sequence
 
 from core.errors import InvalidArgument
-from core.model import Config, Dependency, DependencyKey, DependencyKind, Secret, Service, ServiceSpec
-from core.model.dependencies import key_of, name_of, noun_of, references_of
+from core.model import Config, Secret, SecretOrConfig, SecretOrConfigKey, SecretOrConfigKind, Service, ServiceSpec
+from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of
 from manager.store import View
 
 
-def versions_of(view: View, item: Dependency) -> list[Dependency]:
+def versions_of(view: View, item: SecretOrConfig) -> list[SecretOrConfig]:
     """Return all versions with the name of `item`, the oldest first."""
     found = [other for other in view.all(type(item)) if other.spec.name.lower() == item.spec.name.lower()]
     return sorted(found, key=lambda version: version.revision)
 
 
-def users_of(view: View, keys: Collection[DependencyKey]) -> list[Service]:
+def users_of(view: View, keys: Collection[SecretOrConfigKey]) -> list[Service]:
     return [service for service in view.services() if refers(service.spec, keys)]
 
 
-def refers(spec: ServiceSpec, keys: Collection[DependencyKey]) -> bool:
+def refers(spec: ServiceSpec, keys: Collection[SecretOrConfigKey]) -> bool:
     return any(key_of(reference) in keys for reference in references_of(spec.task.container))
 
 
@@ -31,11 +31,11 @@ def check_references(view: View, spec: ServiceSpec) -> None:
             raise InvalidArgument(f"{nouns} not found: {', '.join(missing)}")
 
 
-def _missing(view: View, spec: ServiceSpec, kind: DependencyKind) -> Sequence[str]:
+def _missing(view: View, spec: ServiceSpec, kind: SecretOrConfigKind) -> Sequence[str]:
     missing = []
     for reference in references_of(spec.task.container):
         key = key_of(reference)
-        found = view.dependency(key)
+        found = view.secret_or_config(key)
         if key[0] is kind and (found is None or found.spec.name != name_of(reference)):
             missing.append(name_of(reference))
     return missing

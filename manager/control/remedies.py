@@ -18,11 +18,11 @@ from core.model import (
 from core.units import format_duration
 from core.words import agreeing
 from manager.control.services import ingress_bindings
-from manager.outdated import NEEDS_UPDATE
 from manager.scheduler.failures import FAILURE_WINDOW
 from manager.scheduler.requirements import OVERLAY
 from manager.store import View
 from manager.tasks import is_dirty, was_evicted
+from manager.version_skew import NEEDS_UPDATE
 
 _FAILURES = {
     TaskState.COMPLETE: "ended with exit code 0",

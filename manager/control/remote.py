@@ -19,7 +19,7 @@ from identity.access import Context
 from manager.control.api import LeaderApi
 from manager.control.calls import LEADER_CALLS, LeaderCalls
 from manager.control.forwarding import Call, LeaderCall, NotConnected, P, Retry, T
-from manager.outdated import check_known
+from manager.version_skew import check_known
 from proto import control_pb2 as pb
 from proto import dispatcher_pb2
 from proto.control_pb2_grpc import ControlStub, add_ControlServicer_to_server

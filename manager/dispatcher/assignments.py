@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 
 from core.codec import encode, pack_tasks
-from core.model import Dependency, DependencyKey, Secret, Task, TaskState
-from core.model.dependencies import key_of, references_of, with_labels
+from core.model import Secret, SecretOrConfig, SecretOrConfigKey, Task, TaskState
+from core.model.secrets_and_configs import key_of, references_of, with_labels
 from manager.store import View
 from proto import dispatcher_pb2 as pb
 
@@ -17,9 +17,9 @@ class NodeDependencies:
     """The secrets and configs that a node has. Each is sent once, and removed when no unfinished task uses it."""
 
     def __init__(self) -> None:
-        self._uses: dict[str, tuple[DependencyKey, ...]] = {}
+        self._uses: dict[str, tuple[SecretOrConfigKey, ...]] = {}
         """Maps ids of unfinished tasks to their secrets and configs."""
-        self._held: set[DependencyKey] = set()
+        self._held: set[SecretOrConfigKey] = set()
         self._changed = False
 
     def note(self, task: Task) -> None:
@@ -34,7 +34,7 @@ class NodeDependencies:
         if self._uses.pop(task_id, None) is not None:
             self._changed = True
 
-    def take(self, view: View) -> tuple[list[Dependency], list[DependencyKey]]:
+    def take(self, view: View) -> tuple[list[SecretOrConfig], list[SecretOrConfigKey]]:
         """Return the changes since the last call: what the node must add, and what it must remove."""
         if not self._changed:
             return [], []
@@ -43,11 +43,11 @@ class NodeDependencies:
         added = sorted(needed - self._held, key=_order)
         removed = sorted(self._held - needed, key=_order)
         self._held = needed
-        return [item for key in added if (item := view.dependency(key)) is not None], removed
+        return [item for key in added if (item := view.secret_or_config(key)) is not None], removed
 
 
 def with_dependencies(
-    message: pb.Assignments, added: Iterable[Dependency], removed: Iterable[DependencyKey]
+    message: pb.Assignments, added: Iterable[SecretOrConfig], removed: Iterable[SecretOrConfigKey]
 ) -> Iterator[pb.Assignments]:
     """Yield `message` with the secrets and configs.
 
@@ -72,7 +72,7 @@ def _part_of(message: pb.Assignments) -> pb.Assignments:
     return pb.Assignments(kind=message.kind, applies_to=message.applies_to, results_in=message.results_in, more=True)
 
 
-def _order(key: DependencyKey) -> tuple[str, str]:
+def _order(key: SecretOrConfigKey) -> tuple[str, str]:
     return key[0].__name__, key[1]
 
 

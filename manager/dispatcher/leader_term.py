@@ -39,10 +39,10 @@ from manager.distribution.acks import GRACE, AckTimer
 from manager.distribution.ingress_broadcast import IngressBroadcast
 from manager.distribution.ingress_state import IngressTable
 from manager.distribution.network_sync import NetworkSync
-from manager.outdated import unsupported_ports
 from manager.replicator import Replicator
 from manager.store import Commit, Event, EventKind, Store
 from manager.store.level import level_of
+from manager.version_skew import unsupported_ports
 from manager.volumes.homes import has_feature
 from manager.volumes.orders import orders_for
 from proto import dispatcher_pb2 as pb

@@ -5,7 +5,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable
 
 from core import host_addresses
-from core.batching import separated
+from core.batching import unbatch
 from core.errors import DeadlineExceeded, Internal, InvalidArgument, PyswarmError
 from core.logs import logger
 from identity.access import Context, peer_identity
@@ -103,7 +103,7 @@ async def _read(
     """Handle the agent's messages. `reading` waits for the next message of `requests`."""
     try:
         while (request := await reading) is not None:
-            for message in separated(request):
+            for message in unbatch(request):
                 term.receive(session, message)
             reading = anext(requests, None)
     except PyswarmError as error:

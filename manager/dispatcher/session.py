@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Iterator
 from hashlib import sha256
 from typing import Protocol
 
-from core.batching import combined
+from core.batching import batch
 from core.codec import encode
 from core.errors import PyswarmError
 from core.model import Role, VolumeOrders
@@ -132,7 +132,7 @@ class AgentSession:
             await self._awake.wait()
             self._awake.clear()
             messages = self._next_messages(source)
-            for message in combined(messages) if self.accepts_following else messages:
+            for message in batch(messages) if self.accepts_following else messages:
                 if self.closed:
                     break
                 yield message

@@ -145,8 +145,8 @@ class NetworkLog:
 
     def _encode(self, change: NetworkChange) -> bytes:
         """Return a serialized NetworkUpdate with the change."""
-        containers = tuple(peer for peer in change.peers if not peer.is_entrance)
-        entrances = [self._encode_entrance(peer) for peer in change.peers if peer.is_entrance]
+        containers = tuple(peer for peer in change.peers if not peer.is_ingress_endpoint)
+        entrances = [self._encode_entrance(peer) for peer in change.peers if peer.is_ingress_endpoint]
         update = encode(NetworkUpdate(changes=(replace(change, peers=containers),)))
         update.changes[0].MergeFromString(b"".join(entrances))
         data: bytes = update.SerializeToString(deterministic=True)

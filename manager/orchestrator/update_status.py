@@ -4,7 +4,7 @@ import re
 from dataclasses import replace
 
 from core.model import FailureAction, Service, ServiceSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus
-from core.model.dependencies import key_of, name_of, noun_of, references_of
+from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of
 from manager.store import Transaction, View
 from manager.tasks import is_dirty, is_wanted
 from manager.volumes.binding import exclusive_volumes
@@ -102,7 +102,7 @@ def failure_of(status: UpdateStatus) -> tuple[str, str]:
 def _missing_dependencies(view: View, spec: ServiceSpec) -> str:
     """Return the names of deleted secrets and configs that `spec` refers to."""
     missing = [(key_of(item), name_of(item)) for item in references_of(spec.task.container)]
-    return ", ".join(f"{noun_of(key[0])} {name}" for key, name in missing if view.dependency(key) is None)
+    return ", ".join(f"{noun_of(key[0])} {name}" for key, name in missing if view.secret_or_config(key) is None)
 
 
 def _pause(tx: Transaction, service: Service, state: UpdateState, message: str) -> None:

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable, Sequence
 
-from core.model import Config, ContainerSpec, Dependency, DependencyKey, Secret, Service, Task
-from core.model.dependencies import key_of, references_of
+from core.model import Config, ContainerSpec, Secret, SecretOrConfig, SecretOrConfigKey, Service, Task
+from core.model.secrets_and_configs import key_of, references_of
 from manager.store import Event, EventKind, Transaction, View
 from manager.tasks import is_dead
 from manager.worklist import Worklist
@@ -19,13 +19,13 @@ class VersionReaper:
     """
 
     def __init__(self) -> None:
-        self._old: set[DependencyKey] = set()
+        self._old: set[SecretOrConfigKey] = set()
         """All superseded versions."""
-        self._versions: Worklist[DependencyKey] = Worklist()
+        self._versions: Worklist[SecretOrConfigKey] = Worklist()
         """Versions that may have become unused."""
 
     def start(self, tx: Transaction, now: int) -> int | None:
-        held: list[Dependency] = [*tx.secrets(), *tx.configs()]
+        held: list[SecretOrConfig] = [*tx.secrets(), *tx.configs()]
         self._old = {key_of(item) for item in held if item.superseded_by}
         self._versions.extend(self._old)
         return now
@@ -38,7 +38,7 @@ class VersionReaper:
             if tx.mark - begin >= MAX_WRITES:
                 return now
             kind, item_id = key = self._versions.pop()
-            if tx.dependency(key) is not None and not is_used(tx, key):
+            if tx.secret_or_config(key) is not None and not is_used(tx, key):
                 tx.delete(kind, item_id)
                 self._old.discard(key)
         return None
@@ -64,7 +64,7 @@ class VersionReaper:
             self._versions.extend({key_of(reference) for reference in references_of(container)} & self._old)
 
 
-def is_used(view: View, key: DependencyKey) -> bool:
+def is_used(view: View, key: SecretOrConfigKey) -> bool:
     """Return whether a service, its previous spec or an unfinished task refers to the secret or config."""
     if any(_refers_to(container, key) for service in view.services() for container in _containers(service)):
         return True
@@ -82,5 +82,5 @@ def _containers(service: Service) -> list[ContainerSpec]:
     return [spec.task.container for spec in specs if spec is not None]
 
 
-def _refers_to(container: ContainerSpec, key: DependencyKey) -> bool:
+def _refers_to(container: ContainerSpec, key: SecretOrConfigKey) -> bool:
     return any(key_of(reference) == key for reference in references_of(container))

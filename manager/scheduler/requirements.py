@@ -23,7 +23,7 @@ from core.model import (
     TaskSpec,
 )
 from core.model.network import is_encrypted
-from core.newer import level_needed
+from core.newer_values import level_needed
 from manager.scheduler.constraint import Constraint, parse_constraints
 from manager.store import View
 

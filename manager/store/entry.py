@@ -7,7 +7,7 @@ from typing import Any
 
 from core.codec import SpecKey, contents, decode, pack_specs, parse, unpack_specs, unpack_task
 from core.model import Config, Secret, Service, StoreObject, Task, TaskSpec
-from core.model.dependencies import with_data
+from core.model.secrets_and_configs import with_data
 from manager.store.events import EventKind
 from manager.store.kinds import FIELDS, KINDS
 from manager.store.transaction import Change

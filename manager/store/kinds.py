@@ -22,8 +22,8 @@ from core.model import (
     Task,
     Volume,
 )
-from core.model.dependencies import with_data
-from manager.store.stamp import changed
+from core.model.secrets_and_configs import with_data
+from manager.store.fast_replace import changed
 
 Kind = type[StoreObject]
 T = TypeVar("T", bound=StoreObject)
@@ -58,7 +58,7 @@ class StoredKind(Generic[T]):
         return self.key.replace("_", " ")
 
 
-def _dependency_name(item: Secret | Config) -> str:
+def _secret_or_config_name(item: Secret | Config) -> str:
     return "" if item.superseded_by else item.spec.name
 
 
@@ -113,8 +113,8 @@ _ALL: tuple[StoredKind[Any], ...] = (
             "network": lambda service: [reference.network_id for reference in service.spec.task.networks],
         },
     ),
-    StoredKind(Secret, "secret", name=_dependency_name, watched=_without_data),
-    StoredKind(Config, "config", name=_dependency_name, watched=_without_data),
+    StoredKind(Secret, "secret", name=_secret_or_config_name, watched=_without_data),
+    StoredKind(Config, "config", name=_secret_or_config_name, watched=_without_data),
     StoredKind(
         Task,
         "task",

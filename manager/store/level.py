@@ -9,7 +9,7 @@ from core.codec import contents, decode
 from core.errors import PyswarmError
 from core.levels import FIRST, LEVEL
 from core.model import StoreObject, Task
-from core.newer import Newer, can_be_newer, newer_than
+from core.newer_values import NewerValue, can_be_newer, newer_than
 from manager.store.events import Event, EventKind
 from manager.store.kinds import FIELDS, KINDS, Kind
 from manager.store.transaction import Change
@@ -85,7 +85,7 @@ def _field(kind: Kind) -> FieldDescriptor:
     return store_pb2.Change.DESCRIPTOR.fields_by_name[FIELDS[kind]]
 
 
-def _is_refused(newer: Newer) -> bool:
+def _is_refused(newer: NewerValue) -> bool:
     """Return whether the value must be refused. `at_level` removes the other values.
 
     Values from users, new kinds of objects and new enumeration numbers are refused.

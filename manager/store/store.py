@@ -8,8 +8,8 @@ from core.levels import LEVEL
 from core.model import Cluster, Meta, Node, Service, StoreObject
 from manager.store.entry import decode_entry, with_omitted_data
 from manager.store.events import Commit, Event, EventKind
+from manager.store.fast_replace import changed
 from manager.store.snapshot import Frozen, thaw
-from manager.store.stamp import changed
 from manager.store.tables import Tables
 from manager.store.transaction import Change, Transaction
 from manager.store.view import View

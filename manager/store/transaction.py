@@ -11,8 +11,8 @@ from typing import NamedTuple, TypeVar
 from core.errors import AlreadyExists, FailedPrecondition, NotFound, OutOfSequence
 from core.model import Meta, StoreObject, Task, TaskState
 from manager.store.events import Event, EventKind
+from manager.store.fast_replace import changed
 from manager.store.kinds import FIELDS, STORED, Kind, kind_of
-from manager.store.stamp import changed
 from manager.store.tables import Tables, name_of
 from manager.store.view import View
 

@@ -9,11 +9,11 @@ from core.model import (
     AttachedContainer,
     Cluster,
     Config,
-    Dependency,
-    DependencyKey,
     Network,
     Node,
     Secret,
+    SecretOrConfig,
+    SecretOrConfigKey,
     Service,
     StoreObject,
     Task,
@@ -128,7 +128,7 @@ class View:
         """Return the newest version of the config with this name, without regard to case."""
         return self._tables.configs.get(self._tables.id_by_name(Config, name))
 
-    def dependency(self, key: DependencyKey) -> Dependency | None:
+    def secret_or_config(self, key: SecretOrConfigKey) -> SecretOrConfig | None:
         """Return a version of a secret or config."""
         kind, item_id = key
         return self.secret(item_id) if kind is Secret else self.config(item_id)

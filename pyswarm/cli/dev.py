@@ -79,7 +79,7 @@ def cut(host: str, only: Literal["in", "out"] | None) -> None:
     click.echo(host)
 
 
-_add_host_command("mend", "Reconnect HOST to the network.", Host.mend)
+_add_host_command("mend", "Reconnect HOST to the network.", Host.reconnect)
 _add_host_command("freeze", "Suspend all processes of HOST.", Host.freeze)
 _add_host_command("thaw", "Resume the processes of HOST.", Host.thaw)
 _add_host_command("poweroff", "Kill all processes of HOST at once, but keep its disk.", Host.poweroff)

@@ -15,13 +15,13 @@ from raft.algorithm import events as ev
 from raft.algorithm import translate
 from raft.algorithm.core import Clock, Core, Log, clock
 from raft.algorithm.elections import Elections
-from raft.algorithm.hand_over import HandOver
+from raft.algorithm.failure_detector import FollowerFailureDetector, VoterFailureDetector
+from raft.algorithm.leadership_transfer import LeadershipTransfer
 from raft.algorithm.peers import Peers
 from raft.algorithm.proposing import Proposing
 from raft.algorithm.queues import Inbox, Outgoing
 from raft.algorithm.reads import Reads
 from raft.algorithm.rotation import Rotation
-from raft.algorithm.silence import SilentFollowers, SilentVoters
 from raft.algorithm.snapshots import Snapshots
 from raft.api import Timing
 from raft.guard import Adopt, Campaign, Deliver, Guard, Read, Readable, Reply, Stop
@@ -63,10 +63,10 @@ class Algorithm:
         self._peers = Peers(self._core, state, self._own_id)
         self._guard = Guard(self._own_id, self._peers, timing.lease, timing.election_min, self._now())
         self._elections = Elections(self._core, self._guard, self._peers, self._own_id, timing, rng)
-        self._hand_over = HandOver(self._core, timing.hand_over)
+        self._hand_over = LeadershipTransfer(self._core, timing.hand_over)
         self._proposing = Proposing(entries, self._peers, self._own_id, self._out)
-        self._silent_followers = SilentFollowers(timing.silence, timing.heartbeat)
-        self._silent_voters = SilentVoters(timing.answer)
+        self._follower_detector = FollowerFailureDetector(timing.silence, timing.heartbeat)
+        self._voter_detector = VoterFailureDetector(timing.answer)
         self._reads = Reads(retry=2 * timing.heartbeat, forget=timing.check_quorum)
         self._rotation = Rotation(self._core, state)
         if self._peers.voters == {self._own_id}:
@@ -108,7 +108,7 @@ class Algorithm:
     def _before_election(self) -> None:
         request = self._elections.turn(self._clock(), self._own_id in self._peers.voters)
         if request is not None:
-            self._silent_voters.asked(self._now())
+            self._voter_detector.asked(self._now())
             for voter in self._peers.other_voters():
                 self._out.add_message(voter, request)
             self._out.send_messages()
@@ -116,7 +116,7 @@ class Algorithm:
     def leading(self) -> None:
         self._guard.leading()
         self._reads.deposed()
-        self._silent_followers.restart()
+        self._follower_detector.restart()
         self._sent_commits.clear()
         self._peers.installing.clear()
         self._caught_up.clear()
@@ -250,8 +250,8 @@ class Algorithm:
         """
         if not self._status.is_leader or self._applied < self._status.ready_at:
             return
-        self._caught_up -= self._status.silent
-        for learner in sorted(self._peers.learners - self._caught_up - self._status.silent):
+        self._caught_up -= self._status.unresponsive
+        for learner in sorted(self._peers.learners - self._caught_up - self._status.unresponsive):
             if self._guard.matched(learner) >= self._peers.committed:
                 self._caught_up.add(learner)
                 self._out.add(ev.CaughtUp(learner))
@@ -301,7 +301,7 @@ class Algorithm:
             return max(0.0, self._core.heartbeat_due() - now) + _TICK_SLACK
         if self._elections.campaign:
             return 0.0
-        due = min(self._core.election_deadline, self._silent_voters.due() / SECOND)
+        due = min(self._core.election_deadline, self._voter_detector.due() / SECOND)
         return max(0.0, due - now) + _TICK_SLACK
 
     def _handle(self, event: ev.Event) -> None:
@@ -319,7 +319,7 @@ class Algorithm:
                 self._caught_up.discard(event.node_id)
             case ev.Confirm():
                 self._reads.want(event.ticket, self._now())
-            case ev.HandOver() if self._core._isLeader() and self._peers.other_voters():
+            case ev.TransferLeadership() if self._core._isLeader() and self._peers.other_voters():
                 self._hand_over.begin(self._now())
             case ev.SnapshotReady():
                 self._snapshots.ready(event)
@@ -331,7 +331,7 @@ class Algorithm:
                 self._rotation.begin(event.unlock_key, event.done)
             case ev.NewTiming():
                 self._elections.set_timing(event.timing)
-                self._silent_followers.limit = event.timing.silence
+                self._follower_detector.limit = event.timing.silence
                 self._reads.forget = event.timing.check_quorum
             case ev.SnapshotSettings():
                 self._core.snapshot_every(event.entries)
@@ -340,7 +340,7 @@ class Algorithm:
                 self.quit = True
 
     def _receive(self, sender: str, message: Message, path: Path | None = None) -> None:
-        self._silent_voters.received(sender)
+        self._voter_detector.received(sender)
         for action in self._guard.receive(sender, message, self._now()):
             match action:
                 case Deliver(delivered):
@@ -374,7 +374,7 @@ class Algorithm:
         leader = self._core._isLeader()
         known = "" if self._guard.searching and not leader else self._core.leader_id
         ready_at = self._proposing.ready_at if leader else 0
-        status = ev.Status(self._peers.term, known, leader, ready_at, self._silent(leader))
+        status = ev.Status(self._peers.term, known, leader, ready_at, self._unresponsive(leader))
         if status != self._status:
             self._status = status
             self._out.add(status)
@@ -382,18 +382,18 @@ class Algorithm:
             self._out.add(ev.Configured(self._state.membership.current))
         self._out.give_outputs()
 
-    def _silent(self, leader: bool) -> frozenset[str]:
+    def _unresponsive(self, leader: bool) -> frozenset[str]:
         """Return the members that do not answer this leader.
 
         While this member searches for a leader, return the members that have not answered its pre-vote. Return
         none if another member leads.
         """
         if self._guard.searching and not leader:
-            return self._silent_voters.find(self._now(), self._peers.others())
-        self._silent_voters.end()
+            return self._voter_detector.find(self._now(), self._peers.others())
+        self._voter_detector.end()
         if not leader:
             return frozenset()
-        return self._silent_followers.find(self._now(), self._peers.others(), self._guard.answered)
+        return self._follower_detector.find(self._now(), self._peers.others(), self._guard.answered)
 
     def _report_applied(self) -> None:
         if self._core.raftLastApplied > self._applied:

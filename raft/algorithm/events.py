@@ -52,7 +52,7 @@ class Confirm:
 
 
 @dataclass(frozen=True, slots=True)
-class HandOver:
+class TransferLeadership:
     """Requests a transfer of the leadership."""
 
 
@@ -123,7 +123,7 @@ Event = (
     | Propose
     | ProposeChange
     | Confirm
-    | HandOver
+    | TransferLeadership
     | SnapshotReady
     | SnapshotArrived
     | SnapshotSent
@@ -186,7 +186,7 @@ class Status:
 
     When this entry is applied, this leader has applied all entries of earlier leaders.
     """
-    silent: frozenset[str] = frozenset()
+    unresponsive: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ from raft import codec
 from raft.algorithm import events as ev
 from raft.algorithm.queues import Outgoing
 from raft.messages import Entry
-from raft.storage.older import keep_older
+from raft.storage.old_snapshots import keep_older
 from raft.storage.snapshot import install_file
 from raft.storage.state import State, ends
 

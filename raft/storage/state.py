@@ -16,7 +16,7 @@ from raft.storage.header import Owner
 from raft.storage.journal import SUFFIX, Journal, Sync
 from raft.storage.keys import KeyRing, create_keys, load_keys
 from raft.storage.loader import create_journal, new_owner, open_journal
-from raft.storage.older import keep_newest
+from raft.storage.old_snapshots import keep_newest
 from raft.storage.reader import Reading, read_journal
 from raft.storage.snapshot import FILE, Snapshot, key_id_of
 

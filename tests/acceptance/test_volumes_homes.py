@@ -58,7 +58,7 @@ def cluster(hosts: Cluster) -> Iterator[Cluster]:
     for host in hosts.hosts:
         host.boot()
         host.thaw()
-        host.mend()
+        host.reconnect()
         host.wait_for_engine()
     hosts.wait_ready(len(hosts.hosts))
     for service in hosts.api("m1").get("/services"):
@@ -139,7 +139,7 @@ def test_task_waits_for_its_node_after_a_power_cut(cluster: Cluster, client: Com
     database.check_integrity()
 
 
-@pytest.mark.parametrize(("begin", "end", "seconds"), [("cut", "mend", 60), ("freeze", "thaw", 2 * SILENCE)])
+@pytest.mark.parametrize(("begin", "end", "seconds"), [("cut", "reconnect", 60), ("freeze", "thaw", 2 * SILENCE)])
 def test_unreachable_node_keeps_its_only_container(cluster: Cluster, begin: str, end: str, seconds: float) -> None:
     database = create_postgres(cluster, "db", PORT, "data", *ON_WORKERS)
     home = node_of(cluster, "db")

@@ -6,7 +6,7 @@ import pytest
 
 from core.errors import NoQuorum
 from core.model import Availability, Role
-from core.progress import describe_arrival
+from core.progress import describe_snapshot
 from pyswarm.daemon.node_api import LocalNode
 from tests.support.pyswarm_cli import PyswarmCli
 from tests.support.waiting import eventually
@@ -63,7 +63,7 @@ async def test_join_shows_the_transfer_of_the_clusters_state(pyswarm, node, monk
         return real_status()
 
     async def join(request):
-        line = describe_arrival(10**6, 3 * 10**6, 0)
+        line = describe_snapshot(10**6, 3 * 10**6, 0)
         node.local = replace(node.local, warnings=("another warning", line))
         calls.clear()
         # Each GET /info calls `status` twice, so the third call belongs to the second request.

@@ -126,5 +126,5 @@ def test_program_ends_when_its_node_is_cut_off(cluster: Cluster) -> None:
     assert session.process.wait() == LOST
     assert b"node w1 is down. The command may still run" in session.process.stderr.read()
     wait_for("the program has ended", lambda: not runs(cluster, LONG))
-    cluster.host("w1").mend()
+    cluster.host("w1").reconnect()
     cluster.wait_ready(5)

@@ -114,7 +114,7 @@ def test_disconnected_leader_refuses_writes_and_rejoins(web: Cluster) -> None:
     wait_for("another manager is the leader", patiently(lambda: _leader_seen_by(web, other) not in ("", leader)))
     output = web.pyswarm(leader, "service", "create", "-d", "--name", "lost", "busybox", "true", check=False)
     assert "Error response from daemon" in output
-    web.host(leader).mend()
+    web.host(leader).reconnect()
     wait_for("five nodes are ready again", patiently(lambda: _count_ready(web, other) == 5))
     assert "lost" not in web.pyswarm(other, "service", "ls", "--format", "{{.Name}}").split()
     wait_for(
@@ -200,7 +200,7 @@ def test_follower_with_a_one_way_network_does_not_replace_the_leader(web: Cluste
     wait_for("two managers are reachable", patiently(lambda: _count_reachable(web, leader) == 2))
     time.sleep(SEVERAL_ELECTIONS)
     _create_empty(web, leader, f"without-{direction}")
-    web.host(victim).mend()
+    web.host(victim).reconnect()
     wait_for("three managers are reachable", patiently(lambda: _count_reachable(web, leader) == 3))
     assert f"without-{direction}" in web.pyswarm(victim, "service", "ls", "--format", "{{.Name}}").split()
 

@@ -8,8 +8,8 @@ import pytest
 
 from core.linux.nftables import Nftables
 from tests.support.namespaces import Hosts, Namespace, run, udp_client, udp_server
+from worker.network.firewall_requirements import between_nodes, unmet
 from worker.network.firewalls import firewalls
-from worker.network.needs import between_nodes, unmet
 
 pytestmark = pytest.mark.lab
 

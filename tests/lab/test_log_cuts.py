@@ -122,7 +122,7 @@ async def disconnect_a_follower(folder: Path, direction: Direction) -> None:
         await writers.more(50)
         await asyncio.sleep(SEVERAL_ELECTIONS)
         await writers.more(300)  # the leader takes a snapshot, and the follower needs it to catch up
-        world.switch.mend(follower.name)
+        world.switch.reconnect(follower.name)
         await world.caught_up(follower)
         await asyncio.sleep(SEVERAL_ELECTIONS)
         await check_no_election(world, leader, term)
@@ -153,7 +153,7 @@ async def disconnect_the_leader(folder: Path, direction: Direction) -> None:
             assert has_expected_message(answer), answer
         await writers.more(300)
         await asyncio.sleep(SEVERAL_ELECTIONS)
-        world.switch.mend(old.name)
+        world.switch.reconnect(old.name)
         await world.caught_up(old)
         await asyncio.sleep(SEVERAL_ELECTIONS)
         await check_no_election(world, leader, term)

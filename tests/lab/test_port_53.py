@@ -11,13 +11,13 @@ import dns.message
 import dns.query
 import pytest
 
-from core.linux.dns_link import NAMES_LINK
+from core.linux.dns_link import DNS_LINK
 from pyswarm.tools.dev import Host
 from tests.support.containers import Container, containers
 from tests.support.lab import PATIENT, Cluster, accepts, end, new_hosts
 from tests.support.versions import LAST_RELEASE, unpack
 from tests.support.waiting import wait_for
-from worker.network.queries import QUERIES
+from worker.network.dns.rules import QUERIES
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
@@ -113,7 +113,7 @@ def test_answer_can_be_longer_than_the_mtu(cluster: Cluster, protocol: str) -> N
     assert set(answer.split()) == MANY
 
 
-@pytest.mark.parametrize("command", [f"ip link delete {NAMES_LINK}", f"nft delete table {QUERIES}"])
+@pytest.mark.parametrize("command", [f"ip link delete {DNS_LINK}", f"nft delete table {QUERIES}"])
 def test_removed_link_or_table_of_the_dns_server_is_restored(cluster: Cluster, command: str) -> None:
     cluster.host("m1").run(*command.split())
     resolving_client(cluster)

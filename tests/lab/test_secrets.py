@@ -128,7 +128,7 @@ def test_container_keeps_its_files_if_the_agent_restarts_while_the_managers_are_
     assert read == HIDDEN
     assert before in app.containers("w1")
     assert len(mounts(app, "w1")) == 1
-    app.host("w1").mend()
+    app.host("w1").reconnect()
     app.wait_ready(5)
     # After the reconnect, the agent must receive the data again, because the next task needs it.
     app.pyswarm("m1", "service", "update", "--force", "app")

@@ -7,8 +7,8 @@ from itertools import pairwise
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from core.clock import ManualClock
 from core.model import TaskState, TaskStatus
+from tests.support.clock import ManualClock
 from tests.support.fake_executor import FakeExecutor, Script
 from tests.support.tasks import make_task
 from tests.support.warp import WarpLoop

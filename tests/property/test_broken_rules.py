@@ -12,7 +12,7 @@ from core.host_addresses import PortHolders
 from core.model import NodeState, ServiceSpec, TaskState, UpdateOrder, UpdateState, VolumeJobKind
 from core.volumes import Policy
 from manager.allocator.ports import PortTable
-from manager.control import dependencies, services
+from manager.control import secrets_and_configs, services
 from manager.dispatcher.assignments import NodeDependencies
 from manager.dispatcher.reports import record_statuses
 from manager.orchestrator import (
@@ -232,7 +232,7 @@ def used_versions_deleted(patch: pytest.MonkeyPatch) -> None:
 
 
 def used_secrets_removed(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(dependencies, "refers", lambda spec, keys: False)
+    patch.setattr(secrets_and_configs, "refers", lambda spec, keys: False)
 
 
 def ignored_dependencies(patch: pytest.MonkeyPatch) -> None:

@@ -8,7 +8,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from core.errors import PyswarmError
 from core.model import ContainerSpec, FileTarget, Secret, SecretReference, SecretSpec, Service, TaskState
-from manager.control import dependencies
+from manager.control import secrets_and_configs
 from manager.orchestrator.update_status import is_under_way
 from tests.support.small_cluster import SmallCluster, spec
 
@@ -30,16 +30,16 @@ class Versions(RuleBasedStateMachine):
     @rule(name=NAMES)
     def make(self, name: str) -> None:
         made = SecretSpec(name, data=name.encode())
-        self.attempt(lambda tx: dependencies.create(tx, self.cluster.new_id(), made))
+        self.attempt(lambda tx: secrets_and_configs.create(tx, self.cluster.new_id(), made))
 
     @rule(name=NAMES, data=st.binary(min_size=1, max_size=1))
     def renew(self, name: str, data: bytes) -> None:
-        self.attempt(lambda tx: dependencies.add_version(tx, Secret, name, data, self.cluster.new_id()))
+        self.attempt(lambda tx: secrets_and_configs.add_version(tx, Secret, name, data, self.cluster.new_id()))
 
     @rule(name=NAMES)
     def remove(self, name: str) -> None:
         used = {secret.id for secret in self.cluster.store.secrets() if secret.spec.name == name} & self.referred()
-        done = self.attempt(lambda tx: dependencies.remove(tx, Secret, name))
+        done = self.attempt(lambda tx: secrets_and_configs.remove(tx, Secret, name))
         assert not (done and used)
         self.removed = self.removed or done
 

@@ -3,7 +3,6 @@
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import replace
 
-from core.clock import ManualClock
 from core.model import (
     ContainerSpec,
     EndpointSpec,
@@ -28,6 +27,7 @@ from manager.control import Control
 from manager.store import Transaction
 from manager.tasks import iteration_of
 from raft import Member
+from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager
 
 

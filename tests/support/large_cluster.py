@@ -138,7 +138,7 @@ class LargeCluster:
         self._replicas = 0
         self._clock = LoopClock(loop)
 
-    async def found(self) -> None:
+    async def bootstrap(self) -> None:
         cluster = new_cluster(_START, new_id)
         _, request = new_key_and_csr()
         for node_id in self.node_ids:

@@ -9,7 +9,7 @@ from unittest import mock
 
 import grpc
 
-from core.clock import Clock, ManualClock, SteadyClock
+from core.clock import Clock, SteadyClock
 from core.codec import encode
 from core.event_loop import catch_up_with_grpc
 from core.ids import new_id
@@ -38,6 +38,7 @@ from proto import dispatcher_pb2 as pb
 from proto.dispatcher_pb2_grpc import DispatcherStub, add_DispatcherServicer_to_server
 from raft import Leadership, Member
 from tests.support.certificates import Issuer
+from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager
 
 WEB = (PortConfig(target_port=80, published_port=8080),)

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import replace
 from time import time_ns
 
-from core.clock import SECOND, ManualClock
+from core.clock import SECOND
 from core.ids import new_id
 from core.model import (
     Cluster,
@@ -35,12 +35,13 @@ from core.model import (
 from identity.certificates import root_fingerprint
 from manager.ca import signing
 from manager.control import Control
+from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
 from manager.ingress_network import create_ingress_network
 from manager.replicator import Replicator
 from manager.store import Commit, Event, Store, Transaction, encode_entry
-from manager.turns import Turns
 from raft import Member
+from tests.support.clock import ManualClock
 from tests.support.one_manager import LoneConsensus
 
 START = 1_795_244_780 * SECOND
@@ -165,7 +166,7 @@ class _Settling(LoneConsensus):
     def __init__(self, store: Store, clock: ManualClock, agents: "InstantAgents") -> None:
         super().__init__(store)
         self._clock = clock
-        self._turns = Turns([*new_controllers(new_id, lambda node_id: False), agents])
+        self._runner = ControllerRunner([*new_controllers(new_id, lambda node_id: False), agents])
         self._wake_up: int | None = None
         self._events: list[Event] = []
         store.watch(self._take)
@@ -181,7 +182,7 @@ class _Settling(LoneConsensus):
     async def _settle(self) -> None:
         events, self._events = self._events, []
         transaction = self._store.transaction()
-        self._wake_up = self._turns.take(transaction, events, self._clock.now())
+        self._wake_up = self._runner.run_turn(transaction, events, self._clock.now())
         changes = transaction.changes()
         transaction.rollback()
         if changes:

@@ -7,12 +7,12 @@ import heapq
 from collections.abc import Callable
 from typing import Any
 
+from ingress.io.loop import Timer
+from ingress.relay.flow_control import Budget
 from ingress.relay.leg import Ended, Leg
-from ingress.relay.loop import Timer
 from ingress.relay.mux import Mux
 from ingress.relay.stream import Stream
 from ingress.relay.tls import Peer
-from ingress.relay.windows import Budget
 
 BUDGET = 16 * 1024 * 1024
 

@@ -13,11 +13,11 @@ from core.model import (
     ConfigReference,
     ConfigSpec,
     ContainerSpec,
-    DependencyKind,
-    DependencySpec,
     FileTarget,
     Mount,
     Secret,
+    SecretOrConfigKind,
+    SecretOrConfigSpec,
     SecretReference,
     SecretSpec,
     Service,
@@ -25,23 +25,27 @@ from core.model import (
     UpdateState,
     UpdateStatus,
 )
-from core.model.dependencies import name_of, references_of
+from core.model.secrets_and_configs import name_of, references_of
 from tests.support.control_world import ControlWorld
 
-KINDS: list[DependencyKind] = [Secret, Config]
+KINDS: list[SecretOrConfigKind] = [Secret, Config]
 UNDER_WAY = (UpdateState.UPDATING, UpdateState.PAUSED, UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED)
 
 
-def make(kind: DependencyKind, name: str = "one", data: bytes = b"data", **fields: object) -> DependencySpec:
-    spec: DependencySpec = SecretSpec(name, data=data) if kind is Secret else ConfigSpec(name, data=data)
+def make(kind: SecretOrConfigKind, name: str = "one", data: bytes = b"data", **fields: object) -> SecretOrConfigSpec:
+    spec: SecretOrConfigSpec = SecretSpec(name, data=data) if kind is Secret else ConfigSpec(name, data=data)
     return replace(spec, **fields)
 
 
-async def create(world: ControlWorld, kind: DependencyKind = Secret, name: str = "one", data: bytes = b"data") -> str:
-    return await world.control.create_dependency(make(kind, name, data), f"make {kind.__name__} {name[:40]}".encode())
+async def create(
+    world: ControlWorld, kind: SecretOrConfigKind = Secret, name: str = "one", data: bytes = b"data"
+) -> str:
+    return await world.control.create_secret_or_config(
+        make(kind, name, data), f"make {kind.__name__} {name[:40]}".encode()
+    )
 
 
-async def get(world: ControlWorld, kind: DependencyKind, ref: str) -> Secret | Config:
+async def get(world: ControlWorld, kind: SecretOrConfigKind, ref: str) -> Secret | Config:
     return await world.control.get_object(kind, ref)
 
 

@@ -27,10 +27,10 @@ from core.model import (
     UpdateOrder,
 )
 from manager.control import services
+from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
 from manager.dispatcher.reports import record_statuses
 from manager.store import Change, Commit, Event, Store, Transaction, encode_entry
-from manager.turns import Turns
 from tests.support.stage import make_node
 
 T = TypeVar("T")
@@ -61,7 +61,7 @@ class SmallCluster:
 
     def lead(self) -> None:
         """Start a new term with new controllers."""
-        self._turns = Turns(new_controllers(self.new_id, self.suspects.__contains__))
+        self._runner = ControllerRunner(new_controllers(self.new_id, self.suspects.__contains__))
         self._events: list[Event] = []
         self._wake_up: int | None = self.now
 
@@ -74,8 +74,8 @@ class SmallCluster:
 
     def turn(self) -> None:
         events, self._events = self._events, []
-        self._wake_up = self.write(lambda tx: self._turns.take(tx, events, self.now), Writer.MANAGERS)
-        # `Turns.take` must not receive the changes that it made itself.
+        self._wake_up = self.write(lambda tx: self._runner.run_turn(tx, events, self.now), Writer.MANAGERS)
+        # `ControllerRunner.run_turn` must not receive the changes that it made itself.
         self._events.clear()
 
     def settle(self, most_turns: int = 1_000) -> None:

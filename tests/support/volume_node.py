@@ -7,7 +7,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from core.clock import ManualClock
 from core.model import (
     CopyKind,
     LocalVolume,
@@ -21,6 +20,7 @@ from core.model import (
     VolumeJobKind,
     VolumeOrders,
 )
+from tests.support.clock import ManualClock
 from tests.support.engine import PrivateEngine
 from tests.support.engine_node import SLEEP, Node, make_task, node_on
 from tests.support.waiting import eventually

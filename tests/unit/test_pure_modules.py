@@ -8,19 +8,19 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
-    "core": "backup_credentials defaults host_addresses images newer port_table proxy_protocol sources task_template"
-    " engine_swarm socket_mounts text volumes",
+    "core": "backup_credentials defaults host_addresses images newer_values port_table proxy_protocol task_template"
+    " client_addresses engine_swarm socket_mounts text volumes",
     "core/gotemplate": "*",
-    "core/model": "dependencies",
-    "ingress": "names plan",
+    "core/model": "secrets_and_configs",
+    "ingress": "plan",
     "ingress/kernel": "ages rules",
-    "ingress/relay": "balance proxy",
-    "ingress/dns": "wire",
-    "manager": "ingress_network outdated turns",
+    "ingress/relay": "balance proxy_protocol",
+    "ingress/dns": "table wire",
+    "manager": "controller_runner ingress_network version_skew",
     "manager/allocator": "*",
     "manager/attachments": "changes",
-    "manager/control": "address_warnings ambiguous_names dependencies explain filters kinds lookup networks nodes"
-    " objects overlaps port_errors proxied_ports references remedies services",
+    "manager/control": "address_warnings ambiguous_names explain filters kinds lookup networks nodes"
+    " objects overlaps port_errors proxied_ports references remedies secrets_and_configs services",
     "manager/control/findings": "*",
     "manager/control/validation": "*",
     "manager/dispatcher": "assignments inbox info nodes reports volumes",
@@ -43,13 +43,14 @@ PURE_MODULES = {
     "pyswarm/client/compose": "document existing_networks interpolation merge mounts names normal output"
     " port_order section services start_order unsupported words",
     "pyswarm/common": "spec_changes",
-    "raft": "awake membership messages",
-    "raft/algorithm": "reads silence",
+    "raft": "membership messages pause_aware_clock",
+    "raft/algorithm": "failure_detector reads",
     "raft/guard": "*",
     "worker": "listeners machine managers payload",
     "worker/engine_calls": "allowed network_names terminal_size",
     "worker/executor/docker": "config describe health logs",
-    "worker/network": "attempts container_dns names needs plan queries rules rulesets fast_path state strays",
+    "worker/network": "conntrack_timeouts fast_path firewall_requirements plan rules rulesets stale_connections state",
+    "worker/network/dns": "container_settings rules zones",
     "worker/usage": "counters report sample",
     "worker/volumes": "restic_output rsync_output rules",
 }

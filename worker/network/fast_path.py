@@ -12,7 +12,7 @@ from core.linux.filter_tables import Table
 from worker.network.plan import bridge_name, device_name
 from worker.network.state import Networks
 
-SHORTCUTS = "netdev pyswarm"
+FAST_PATH = "netdev pyswarm"
 
 CLIENT_PORTS = 32768
 """The first port that clients use. From this port on, the highest bit of the number is set."""
@@ -21,7 +21,7 @@ _REQUEST = "meta l4proto tcp @th,0,32 & 0x80008000 == 0x80000000"
 _ANSWER = "meta l4proto tcp @th,0,32 & 0x80008000 == 0x8000"
 
 
-def shortcuts(networks: Networks, node_id: str, ports: Mapping[str, str], numbers: Mapping[str, int]) -> Table:
+def fast_path_table(networks: Networks, node_id: str, ports: Mapping[str, str], numbers: Mapping[str, int]) -> Table:
     """Return the table for the links that exist.
 
     `ports` maps the links on bridges to the names of their bridges. `numbers` maps all links to their interface
@@ -43,4 +43,4 @@ def shortcuts(networks: Networks, node_id: str, ports: Mapping[str, str], number
             else:
                 chains[chain] = (f"{_ANSWER} ip daddr @far fwd to {numbers[device]}",)
     # The set has the addresses of the containers on other nodes.
-    return Table(SHORTCUTS, {"far": "set { type ipv4_addr; }"}, hooks, chains, {"far": far})
+    return Table(FAST_PATH, {"far": "set { type ipv4_addr; }"}, hooks, chains, {"far": far})

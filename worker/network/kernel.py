@@ -7,25 +7,25 @@ from contextlib import suppress
 
 from core.errors import FailedPrecondition, PyswarmError
 from core.linux.conntrack import Connections
-from core.linux.dns_link import NAMES_LINK
+from core.linux.dns_link import DNS_LINK
 from core.linux.filter_tables import FilterTables, OptionalTable
 from core.linux.host_changes import HostChanges, Part
 from core.linux.nftables import Nftables
 from core.logs import logger
 from worker.network import bridges
-from worker.network.attempts import ATTEMPTS
+from worker.network.conntrack_timeouts import CONNTRACK_TIMEOUTS
+from worker.network.dns.rules import QUERIES, queries
 from worker.network.engine_firewall import EngineFirewall
-from worker.network.fast_path import SHORTCUTS, shortcuts
+from worker.network.fast_path import FAST_PATH, fast_path_table
+from worker.network.firewall_requirements import for_published, of_networks, unmet
 from worker.network.firewalls import firewalls, published_ports
 from worker.network.links import Links, adapt_ports
-from worker.network.needs import for_published, of_networks, unmet
 from worker.network.plan import BRIDGE_PREFIX, DEFAULT_LINK, EMPTY, NodeLink, bridge_name, plan, short
 from worker.network.probe import prepare, small_mtu, wrong_settings
-from worker.network.queries import QUERIES, queries
 from worker.network.routes import diverted
 from worker.network.rules import MARK, TABLE, backends, rules
+from worker.network.stale_connections import stale_connection_filter
 from worker.network.state import Networks
-from worker.network.strays import strays
 from worker.network.uplink import link_with
 
 _OWNER = "\0pyswarm-networks"
@@ -66,20 +66,20 @@ class Kernel:
         self._own_links: dict[str, NodeLink] = {}
         """A cache of `link_with` for this node's address. `link_with` takes long on hosts with many links."""
         self._filter = FilterTables(self._nftables)
-        self._attempts: FilterTables | None = FilterTables(self._nftables)
-        """The table ATTEMPTS; None if the kernel does not support it."""
-        self._shortcuts = OptionalTable(self._nftables, SHORTCUTS)
-        self._shortened = threading.Lock()
-        """Held while `_shortcuts`, `_networks`, `_ports` or `_numbers` changes, because `apply` and `adapt_ports` can
+        self._timeouts: FilterTables | None = FilterTables(self._nftables)
+        """The table CONNTRACK_TIMEOUTS; None if the kernel does not support it."""
+        self._fast_path = OptionalTable(self._nftables, FAST_PATH)
+        self._fast_path_lock = threading.Lock()
+        """Held while `_fast_path`, `_networks`, `_ports` or `_numbers` changes, because `apply` and `adapt_ports` can
         overlap."""
         self._networks: Networks = {}
         self._ports: Mapping[str, str] | None = None
         """The links on the bridges, each with the name of its bridge; None if unknown."""
         self._numbers: Mapping[str, int] = {}
-        """The interface number of each link that `_shortcuts` uses."""
+        """The interface number of each link that `_fast_path` uses."""
         self._queries = FilterTables(self._nftables)
-        self._names_link: int | None = None
-        """The interface number of NAMES_LINK at the last call of `connect_names`."""
+        self._dns_link: int | None = None
+        """The interface number of DNS_LINK at the last call of `connect_dns`."""
         self._connections = Connections()
         self._backends: Mapping[str, frozenset[str]] = {}
         """For each network id: the addresses to which virtual IPs forward new connections."""
@@ -104,8 +104,8 @@ class Kernel:
             failures = self._set_up_bridges(networks)
             failures |= self._links.apply(plan(networks, self._node_id, self._own_links[address]))
             self._filter.apply([rules(networks, self._node_id)])
-            self._limit_attempts()
-            self._shorten(networks)
+            self._apply_timeouts()
+            self._apply_fast_path(networks)
             self._forget_removed(backends(networks))
         except (PyswarmError, OSError) as error:
             return dict.fromkeys(networks, str(error))
@@ -138,8 +138,8 @@ class Kernel:
         if self._filter.repair(changes):
             restored.add(Part.NFTABLES)
             with self._changing:
-                self._connections.delete_untranslated(strays(self._networks))
-        for found in (self._queries, self._attempts, self._shortcuts):
+                self._connections.delete_untranslated(stale_connection_filter(self._networks))
+        for found in (self._queries, self._timeouts, self._fast_path):
             if found is not None and found.repair(changes):
                 restored.add(Part.NFTABLES)
         with self._changing:
@@ -161,18 +161,18 @@ class Kernel:
         ):
             self._restored.add(Part.LINKS)
         if damage:
-            with self._shortened:
+            with self._fast_path_lock:
                 self._ports = None
         return bool(damage)
 
-    def connect_names(self, networks: Networks) -> dict[str, str]:
+    def connect_dns(self, networks: Networks) -> dict[str, str]:
         """Send the DNS queries in `networks` to the relay. The result maps network ids to errors.
 
         Change nothing while the relay's link is missing. A relay of version 0.2.0 has no link and needs no rules.
         """
         numbers = _link_numbers()
-        self._names_link = numbers.get(NAMES_LINK)
-        if self._names_link is not None:
+        self._dns_link = numbers.get(DNS_LINK)
+        if self._dns_link is not None:
             try:
                 self._queries.apply([queries(networks, numbers)])
             except FailedPrecondition as error:
@@ -180,40 +180,40 @@ class Kernel:
                 return dict.fromkeys(networks, reason)
         return {}
 
-    def has_names_link(self) -> bool:
-        """Return whether the relay's link is the same as at the last call of `connect_names`."""
-        return _link_numbers().get(NAMES_LINK) == self._names_link
+    def has_dns_link(self) -> bool:
+        """Return whether the relay's link is the same as at the last call of `connect_dns`."""
+        return _link_numbers().get(DNS_LINK) == self._dns_link
 
     def adapt_ports(self) -> None:
         """Configure new links on the bridges. Call this when the host's links have changed."""
-        with self._shortened:
+        with self._fast_path_lock:
             self._ports = None
-        self._shorten()
+        self._apply_fast_path()
 
-    def _shorten(self, networks: Networks | None = None) -> None:
+    def _apply_fast_path(self, networks: Networks | None = None) -> None:
         """Let packets between nodes skip the packet filter. By default, use the networks of the last call."""
-        with self._shortened:
+        with self._fast_path_lock:
             if networks is not None:
                 self._networks = networks
             if self._ports is None:
                 self._ports = adapt_ports()
             numbers = _link_numbers()
             if any(numbers.get(name) != number for name, number in self._numbers.items()):
-                self._shortcuts.check()  # the kernel has removed the chains of removed links
+                self._fast_path.check()  # the kernel has removed the chains of removed links
             self._numbers = {name: numbers[name] for name in self._ports if name in numbers}
-            self._shortcuts.apply(shortcuts(self._networks, self._node_id, self._ports, numbers))
+            self._fast_path.apply(fast_path_table(self._networks, self._node_id, self._ports, numbers))
 
-    def _limit_attempts(self) -> None:
-        if self._attempts is not None:
+    def _apply_timeouts(self) -> None:
+        if self._timeouts is not None:
             try:
-                self._attempts.apply([ATTEMPTS])
+                self._timeouts.apply([CONNTRACK_TIMEOUTS])
             except FailedPrecondition as error:
                 log.info(
                     "cannot set a time-out for connection attempts, so connections to a node that loses power hang "
                     "until the node is marked as down",
                     reason=error.message,
                 )
-                self._attempts = None
+                self._timeouts = None
 
     def _forget_removed(self, current: Mapping[str, frozenset[str]]) -> None:
         """Delete connections to removed containers, so that the next packets go to other containers."""
@@ -243,17 +243,17 @@ class Kernel:
             self._check_links()
         self._filter.check()
         self._queries.check()
-        with self._shortened:
+        with self._fast_path_lock:
             self._ports = None
-            self._shortcuts.check()
-        if self._attempts is not None:
-            self._attempts.check()
+            self._fast_path.check()
+        if self._timeouts is not None:
+            self._timeouts.check()
 
     def remove(self) -> None:
         self._links.forget()
         self._links.apply(EMPTY)
-        self._filter.remove([TABLE, ATTEMPTS.name])
-        self._shortcuts.remove()
+        self._filter.remove([TABLE, CONNTRACK_TIMEOUTS.name])
+        self._fast_path.remove()
         self._engine_firewall.remove()
         with suppress(FailedPrecondition):  # the kernel does not support the table
             self._queries.remove([QUERIES])

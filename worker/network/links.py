@@ -102,7 +102,7 @@ def adapt_ports() -> Mapping[str, str]:
             _use_all_processors(name)
         elif not port["linkinfo"]["info_slave_data"]["hairpin"]:
             _use_all_processors(name)
-            # Without packets, a bridge forgets a container's port. Most packets skip the bridge (see shortcuts.py).
+            # Without packets, a bridge forgets a container's port. Most packets skip the bridge (see fast_path.py).
             lines.append(f"link set dev {port['master']} type bridge ageing_time {_AGEING_TIME}")
             lines.append(f"link set dev {name} type bridge_slave hairpin on")
     run_batch("ip", lines)  # failures are ignored: a container may have ended in the meantime

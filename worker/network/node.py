@@ -12,23 +12,23 @@ from core.errors import PyswarmError
 from core.faults import describe
 from core.linux.host_changes import HostChanges, Part
 from core.logs import logger
-from core.model import DNSConfig, Names, NetworkAck, NetworkError, NetworkUpdate, Task
+from core.model import DNSConfig, DNSService, NetworkAck, NetworkError, NetworkUpdate, Task
 from core.model.ingress import IngressNetwork
 from core.model.network import describe_overlap
 from worker.database import Database
 from worker.executor import TaskError, TemporaryError
 from worker.network import Attachment, Standalone
-from worker.network.container_dns import engine_settings
+from worker.network.dns.container_settings import engine_settings
+from worker.network.dns.resolvers import container_defaults
+from worker.network.dns.zones import dns_clients, gateway, zones
 from worker.network.engine import EngineNetworks, engine_name
 from worker.network.engine_firewall import GRACE
 from worker.network.events import LinkEvents
 from worker.network.kernel import Kernel, interfaces, own_link
 from worker.network.links import remove_bridges
-from worker.network.names import askers, gateway, zones
 from worker.network.neighbours import raise_neighbour_limits
 from worker.network.plan import bridge_name, device_name, ingress_network, mac_address
 from worker.network.probe import IPV6, PUBLISHED_PORTS, features
-from worker.network.resolvers import container_defaults
 from worker.network.routes import host_routes, host_subnets, overlapping_subnet
 from worker.network.state import KnownNetwork, Networks, merged
 from worker.network.storage import load, save
@@ -42,7 +42,7 @@ RETRY_PERIOD = 5.0
 SETTLE_TIME = 0.02
 """Seconds to wait after a change of the host's links, because a new container causes several changes."""
 
-NAMES_TIMEOUT = 10.0
+DNS_TIMEOUT = 10.0
 """The longest wait for the DNS server, in seconds."""
 
 OnIngress = Callable[[IngressNetwork | None], Awaitable[str]]
@@ -63,7 +63,7 @@ class NodeNetworks:
         node_id: str,
         kernel: Kernel,
         engine: EngineNetworks,
-        names: Names,
+        dns: DNSService,
         database: Database,
         on_errors: Callable[[tuple[NetworkError, ...]], None],
         on_ingress: OnIngress | None = None,
@@ -75,7 +75,7 @@ class NodeNetworks:
         self._node_id = node_id
         self._kernel = kernel
         self._engine = engine
-        self._names = names
+        self._dns = dns
         self._database = database
         self._nameservers = {task.id: own for task, _ in database.tasks() if (own := _nameservers(task))}
         """For each task id: the DNS servers in the task's spec."""
@@ -186,7 +186,7 @@ class NodeNetworks:
                 await self._changed.wait_for(lambda: self._are_ready(by_network))
                 if own:
                     self._nameservers[task.id] = own
-                    await self._publish_names(self._networks)
+                    await self._publish_dns(self._networks)
         ready = self._ready & self._networks.keys() & by_network.keys()
         found = [(self._networks[network_id], tuple(by_network[network_id])) for network_id in ready]
         # The container's default route uses the first network, so internal networks come last.
@@ -210,7 +210,7 @@ class NodeNetworks:
         if containers != self._standalone:
             self._standalone = containers
             async with self._changed:
-                await self._publish_names(self._networks)
+                await self._publish_dns(self._networks)
 
     async def close(self) -> None:
         """Stop changing the networks, and leave them as they are."""
@@ -236,7 +236,7 @@ class NodeNetworks:
             log.warning("cannot configure the ports of bridges", reason=error.message)
         existing = interfaces()
         has_links = all({bridge_name(key), device_name(key)} <= existing for key in self._ready)
-        return has_links and self._kernel.has_names_link() and self._kernel.has_addresses()
+        return has_links and self._kernel.has_dns_link() and self._kernel.has_addresses()
 
     def _are_ready(self, network_ids: Iterable[str]) -> bool:
         """Return whether all these networks are set up.
@@ -303,8 +303,8 @@ class NodeNetworks:
             errors[network_id] = f"its bridge {bridge_name(network_id)} does not exist"
         errors |= await asyncio.to_thread(self._kernel.apply, present)
         self._ready = present.keys() - errors.keys()
-        errors |= await self._publish_names(present)
-        errors |= await asyncio.to_thread(self._kernel.connect_names, present)
+        errors |= await self._publish_dns(present)
+        errors |= await asyncio.to_thread(self._kernel.connect_dns, present)
         errors |= await self._connect_published_ports()
         return errors
 
@@ -329,14 +329,16 @@ class NodeNetworks:
                 errors[network_id] = self._refused[network_id] = str(error)
         return errors
 
-    async def _publish_names(self, present: Networks) -> dict[str, str]:
+    async def _publish_dns(self, present: Networks) -> dict[str, str]:
         """Serve the names of the networks. The result maps network ids to errors."""
-        clients = askers(present, self._node_id, self._nameservers, self._standalone, container_defaults().nameservers)
+        clients = dns_clients(
+            present, self._node_id, self._nameservers, self._standalone, container_defaults().nameservers
+        )
         try:
-            async with asyncio.timeout(NAMES_TIMEOUT):
-                errors = await self._names.apply(zones(present, self._node_id), clients)
+            async with asyncio.timeout(DNS_TIMEOUT):
+                errors = await self._dns.apply(zones(present, self._node_id), clients)
         except (PyswarmError, TimeoutError) as error:
-            reason = str(error) or f"the relay does not answer within {NAMES_TIMEOUT:g} s"
+            reason = str(error) or f"the relay does not answer within {DNS_TIMEOUT:g} s"
             return dict.fromkeys(present, f"names do not resolve: {reason}")
         return {error.network_id: error.message for error in errors}
 
@@ -400,7 +402,7 @@ class UnsupportedNetworks:
 def open_networks(
     node_id: str,
     engine_url: str,
-    names: Names,
+    dns: DNSService,
     database: Database,
     on_errors: Callable[[tuple[NetworkError, ...]], None],
     on_ingress: OnIngress | None = None,
@@ -412,7 +414,7 @@ def open_networks(
         log.warning("tasks on this node cannot use networks", reason=error.message)
         return UnsupportedNetworks(error.message)
     raise_neighbour_limits()
-    return NodeNetworks(node_id, kernel, EngineNetworks(engine_url), names, database, on_errors, on_ingress)
+    return NodeNetworks(node_id, kernel, EngineNetworks(engine_url), dns, database, on_errors, on_ingress)
 
 
 async def remove_networks(node_id: str, engine_url: str) -> None:

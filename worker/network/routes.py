@@ -8,10 +8,10 @@ from ipaddress import IPv4Network, ip_address, ip_network
 from itertools import islice
 
 from core.limits import SITE_PREFIX
-from worker.network import netlink
-from worker.network.netlink import IPAddress, IPNetwork, Route
+from worker.network import rtnetlink
+from worker.network.dns.resolvers import dns_servers
 from worker.network.plan import BRIDGE_PREFIX, DEFAULT_PORT
-from worker.network.resolvers import dns_servers
+from worker.network.rtnetlink import IPAddress, IPNetwork, Route
 from worker.network.state import Networks
 
 _ENGINE_BRIDGES = re.compile("docker0|docker_gwbridge|br-[0-9a-f]{12}")
@@ -87,7 +87,7 @@ def _used(version: int, is_ignored: Callable[[str], bool]) -> set[IPNetwork]:
     """
     ignored = _numbers(is_ignored)
     found: set[IPNetwork] = {ip_network(server) for server in dns_servers()}
-    for address in netlink.addresses():
+    for address in rtnetlink.addresses():
         if address.interface not in ignored and not address.local.is_loopback:
             found |= {address.subnet, ip_network(address.local)}
     for route in _routes(version, ignored):
@@ -108,7 +108,7 @@ def _outermost(subnets: Collection[IPNetwork]) -> Iterator[IPNetwork]:
 
 
 def _routes(version: int, ignored: set[int]) -> Iterable[Route]:
-    return (route for route in islice(netlink.routes(version), _MOST_READ) if ignored.isdisjoint(route.interfaces))
+    return (route for route in islice(rtnetlink.routes(version), _MOST_READ) if ignored.isdisjoint(route.interfaces))
 
 
 def _numbers(is_wanted: Callable[[str], bool]) -> set[int]:

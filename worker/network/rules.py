@@ -16,9 +16,9 @@ from string import Template
 
 from core.linux.filter_tables import Table
 from core.model.network import NetworkPeer, node_mac_address
+from worker.network.dns.rules import QUERY
 from worker.network.fast_path import CLIENT_PORTS
 from worker.network.plan import BRIDGE_PREFIX, DEFAULT_PORT, bridge_name
-from worker.network.queries import QUERY
 from worker.network.state import KnownNetwork, Networks, has_way_out, memberships
 
 TABLE = "inet pyswarm"
@@ -87,7 +87,7 @@ _RULES = {
         *_both(f"ct status dnat ct original $ip daddr @addresses$n ct mark set {MARK}"),
         *_both("ct status dnat $ip saddr . $ip daddr @itself$n masquerade"),
         # If the server's port is in the range of clients' ports, the client's port must be in this range too. With a
-        # lower client port, answers would look like requests, and take the shortcut for requests (see shortcuts.py).
+        # lower client port, answers would look like requests, and take the shortcut for requests (see fast_path.py).
         # After the kernel has forgotten a connection, its first packet can be the server's. So only a SYN counts.
         f"meta nfproto ipv4 oifname {_BRIDGES} tcp flags & (syn | ack) == syn tcp dport >= {CLIENT_PORTS} "
         f"snat to :{CLIENT_PORTS}-65535",

@@ -4,7 +4,7 @@ import socket
 from contextlib import suppress
 from ipaddress import ip_address
 
-from worker.network import netlink
+from worker.network import rtnetlink
 from worker.network.plan import DEFAULT_LINK, DEFAULT_PORT, NodeLink
 
 _MTU_OPTIONS = {socket.AF_INET: (socket.IPPROTO_IP, 14), socket.AF_INET6: (socket.IPPROTO_IPV6, 24)}
@@ -21,7 +21,7 @@ def link_with(address: str, other: str = "") -> NodeLink:
         wanted = ip_address(address)
     except ValueError:  # the address is unknown, or a host name
         return DEFAULT_LINK
-    holders = (netlink.interface(item.interface) for item in netlink.addresses() if item.local == wanted)
+    holders = (rtnetlink.interface(item.interface) for item in rtnetlink.addresses() if item.local == wanted)
     own = [holder for holder in holders if holder is not None]
     mtu = min((holder.mtu for holder in own if holder.carries_packets), default=0)
     return NodeLink(address if own else "", mtu or _mtu_to(other) or _default_mtu(wanted.version))
@@ -39,7 +39,7 @@ def _mtu_to(address: str) -> int:
 
 def _default_mtu(version: int) -> int:
     """Return the MTU of the interface of the preferred default route."""
-    main = (route for route in netlink.routes(version) if route.is_main)
+    main = (route for route in rtnetlink.routes(version) if route.is_main)
     default = next((route for route in main if not route.destination.prefixlen), None)
-    links = map(netlink.interface, default.interfaces if default is not None else ())
+    links = map(rtnetlink.interface, default.interfaces if default is not None else ())
     return min((link.mtu for link in links if link is not None), default=DEFAULT_LINK.mtu)

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 
+from core.duplex import run_together
 from core.errors import FailedPrecondition, NotFound, Unavailable
-from core.exchange import run_together
 from core.streams import MAX_DATA, Stream
 from proto.streams_pb2 import PortConnection, StreamFrame
 from worker.executor import Controller

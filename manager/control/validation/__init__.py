@@ -4,17 +4,21 @@ Every function raises InvalidArgument for an invalid value, and ResourceExhauste
 """
 
 from manager.control.validation.cluster import validate_cluster_spec, validate_node_spec
-from manager.control.validation.dependencies import validate_data, validate_dependency_spec, validate_labels
 from manager.control.validation.network import validate_address_pools, validate_network_spec
+from manager.control.validation.secrets_and_configs import (
+    validate_data,
+    validate_labels,
+    validate_secret_or_config_spec,
+)
 from manager.control.validation.service import validate_service_spec
 
 __all__ = [
     "validate_address_pools",
     "validate_cluster_spec",
     "validate_data",
-    "validate_dependency_spec",
     "validate_labels",
     "validate_network_spec",
     "validate_node_spec",
+    "validate_secret_or_config_spec",
     "validate_service_spec",
 ]

@@ -10,8 +10,8 @@ from core.images import MAX_LENGTH, is_image_name
 from core.model import ContainerSpec, DNSConfig, HealthCheck, Privileges, Ulimit
 from core.text import has_control_characters
 from manager.control.validation.checks import check_count, check_duration
-from manager.control.validation.dependencies import validate_references
 from manager.control.validation.mounts import validate_mounts
+from manager.control.validation.secrets_and_configs import validate_references
 
 _SIGNAL = re.compile(r"(?:SIG)?[A-Z][A-Z0-9]*(?:[+-]\d+)?|\d{1,2}", re.IGNORECASE)
 _CAPABILITY = re.compile(r"[A-Z][A-Z_]*", re.IGNORECASE)

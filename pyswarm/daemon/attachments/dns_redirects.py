@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from core.errors import FailedPrecondition
 from core.logs import logger
 from ingress.dns.resolvers import HostServers
-from worker.network.redirect import redirect_names
+from worker.network.dns.redirect import redirect_dns
 
 _ENGINE_SETTINGS = Path("/etc/docker/daemon.json")
 _STUB = (
@@ -51,7 +51,7 @@ class Redirects:
         problem = ""
         if wanted != (current.nameserver if current is not None and current.pid == pid else ""):
             try:
-                await asyncio.to_thread(redirect_names, pid, wanted)
+                await asyncio.to_thread(redirect_dns, pid, wanted)
                 problem = _STUB if wanted and _uses_stub(container["HostConfig"]) else ""
             except FailedPrecondition as error:
                 problem = error.message

@@ -9,7 +9,7 @@ from core.errors import InvalidArgument
 from core.ports import JOINING_OFFSET, MANAGER_PORT
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.state import Membership, StateDir
-from worker.network import netlink
+from worker.network import rtnetlink
 from worker.network.routes import is_engine_bridge
 
 _CONTAINER_INTERFACES = ("docker", "veth", "psw", "pvx")
@@ -78,9 +78,9 @@ def without_alias(wanted: str) -> str:
     return aliases.get(wanted) or (f"{aliases[name]}:{port}" if name in aliases else wanted)
 
 
-def _addresses() -> Iterator[tuple[netlink.Address, netlink.Interface]]:
-    for address in netlink.addresses():
-        if not address.local.is_link_local and (interface := netlink.interface(address.interface)) is not None:
+def _addresses() -> Iterator[tuple[rtnetlink.Address, rtnetlink.Interface]]:
+    for address in rtnetlink.addresses():
+        if not address.local.is_link_local and (interface := rtnetlink.interface(address.interface)) is not None:
             yield address, interface
 
 

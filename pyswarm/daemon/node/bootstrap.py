@@ -9,7 +9,7 @@ from core.volumes import Policy
 from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
 from manager.ca import first_manager, new_cluster
-from manager.config import Founding
+from manager.config import Bootstrap
 from manager.control.validation import validate_cluster_spec
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.addresses import data_path_address, own_address
@@ -46,4 +46,4 @@ async def create_cluster(config: DaemonConfig, state: StateDir, request: InitReq
     node = replace(node, status=NodeStatus(addr=address.host), description=description)
     credentials = Credentials(key, issued.certificate, issued.root)
     keychain = save_membership(state, membership, credentials)
-    return Member(config, state, membership, credentials, keychain, Founding(cluster, node))
+    return Member(config, state, membership, credentials, keychain, Bootstrap(cluster, node))

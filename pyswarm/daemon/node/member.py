@@ -54,7 +54,7 @@ from worker.usage.meter import Meter
 from worker.usage.server import UsageServer
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.config import Founding
+    from manager.config import Bootstrap
     from manager.manager import Manager
 
 SESSION_WAIT = 5.0
@@ -78,7 +78,7 @@ class Member:
         membership: Membership,
         credentials: Credentials,
         keychain: Keychain,
-        founding: Founding | None = None,
+        bootstrap: Bootstrap | None = None,
     ) -> None:
         self.address = own_address(config, state, membership)
         # This can fail, so it comes before anything is opened: a retry would find the host's networks still locked.
@@ -101,7 +101,7 @@ class Member:
         self._networks = open_networks(
             self.identity.node_id,
             config.engine,
-            self._ports.names,
+            self._ports.dns,
             self._database,
             on_errors=lambda errors: self._agent.network_errors_changed(errors),
             on_ingress=self._ports.use_network,
@@ -136,7 +136,7 @@ class Member:
             timeout_factor=credentials.timeout_factor,
         )
         self._locker = Locker(keychain, Backoff(Random(), first=1.0, limit=30.0))
-        self._role = self._new_role(founding)
+        self._role = self._new_role(bootstrap)
         self._renewer = Renewer(credentials, keychain.save, self._ask, WallClock(), Random())
 
     def _new_executor(self, dependencies: Dependencies) -> DockerExecutor:
@@ -175,7 +175,7 @@ class Member:
         }
         return StreamServer(self._credentials.channel, kinds)
 
-    def _new_role(self, founding: Founding | None) -> ManagerRole:
+    def _new_role(self, bootstrap: Bootstrap | None) -> ManagerRole:
         return ManagerRole(
             self._credentials,
             self._agent,
@@ -184,7 +184,7 @@ class Member:
             self._locker.follow,
             self._state.wipe_raft,
             self._spawn,
-            founding,
+            bootstrap,
         )
 
     @property
@@ -227,7 +227,7 @@ class Member:
     @property
     def warnings(self) -> tuple[str, ...]:
         """Warnings for the user: an unfinished join, no leader, faults, and problems of ports, networks and sockets."""
-        outage = self._role.arrival or ("" if self.error else self._agent.outage)
+        outage = self._role.join_progress or ("" if self.error else self._agent.outage)
         connection = (outage,) if outage else ()
         unserved = (error.message for error in self._ports.unserved)
         networks = (*self._networks.problems, *self._networks.errors, *self.attachments.warnings)
@@ -312,7 +312,7 @@ class Member:
         await self._executor.close()
         await self._database.close()
 
-    def _new_manager(self, founding: bool) -> Manager:
+    def _new_manager(self, bootstrap: bool) -> Manager:
         from manager.config import ManagerConfig  # ManagerRole has loaded these modules
         from manager.manager import Manager
 
@@ -324,7 +324,7 @@ class Member:
             self.keychain.log_keys,
             is_large=self._database.session_times().reconnection_spread > 0,
         )
-        return Manager(config, self._credentials, self._clock, founding=founding)
+        return Manager(config, self._credentials, self._clock, bootstrap=bootstrap)
 
     async def _follow_certificate(self) -> None:
         unsubscribe = self._credentials.subscribe(self._on_new_certificate)

@@ -18,7 +18,7 @@ from identity.credentials import Credentials
 from worker.agent import Agent
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
-    from manager.config import Founding
+    from manager.config import Bootstrap
     from manager.manager import Manager
 
 _RETRY, _LONGEST_RETRY = 1.0, 8.0
@@ -39,7 +39,7 @@ class ManagerRole:
         lock: Callable[[Manager], Coroutine[Any, Any, None]],
         wipe: Callable[[], None],
         spawn: Callable[[Coroutine[Any, Any, None]], None],
-        founding: Founding | None,
+        bootstrap: Bootstrap | None,
     ) -> None:
         """The argument of `new_manager` is true for a new cluster. `lock` applies the autolock setting until cancelled.
         `wipe` deletes a former manager's Raft log. `spawn` runs a coroutine until the node's services stop."""
@@ -53,7 +53,7 @@ class ManagerRole:
         self._lock = lock
         self._wipe = wipe
         self._spawn = spawn
-        self._founding = founding
+        self._bootstrap = bootstrap
         self._starting: Manager | None = None
         self._check_due = asyncio.Event()
         self._attempted = asyncio.Event()
@@ -64,17 +64,17 @@ class ManagerRole:
         """Whether the node has been a worker since its Raft log was last deleted."""
 
     @property
-    def arrival(self) -> str:
+    def join_progress(self) -> str:
         """A message for the user while this manager joins."""
-        return self._starting.arrival if self._starting is not None else ""
+        return self._starting.join_progress if self._starting is not None else ""
 
     async def start(self) -> None:
         """Return once the manager leads a new cluster, or is a member of an existing cluster."""
         await import_late("manager.manager")
-        manager = self._new_manager(self._founding is not None)
+        manager = self._new_manager(self._bootstrap is not None)
         self._starting = manager
         try:
-            await manager.start(self._founding, self._agent.managers)
+            await manager.start(self._bootstrap, self._agent.managers)
         except BaseException:
             await manager.stop()
             raise
@@ -82,7 +82,7 @@ class ManagerRole:
             self._starting = None
         self.manager = manager
         self._spawn(self._watch(manager))
-        self._founding = None  # after a demotion and a new promotion, the node must join this cluster
+        self._bootstrap = None  # after a demotion and a new promotion, the node must join this cluster
         self._agent.set_managers([self._address, *self._agent.managers])
 
     async def stop(self) -> None:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 from core.clock import SECOND
 from core.ports import JOINING_OFFSET, MANAGER_PORT, RELAY_PORT
 from core.units import format_duration, format_size
-from worker.network import needs
+from worker.network import firewall_requirements
 from worker.network.rulesets import Ruleset
 
 _OLDEST_ENGINE = (20, 10)
@@ -136,10 +136,18 @@ def firewall_findings(
     data_path = [port.number for port in ports if port.protocol == "UDP"]
     managers = [port.number for port in ports if port.protocol == "TCP" and port != RELAY]
     wanted = {
-        Status.ERROR: (needs.FORWARDING, *needs.between_nodes(data_path)),
-        Status.WARNING: (*needs.with_managers(managers), *needs.for_published(published), needs.FORWARDED_QUERIES),
+        Status.ERROR: (firewall_requirements.FORWARDING, *firewall_requirements.between_nodes(data_path)),
+        Status.WARNING: (
+            *firewall_requirements.with_managers(managers),
+            *firewall_requirements.for_published(published),
+            firewall_requirements.FORWARDED_QUERIES,
+        ),
     }
-    found = [Finding("firewall", key, text) for key, group in wanted.items() for text in needs.unmet(group, rulesets)]
+    found = [
+        Finding("firewall", key, text)
+        for key, group in wanted.items()
+        for text in firewall_requirements.unmet(group, rulesets)
+    ]
     yield from found or [Finding("firewall", Status.OK, "nftables works, and no firewall closes pyswarm's ports")]
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 from socketserver import BaseRequestHandler, ThreadingUDPServer
 from threading import Thread
 
-from core.ports import JOINING_OFFSET, MANAGER_PORT, NAMES_PORT, RELAY_PORT
+from core.ports import DNS_PORT, JOINING_OFFSET, MANAGER_PORT, RELAY_PORT
 from ingress.dns.resolvers import RESOLV_CONF, nameservers
 from pyswarm.tools.dev.shell import run
 from worker.network.plan import DEFAULT_PORT
@@ -51,7 +51,7 @@ def start_stub_resolver() -> None:
         target.parent.mkdir(parents=True, exist_ok=True)
         target.touch()
     run("mount", "--bind", str(stub), str(target))
-    Thread(target=ThreadingUDPServer((STUB, NAMES_PORT), _Query).serve_forever, daemon=True).start()
+    Thread(target=ThreadingUDPServer((STUB, DNS_PORT), _Query).serve_forever, daemon=True).start()
 
 
 class _Query(BaseRequestHandler):
@@ -66,7 +66,7 @@ def _response(query: bytes) -> bytes:
         try:
             with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as client:
                 client.settimeout(_FORWARD_SECONDS)
-                client.connect((address, NAMES_PORT))
+                client.connect((address, DNS_PORT))
                 client.send(query)
                 return client.recv(_MAX_MESSAGE)
         except OSError:

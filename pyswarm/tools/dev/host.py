@@ -143,9 +143,9 @@ class Host:
         self._up()
         self._switch.cut(self.name, direction)
 
-    def mend(self) -> None:
+    def reconnect(self) -> None:
         self._up()
-        self._switch.mend(self.name)
+        self._switch.reconnect(self.name)
 
     def freeze(self) -> None:
         self._up()

@@ -77,7 +77,7 @@ class Switch:
             case "out":
                 run("tc", "-n", self.namespace_of(host), "qdisc", "replace", "dev", "eth0", "root", "blackhole")
 
-    def mend(self, host: str) -> None:
+    def reconnect(self, host: str) -> None:
         self._switch("link", "set", host, "up")
         run("tc", "-n", self._namespace, "qdisc", "del", "dev", host, "root", check=False)
         run("tc", "-n", self.namespace_of(host), "qdisc", "del", "dev", "eth0", "root", check=False)

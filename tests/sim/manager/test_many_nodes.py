@@ -62,7 +62,7 @@ async def settle(cluster: LargeCluster, disturbances: Disturbances) -> None:
 
 async def lose_leader_and_all_daemons() -> None:
     cluster = LargeCluster(NODES, SLOW)
-    await cluster.found()
+    await cluster.bootstrap()
     disturbances = Disturbances(cluster)
     cluster.elect(ADDRESSES[0])
     cluster.start_agents()
@@ -98,7 +98,7 @@ async def lose_leader_and_all_daemons() -> None:
 async def lose_all_containers() -> int:
     """Simulate a power cut, and wait until all tasks run again. Return the number of sessions at the first failure."""
     cluster = LargeCluster(NODES, Costs(*(cost / 2 for cost in astuple(SLOW))))
-    await cluster.found()
+    await cluster.bootstrap()
     cluster.elect(ADDRESSES[0])
     cluster.start_agents()
     await settle(cluster, Disturbances(cluster))
@@ -126,7 +126,7 @@ async def lose_all_containers() -> int:
 async def break_connections() -> None:
     """Break every fifth session. From 1,000 nodes on, the pause before a new session can last two heartbeat periods."""
     cluster = LargeCluster(max(NODES, 1_000), Costs(*(cost / 8 for cost in astuple(SLOW))))
-    await cluster.found()
+    await cluster.bootstrap()
     disturbances = Disturbances(cluster)
     cluster.elect(ADDRESSES[0])
     cluster.start_agents()

@@ -17,9 +17,9 @@ def add_learner(world: World, leader: Member) -> Member:
     drop_everything(world, joiner)
     world.check_all_connections()
     world.request_join(joiner)
-    standings = [member.node._standing for member in world.members.values() if member is not joiner]
+    standings = [member.node._view for member in world.members.values() if member is not joiner]
     world.run_until(
-        lambda: all(joiner.id in standing.committed.learners for standing in standings),
+        lambda: all(joiner.id in view.committed.learners for view in standings),
         5,
         "all other members record the learner",
     )
@@ -53,6 +53,6 @@ def test_learner_becomes_voter_after_a_long_disconnection(seed: int, tmp_path: P
         world.heal()
         world.run(0)
         drop_everything(world, joiner)
-        world.run_until(lambda: leader.status.silent == {joiner.id}, 5, "the leader detects the loss")
+        world.run_until(lambda: leader.status.unresponsive == {joiner.id}, 5, "the leader detects the loss")
         world.heal()
         world.run_until(lambda: is_voter(world, joiner), 5, "the joiner is a voter")

@@ -26,10 +26,12 @@ def test_leader_detects_lost_quorum_within_two_seconds(size: int, tmp_path: Path
     with simulated(size, tmp_path, size, timing=MANAGER_TIMING) as world:
         leader = world.await_leader()
         world.run(world.rng.uniform(1, 2))
-        assert leader.status.silent == frozenset()
+        assert leader.status.unresponsive == frozenset()
         drop_everything(world, leader)
         others = frozenset(world.members) - {leader.id}
-        world.run_until(lambda: leader.status.silent == others, REFUSED_WITHIN - 0.1, "the leader detects the loss")
+        world.run_until(
+            lambda: leader.status.unresponsive == others, REFUSED_WITHIN - 0.1, "the leader detects the loss"
+        )
         assert leader.status.is_leader
         assert MANAGER_TIMING.silence < REFUSED_WITHIN * SECOND
 
@@ -39,9 +41,9 @@ def test_leader_detects_lost_and_returned_follower(tmp_path: Path) -> None:
         leader = world.await_leader()
         away = next(member for member in world.members.values() if member is not leader)
         drop_everything(world, away)
-        world.run_until(lambda: leader.status.silent == {away.id}, REFUSED_WITHIN, "the leader detects the loss")
+        world.run_until(lambda: leader.status.unresponsive == {away.id}, REFUSED_WITHIN, "the leader detects the loss")
         world.heal()
-        world.run_until(lambda: not leader.status.silent, 1, "the follower is reachable again")
+        world.run_until(lambda: not leader.status.unresponsive, 1, "the follower is reachable again")
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -58,4 +60,4 @@ def test_follower_detects_lost_quorum_within_two_seconds(seed: int, size: int, t
         assert f"1 of {size}" in survivor.node.no_leader().message
         world.heal()
         world.run_until(lambda: survivor.node.has_quorum, 2, "the quorum is back")
-        world.run_until(lambda: not survivor.status.silent, 2, "all members are reachable again")
+        world.run_until(lambda: not survivor.status.unresponsive, 2, "all members are reachable again")

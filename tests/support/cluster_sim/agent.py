@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from core.clock import SECOND
 from core.codec import unpack_tasks
 from core.model import ContainerStatus, NodeDescription, NodeVolumes, Task, TaskState, TaskStatus, VolumeOrders
-from core.model.dependencies import key_of, references_of
+from core.model.secrets_and_configs import key_of, references_of
 from manager.dispatcher import nodes
 from manager.dispatcher.assignments import NodeAssignments
 from manager.dispatcher.volumes import with_volumes
@@ -298,7 +298,7 @@ class SimAgent:
         """Return whether a secret or config of the task was deleted. This is allowed once no service needs it any
         more."""
         missing = [key for key in map(key_of, references_of(task.spec.container)) if key[1] not in self.data]
-        known = [key for key in missing if self._world.cluster.store.dependency(key)]
+        known = [key for key in missing if self._world.cluster.store.secret_or_config(key)]
         assert not known, f"{task.id} starts, but its node lacks {known}, which the cluster still has"
         return bool(missing)
 

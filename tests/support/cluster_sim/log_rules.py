@@ -6,7 +6,7 @@ A slot is the number of a replica or, in a global service, the ID of a node. A t
 from collections.abc import Iterable
 
 from core.model import Config, Node, NodeState, Secret, Service, ServiceMode, Task, TaskState, UpdateOrder, UpdateState
-from core.model.dependencies import key_of, references_of
+from core.model.secrets_and_configs import key_of, references_of
 from core.volumes import without_volume_settings
 from manager.orchestrator.ordered import waits_for_slot
 from manager.store import Commit, Event, EventKind, slot_of

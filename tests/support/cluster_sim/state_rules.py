@@ -20,7 +20,7 @@ from core.model import (
     UpdateState,
     Volume,
 )
-from core.model.dependencies import key_of, references_of
+from core.model.secrets_and_configs import key_of, references_of
 from core.volumes import without_volume_settings
 from manager.store import Commit, EventKind, Slot, slot_of
 from tests.support.cluster_sim import images
@@ -136,7 +136,7 @@ class StateRules:
         store = self._cluster.store
         for service in store.services():
             missing = [
-                item for item in references_of(service.spec.task.container) if not store.dependency(key_of(item))
+                item for item in references_of(service.spec.task.container) if not store.secret_or_config(key_of(item))
             ]
             assert not missing, f"{service.id} refers to deleted secrets or configs: {missing}"
 

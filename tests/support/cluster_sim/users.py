@@ -42,7 +42,7 @@ from core.model import (
     UpdateConfig,
     UpdateOrder,
 )
-from manager.control import dependencies, networks
+from manager.control import networks, secrets_and_configs
 from manager.control.validation import validate_service_spec
 from manager.control.validation.network import validate_network_spec
 from tests.support.cluster_sim import images
@@ -178,17 +178,17 @@ class Users:
     def create_data(self) -> None:
         kind = self._rng.choice((SecretSpec, ConfigSpec))
         made = kind(f"d{self._made}", data=b"old")
-        self._ask(lambda: self._cluster.write(lambda tx: dependencies.create(tx, self._cluster.new_id(), made)))
+        self._ask(lambda: self._cluster.write(lambda tx: secrets_and_configs.create(tx, self._cluster.new_id(), made)))
 
     def replace_data(self) -> None:
         if item := self._pick_data():
             data = str(self._rng.random()).encode()
-            add, new_id = dependencies.add_version, self._cluster.new_id()
+            add, new_id = secrets_and_configs.add_version, self._cluster.new_id()
             self._ask(lambda: self._cluster.write(lambda tx: add(tx, type(item), item.id, data, new_id)))
 
     def remove_data(self) -> None:
         if item := self._pick_data():
-            self._ask(lambda: self._cluster.write(lambda tx: dependencies.remove(tx, type(item), item.id)))
+            self._ask(lambda: self._cluster.write(lambda tx: secrets_and_configs.remove(tx, type(item), item.id)))
 
     def _pick_data(self) -> Secret | Config | None:
         """Return the newest version of a random secret or config."""

@@ -27,7 +27,7 @@ from core.model import (
 from core.model.volumes import STANDBY
 from core.volumes import BACKUP, BACKUP_MODE, MOVE_ON_DRAIN, PLACEMENT, SHARING, BackupMode, Policy, Sharing
 from core.volumes import STANDBY as STANDBY_LABEL
-from manager.control import dependencies
+from manager.control import secrets_and_configs
 from manager.control.validation import validate_service_spec
 from manager.orchestrator.ordered import ORDERED
 from manager.store import Transaction
@@ -72,7 +72,7 @@ class VolumeUsers(Users):
     def _set_up(self, tx: Transaction) -> None:
         default = replace(tx.cluster.spec, volume_placement=self._rng.choice(self._policies).value)
         tx.update(replace(tx.cluster, spec=default, level=LEVEL))
-        dependencies.create(tx, "keys", SecretSpec("keys", data=b"RESTIC_PASSWORD=secret"))
+        secrets_and_configs.create(tx, "keys", SecretSpec("keys", data=b"RESTIC_PASSWORD=secret"))
         tx.create(BackupTarget(_TARGET, spec=BackupTargetSpec(_TARGET, url="/backups", secret="keys")))
 
     # Services

@@ -28,7 +28,7 @@ Patch = tuple[Any, str, Callable[..., Any]]
 _guard, _send = Guard.__init__, Guard.send
 _append, _append_reply, _from_leader = Guard._append, Guard._append_reply, Guard._from_leader
 _journal_sync, _membership = Journal.sync, state._membership
-_FOUNDING = 2
+_BOOTSTRAP = 2
 """The number of configurations in a new log: the empty configuration and the configuration with the first member."""
 
 
@@ -118,7 +118,7 @@ def _ignore_sync_errors(journal: Journal) -> None:
 
 def _load_without_last_change(journal: Journal, snapshot: Snapshot | None) -> Membership:
     membership = _membership(journal, snapshot)
-    if len(membership._history) > _FOUNDING:
+    if len(membership._history) > _BOOTSTRAP:
         membership._history.pop()
     return membership
 

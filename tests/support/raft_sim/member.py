@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.ids import base36
-from raft.algorithm.events import HandOver, ProposeChange, Status
+from raft.algorithm.events import ProposeChange, Status, TransferLeadership
 from raft.membership import Change, Peer
 from tests.support.raft_sim.machine import append
 from tests.support.raft_sim.process import Process
@@ -25,7 +25,7 @@ class Member(Process):
 
     @property
     def status(self) -> Status:
-        return self.node._standing.status
+        return self.node._view.status
 
     @property
     def term(self) -> int:
@@ -61,7 +61,7 @@ class Member(Process):
         self.spawn(asked())
 
     def hand_over(self) -> None:
-        self.thread.post(HandOver())
+        self.thread.post(TransferLeadership())
 
     def compact(self) -> None:
         self.thread.algorithm._core.forceLogCompaction()

@@ -13,7 +13,7 @@ from typing import Any
 import grpc
 import pytest
 
-from core.clock import SECOND, ManualClock
+from core.clock import SECOND
 from core.errors import NotFound, NotLeader, PermissionDenied, PyswarmError, Unauthenticated
 from core.model import Role
 from core.rpc import error_of
@@ -23,6 +23,7 @@ from identity.credentials import Credentials
 from identity.model import NodeIdentity
 from proto import access_pb2
 from tests.support.certificates import EverythingServed, Issuer, Method, all_methods, call, serving
+from tests.support.clock import ManualClock
 
 KINDS = {method.streams: method for method in all_methods() if required_access(method.path) == access_pb2.MEMBERS} | {
     method.streams: method for method in all_methods() if required_access(method.path) == access_pb2.MANAGERS

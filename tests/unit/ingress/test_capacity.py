@@ -2,8 +2,8 @@
 
 import pytest
 
-from core.sources import source_of_address
-from ingress.relay.capacity import SourceCapacity
+from core.client_addresses import source_of_address
+from ingress.io.capacity import SourceCapacity
 
 
 def test_one_source_cannot_use_the_whole_limit() -> None:

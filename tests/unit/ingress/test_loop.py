@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from core.clock import MILLISECOND
-from ingress.relay.loop import READ, Loop
+from ingress.io.loop import READ, Loop
 from ingress.relay.mux import BUSY, HALF_LIFE, Load
 
 

@@ -5,11 +5,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ingress.relay import frames
+from ingress.relay.flow_control import INITIAL
 from ingress.relay.frames import DATA, FIN, GOAWAY, OPEN, RESET, WINDOW, header, open_payload, split
 from ingress.relay.leg import join
 from ingress.relay.mux import BATCH, HANDSHAKE_LIMIT, MAX_BATCH, MAX_STREAMS, Mux
 from ingress.relay.stream import Stream
-from ingress.relay.windows import INITIAL
 from tests.support.mux import BUDGET, Collector, Pair, StillLoop
 
 

@@ -9,7 +9,7 @@ import pytest
 from core.model import IngressAck, IngressState
 from ingress.client import RelayPorts
 from ingress.control import Settings
-from ingress.relay.proxy import proxy_header
+from ingress.relay.proxy_protocol import proxy_header
 from tests.support.ports import free_port
 from tests.support.relays import Relays, Server, echoed, published, relays
 

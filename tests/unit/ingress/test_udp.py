@@ -14,16 +14,16 @@ from core.model import Backend, IngressAck, IngressState, PortError, Protocol, P
 from ingress.channel import Channel
 from ingress.client import RelayPorts
 from ingress.control import READY, Settings
+from ingress.io.capacity import Capacity
+from ingress.io.loop import Loop
 from ingress.plan import EMPTY, Local, difference, plan, to_json
 from ingress.relay import udp
-from ingress.relay.capacity import Capacity
 from ingress.relay.datagrams import Datagrams
+from ingress.relay.flow_control import Budget
 from ingress.relay.frames import OPEN, OPENED, REFUSED, open_payload
-from ingress.relay.loop import Loop
 from ingress.relay.peers import Peers
 from ingress.relay.service import Counters, Resources
 from ingress.relay.udp import UdpPort
-from ingress.relay.windows import Budget
 from tests.support.ports import free_port
 from tests.support.relays import Peer, Relays, Server, ask, published, relays
 from tests.support.versions import FIRST_RELEASE, unpack

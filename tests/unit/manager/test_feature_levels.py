@@ -10,8 +10,7 @@ from dataclasses import replace
 import pytest
 from google.protobuf.descriptor import FieldDescriptor
 
-from core import newer
-from core.clock import ManualClock
+from core import newer_values
 from core.errors import FailedPrecondition
 from core.levels import LEVEL
 from core.model import (
@@ -28,9 +27,10 @@ from core.model import (
     TaskSpec,
     TaskStatus,
 )
-from core.newer import newer_than
+from core.newer_values import newer_than
 from proto import model_pb2, store_pb2
 from raft import Member
+from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager
 
 SINCE = {
@@ -45,14 +45,14 @@ NUMBERS = {model_pb2.Mount.DESCRIPTOR.fields_by_name["type"]: {int(MountType.TMP
 @pytest.fixture(autouse=True)
 def _marks(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     def forget() -> None:
-        newer.can_be_newer.cache_clear()
-        newer._can_hold_newer.cache_clear()
+        newer_values.can_be_newer.cache_clear()
+        newer_values._can_hold_newer.cache_clear()
 
     def numbers(field: FieldDescriptor) -> dict[int, int]:
         return NUMBERS.get(field, {})
 
-    monkeypatch.setattr(newer, "_since", lambda field: SINCE.get(field, 0))
-    monkeypatch.setattr(newer, "_numbers", numbers)
+    monkeypatch.setattr(newer_values, "_since", lambda field: SINCE.get(field, 0))
+    monkeypatch.setattr(newer_values, "_numbers", numbers)
     forget()
     yield
     monkeypatch.undo()

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from core.clock import ManualClock
 from manager.levels import LevelKeeper
+from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager
 
 

@@ -7,14 +7,15 @@ from itertools import count, pairwise
 
 import pytest
 
-from core.clock import SECOND, ManualClock
+from core.clock import SECOND
 from core.errors import NoQuorum
 from core.model import Node
 from manager import leader
+from manager.controller_runner import ControllerRunner
 from manager.leader import LeaderLoop
 from manager.replicator import Replicator
 from manager.store import Event, EventKind, Store, Transaction
-from manager.turns import Turns
+from tests.support.clock import ManualClock
 from tests.support.one_manager import LoneConsensus
 
 Act = Callable[[Transaction, Sequence[Event], int], int | None]
@@ -45,34 +46,34 @@ def create_echo(tx: Transaction, events: Sequence[Event], now: int) -> int | Non
     return None
 
 
-def take(turns: Turns, tx: Transaction, *node_ids: str, now: int = 0) -> int | None:
+def take(runner: ControllerRunner, tx: Transaction, *node_ids: str, now: int = 0) -> int | None:
     mark = tx.mark
     for node_id in node_ids:
         tx.create(Node(id=node_id))
-    return turns.take(tx, tx.events_since(mark), now)
+    return runner.run_turn(tx, tx.events_since(mark), now)
 
 
-def started(*controllers: FakeController) -> tuple[Turns, Transaction]:
-    turns, tx = Turns(controllers), Store().transaction()
-    while not turns.started:
-        take(turns, tx)
-    return turns, tx
+def started(*controllers: FakeController) -> tuple[ControllerRunner, Transaction]:
+    runner, tx = ControllerRunner(controllers), Store().transaction()
+    while not runner.started:
+        take(runner, tx)
+    return runner, tx
 
 
 def test_one_controller_starts_in_each_turn() -> None:
     controllers = [FakeController(), FakeController()]
-    turns, tx = Turns(controllers), Store().transaction()
-    assert take(turns, tx, now=5) == 5, "the next turn must be due at once"
+    runner, tx = ControllerRunner(controllers), Store().transaction()
+    assert take(runner, tx, now=5) == 5, "the next turn must be due at once"
     assert [controller.starts for controller in controllers] == [1, 0]
-    assert take(turns, tx, now=5) is None
-    assert turns.started
+    assert take(runner, tx, now=5) is None
+    assert runner.started
 
 
 def test_controller_receives_each_write_of_other_controllers_once() -> None:
     before, echo, after = FakeController(), FakeController(create_echo), FakeController()
-    turns, tx = started(before, echo, after)
-    take(turns, tx, "a")
-    take(turns, tx, "b")
+    runner, tx = started(before, echo, after)
+    take(runner, tx, "a")
+    take(runner, tx, "b")
     everything = ["CREATE a", "CREATE a-echo", "CREATE b", "CREATE b-echo"]
     assert before.seen == everything
     assert after.seen == everything
@@ -88,10 +89,10 @@ def test_large_turn_is_continued_in_the_next_turn() -> None:
         return now if next(serial) < 3_000 else None
 
     reader = FakeController()
-    turns, tx = started(reader, FakeController(flood, start=lambda tx, events, now: now))
-    wanted, writes = take(turns, tx, now=1), [tx.mark]
+    runner, tx = started(reader, FakeController(flood, start=lambda tx, events, now: now))
+    wanted, writes = take(runner, tx, now=1), [tx.mark]
     while wanted is not None:
-        wanted = take(turns, tx, now=1)
+        wanted = take(runner, tx, now=1)
         writes.append(tx.mark)
     assert max(second - first for first, second in pairwise(writes)) <= 1_300
     assert reader.seen == [f"CREATE {node.id}" for node in tx.nodes()]
@@ -100,9 +101,9 @@ def test_large_turn_is_continued_in_the_next_turn() -> None:
 def test_controller_runs_at_its_requested_time() -> None:
     sleeper = FakeController(lambda tx, events, now: now + 10, start=lambda tx, events, now: 100)
     idle = FakeController()
-    turns, tx = started(sleeper, idle)
-    assert take(turns, tx, now=99) == 100
-    assert take(turns, tx, now=100) == 110
+    runner, tx = started(sleeper, idle)
+    assert take(runner, tx, now=99) == 100
+    assert take(runner, tx, now=100) == 110
 
 
 class Leader:

@@ -16,7 +16,7 @@ import core.model
 from core.codec import encode
 from core.levels import FIRST, LEVEL
 from core.model import EndpointSpec, PortConfig, Protocol, ServiceSpec
-from core.newer import _numbers, _reachable, _since, newer_than
+from core.newer_values import _numbers, _reachable, _since, newer_than
 from proto import raft_pb2, store_pb2
 from tests.support.versions import RELEASES, unpack
 

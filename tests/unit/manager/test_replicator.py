@@ -7,7 +7,6 @@ from dataclasses import replace
 
 import pytest
 
-from core.clock import ManualClock
 from core.errors import AlreadyExists, NoQuorum, NotLeader, OutOfSequence, ResourceExhausted, UnknownOutcome
 from core.model import (
     ContainerSpec,
@@ -24,6 +23,7 @@ from core.model import (
 from manager.replicator import Replicator
 from manager.store import Store, Transaction
 from raft import Leadership
+from tests.support.clock import ManualClock
 from tests.support.one_manager import LoneConsensus
 
 

@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import pytest
 
-from core.clock import ManualClock
 from core.errors import FailedPrecondition, NotLeader
 from core.model import Node, NodeSpec, Role
 from manager import roles
 from manager.roles import RoleManager, Step, next_steps
 from raft import Member
+from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager
 from tests.support.waiting import eventually
 

@@ -63,7 +63,7 @@ async def learner(group: Cluster, leader: Manager) -> AsyncIterator[tuple[Manage
     joiner.raft.own = replace(joiner.raft.own, addr=await gate.start())
     joining = asyncio.create_task(joiner.raft.join(leader.addr))
     try:
-        await until(lambda: joiner.id in leader.raft._standing.committed.learners)
+        await until(lambda: joiner.id in leader.raft._view.committed.learners)
         yield joiner, gate, joining
     finally:
         joining.cancel()
@@ -167,7 +167,7 @@ async def test_join_waits_while_the_new_member_reads_the_snapshot(
         group.timing = replace(SMALL, request=SECOND // 10)
         await group.grow(1)
         assert b"59" in group.managers[1].notebook.commands
-        assert str(group.managers[1].raft.arrival).startswith("joining the managers: read ")
+        assert str(group.managers[1].raft.snapshot_progress).startswith("joining the managers: read ")
 
 
 async def test_joining_member_receives_few_entries_twice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

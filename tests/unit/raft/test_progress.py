@@ -6,7 +6,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from proto import raft_pb2 as pb
-from raft import arrival
+from raft import snapshot_progress
 
 
 async def played(parts: Iterable[pb.RaftSnapshotPart]) -> AsyncIterator[pb.RaftSnapshotPart]:
@@ -23,9 +23,9 @@ PARTS = [
 
 
 async def test_progress_of_a_slow_snapshot_is_logged(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(arrival, "_EVERY", 0.0)
+    monkeypatch.setattr(snapshot_progress, "_EVERY", 0.0)
     with capture_logs() as logged:
-        assert [part async for part in arrival.Arrival().receive(played(PARTS), "sender")] == PARTS
+        assert [part async for part in snapshot_progress.SnapshotProgress().receive(played(PARTS), "sender")] == PARTS
     assert [(line["event"], line["bytes"]) for line in logged] == [
         ("receiving a snapshot", 0),
         ("receiving a snapshot", 1000),
@@ -36,12 +36,12 @@ async def test_progress_of_a_slow_snapshot_is_logged(monkeypatch: pytest.MonkeyP
 
 async def test_only_the_end_of_a_quick_snapshot_is_logged() -> None:
     with capture_logs() as logged:
-        assert [part async for part in arrival.Arrival().receive(played(PARTS), "sender")] == PARTS
+        assert [part async for part in snapshot_progress.SnapshotProgress().receive(played(PARTS), "sender")] == PARTS
     assert [line["event"] for line in logged] == ["received a snapshot"]
 
 
 async def test_progress_is_described_for_the_user() -> None:
-    progress = arrival.Arrival()
+    progress = snapshot_progress.SnapshotProgress()
     assert str(progress) == ""
     parts = [
         pb.RaftSnapshotPart(state=pb.RaftSnapshotState(), size=61_000_000),

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from core.clock import ManualClock
+from tests.support.clock import ManualClock
 from tests.support.dispatcher import FakeManagers
 from tests.support.fake_executor import FakeExecutor
 from tests.support.warp import WarpLoop

@@ -11,16 +11,16 @@ from core.model import (
     ConfigReference,
     ConfigSpec,
     ContainerSpec,
-    Dependency,
     FileTarget,
     NodeDescription,
     Secret,
+    SecretOrConfig,
     SecretReference,
     SecretSpec,
     Task,
     TaskSpec,
 )
-from core.model.dependencies import key_of
+from core.model.secrets_and_configs import key_of
 from tests.support.tasks import make_task
 from worker.payload import MAX_SIZE, expand_payload
 
@@ -42,7 +42,7 @@ def task() -> Task:
     return replace(make_task(), spec=TaskSpec(container=container))
 
 
-def expanded(item: Dependency, available: Sequence[Dependency] = (PASSWORD,)) -> bytes:
+def expanded(item: SecretOrConfig, available: Sequence[SecretOrConfig] = (PASSWORD,)) -> bytes:
     return expand_payload(item, task(), NODE, {key_of(other): other for other in available})
 
 

@@ -5,8 +5,8 @@ import dataclasses
 
 import pytest
 
-from core.clock import ManualClock
 from core.model import NetworkAddress, TaskState, TaskStatus
+from tests.support.clock import ManualClock
 from tests.support.fake_executor import FakeExecutor, Script
 from tests.support.tasks import make_task
 from worker.executor import TaskError

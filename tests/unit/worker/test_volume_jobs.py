@@ -3,9 +3,9 @@
 import asyncio
 
 from core import codec
-from core.clock import ManualClock
 from core.errors import Unavailable
 from core.model import LocalVolume, NodeVolumes, VolumeJob, VolumeJobKind, VolumeJobStatus, VolumeOrders
+from tests.support.clock import ManualClock
 from tests.support.tasks import make_task
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.jobs import Jobs

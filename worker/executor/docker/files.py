@@ -15,14 +15,14 @@ from typing import Any, TypeVar
 from core.files import make_private_folder
 from core.ids import is_id
 from core.logs import logger
-from core.model import Dependency, DependencyKey, FileTarget, Task
-from core.model.dependencies import key_of, name_of, noun_of, references_of, target_of
+from core.model import FileTarget, SecretOrConfig, SecretOrConfigKey, Task
+from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of, target_of
 from worker.dependencies import Dependencies
 from worker.executor import TaskError
 from worker.executor.docker import tmpfs
 
 T = TypeVar("T")
-Expand = Callable[[Dependency, Mapping[DependencyKey, Dependency]], Awaitable[bytes]]
+Expand = Callable[[SecretOrConfig, Mapping[SecretOrConfigKey, SecretOrConfig]], Awaitable[bytes]]
 """Expands a secret or config that is a template, given all secrets and configs of the task."""
 FindRoot = Callable[[], Awaitable[tuple[int, int]]]
 """Returns the user id and group id that root in the task's container has on the host."""
@@ -57,7 +57,7 @@ class TaskFiles:
         references = references_of(task.spec.container)
         if not references:
             return
-        dependencies: dict[DependencyKey, Dependency] = {}
+        dependencies: dict[SecretOrConfigKey, SecretOrConfig] = {}
         for reference in references:
             item = await self._dependencies.get(key_of(reference))
             if item is None:

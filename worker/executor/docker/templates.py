@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping
 
 from core.gotemplate import TemplateError
-from core.model import Dependency, DependencyKey, Task
+from core.model import SecretOrConfig, SecretOrConfigKey, Task
 from core.task_template import expand, has_templates
 from worker.engine.calls import Engine
 from worker.executor import TaskError
@@ -27,7 +27,7 @@ class Templates:
         except TemplateError as error:
             raise TaskError(f"invalid template: {error.reason}") from error
 
-    async def payload(self, item: Dependency, dependencies: Mapping[DependencyKey, Dependency]) -> bytes:
+    async def payload(self, item: SecretOrConfig, dependencies: Mapping[SecretOrConfigKey, SecretOrConfig]) -> bytes:
         """Return the data of a secret or config with its template expanded."""
         task, node = await self.task(), description(await self._engine.info())
         try:

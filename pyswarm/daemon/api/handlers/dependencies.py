@@ -5,7 +5,7 @@ from collections.abc import Callable
 from aiohttp import web
 
 from core.ids import is_id
-from core.model import Config, DependencyKind, DependencySpec, Secret
+from core.model import Config, Secret, SecretOrConfigKind, SecretOrConfigSpec
 from pyswarm.common.http import answer, read_body
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.http.errors import ask
@@ -17,7 +17,7 @@ from pyswarm.daemon.wire.dependencies import read_config_spec, read_new_data, re
 class _Writes:
     """The calls that change or compare objects of one kind: secrets or configs."""
 
-    def __init__(self, kind: DependencyKind, read_spec: Callable[[object], DependencySpec]) -> None:
+    def __init__(self, kind: SecretOrConfigKind, read_spec: Callable[[object], SecretOrConfigSpec]) -> None:
         self._kind = kind
         self._spec = read_spec
         self._noun = kind.__name__.lower()
@@ -25,7 +25,7 @@ class _Writes:
     async def create(self, request: web.Request) -> web.Response:
         cluster = control(request)
         spec = self._spec(await read_body(request))
-        return answer({"ID": await ask(cluster.create_dependency(spec, new_request_id()))}, status=201)
+        return answer({"ID": await ask(cluster.create_secret_or_config(spec, new_request_id()))}, status=201)
 
     async def update(self, request: web.Request) -> web.Response:
         """Change the labels. Nothing else can be changed."""
@@ -33,14 +33,14 @@ class _Writes:
         wanted = version(request, self._noun)
         spec = self._spec(await read_body(request))
         item_id = ref if is_id(ref) else (await ask(cluster.get_object(self._kind, ref))).id
-        await ask(cluster.update_dependency(item_id, wanted, spec))
+        await ask(cluster.update_secret_or_config(item_id, wanted, spec))
         return done()
 
     async def add_version(self, request: web.Request) -> web.Response:
         cluster, ref = control(request), request.match_info["ref"]
         data, keep_services = read_new_data(await read_body(request))
         version_id = await ask(
-            cluster.add_dependency_version(
+            cluster.add_secret_or_config_version(
                 self._kind, ref, data, new_request_id(), keep_services=keep_services, by=author(request)
             )
         )
@@ -54,7 +54,7 @@ class _Writes:
         return answer({"Same": is_same})
 
     async def remove(self, request: web.Request) -> web.Response:
-        await ask(control(request).remove_dependency(self._kind, request.match_info["ref"]))
+        await ask(control(request).remove_secret_or_config(self._kind, request.match_info["ref"]))
         return done(204)
 
 

@@ -6,8 +6,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 from aiohttp import web
 
+from core.duplex import run_together
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, PyswarmError, Unavailable
-from core.exchange import run_together
 from core.logs import logger
 from core.model import Task
 from core.streams import Stream

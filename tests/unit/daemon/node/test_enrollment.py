@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager, suppress
 import grpc
 import pytest
 
-from core.clock import SECOND, ManualClock
+from core.clock import SECOND
 from core.errors import (
     DeadlineExceeded,
     FailedPrecondition,
@@ -37,6 +37,7 @@ from proto.ca_pb2_grpc import BootstrapServicer, add_BootstrapServicer_to_server
 from pyswarm.daemon.node.addresses import bootstrap_address
 from pyswarm.daemon.node.enrollment import clock_difference, join
 from tests.support.certificates import DAY, Issuer
+from tests.support.clock import ManualClock
 
 NODE = "n" * 25
 

@@ -16,7 +16,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from core.clock import SECOND, ManualClock
+from core.clock import SECOND
 from core.errors import NotLeader, PyswarmError, Unavailable
 from core.model import Role
 from core.rpc import abort
@@ -31,6 +31,7 @@ from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import NodeCAServicer, add_NodeCAServicer_to_server
 from pyswarm.daemon.node.renewal import Renewer, Wanted, ask_managers, renewal_time
 from tests.support.certificates import DAY, HOUR, Issuer
+from tests.support.clock import ManualClock
 from tests.support.waiting import eventually
 
 NODE = "n" * 25

@@ -33,7 +33,7 @@ class Folder:
 
 
 class FakeManager:
-    arrival = "half of the state is received"
+    join_progress = "half of the state is received"
 
     def __init__(self, folder: Folder) -> None:
         self.failure: asyncio.Future[str] = asyncio.get_running_loop().create_future()
@@ -41,7 +41,7 @@ class FakeManager:
         folder.open.add(self)
         folder.most_open = max(folder.most_open, len(folder.open))
 
-    async def start(self, founding: object, managers: object) -> None:
+    async def start(self, bootstrap: object, managers: object) -> None:
         await self._folder.admits.wait()
 
     async def ended(self) -> str:
@@ -76,7 +76,7 @@ async def role(folder: Folder, identity: SimpleNamespace):
     agent = SimpleNamespace(managers=(), set_managers=lambda addrs: None)
     credentials = SimpleNamespace(identity=identity)
     made = ManagerRole(
-        credentials, agent, "here:2377", lambda founding: FakeManager(folder), do_not_lock, folder.wipe, spawn, None
+        credentials, agent, "here:2377", lambda bootstrap: FakeManager(folder), do_not_lock, folder.wipe, spawn, None
     )
     made.certificate_changed()
     spawn(made.follow())
@@ -124,10 +124,10 @@ async def test_ROL_01_log_is_wiped_if_a_starting_manager_is_demoted(role, folder
 
 
 async def test_join_progress_is_shown_until_the_join_ends(role, folder):
-    assert role.arrival == ""
+    assert role.join_progress == ""
     folder.admits.clear()
     role.manager.failure.set_result("the disk is full")
-    await eventually("the join's progress is reported", lambda: role.arrival == FakeManager.arrival)
+    await eventually("the join's progress is reported", lambda: role.join_progress == FakeManager.join_progress)
     folder.admits.set()
     await eventually("the manager runs", lambda: role.manager is not None)
-    assert role.arrival == ""
+    assert role.join_progress == ""

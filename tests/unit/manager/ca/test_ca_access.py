@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 import grpc
 import pytest
 
-from core.clock import ManualClock
 from core.errors import PermissionDenied, PyswarmError, Removed, Unavailable
 from core.model import Role
 from identity.access import AccessInterceptor, required_access
@@ -20,6 +19,7 @@ from manager.ca import authorize, with_removed_node
 from manager.store import Store
 from proto import access_pb2
 from tests.support.certificates import DAY, EverythingServed, Issuer, Method, all_methods, call, serving
+from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager
 
 MANAGER, WORKER, REMOVED = "m" * 25, "w" * 25, "r" * 25

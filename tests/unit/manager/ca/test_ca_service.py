@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 import grpc
 import pytest
 
-from core.clock import SECOND, ManualClock
+from core.clock import SECOND
 from core.errors import InvalidArgument, NotLeader, PermissionDenied, ResourceExhausted, Unavailable
 from core.ids import new_id
 from core.model import Availability, Role
@@ -27,6 +27,7 @@ from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import BootstrapStub, NodeCAStub, add_NodeCAServicer_to_server
 from raft import Leadership
 from tests.support.certificates import DAY
+from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.clock import SECOND, ManualClock
+from core.clock import SECOND
 from core.errors import InvalidArgument, NotFound, PermissionDenied, Unavailable
 from core.ids import new_id
 from core.model import Availability, ClusterSpec, Node, NodeSpec, Role
@@ -19,6 +19,7 @@ from manager.ca import first_manager, new_cluster, rotate_tokens, with_removed_n
 from manager.ca.signing import Issued, admit, reissue, renew
 from manager.store import Store
 from tests.support.certificates import DAY, HOUR
+from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager
 
 CSR = new_key_and_csr()[1]

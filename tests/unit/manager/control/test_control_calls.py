@@ -29,12 +29,12 @@ def test_table_contains_all_calls_except_logs():
     [
         ("list_nodes", {"filters": {"name": ("a", "b"), "role": ()}}),
         ("update_cluster", {"version": 3, "spec": ClusterSpec(), "rotations": ROTATIONS}),
-        ("create_dependency", {"spec": SecretSpec("s", data=b"x"), "request_id": b"1"}),
+        ("create_secret_or_config", {"spec": SecretSpec("s", data=b"x"), "request_id": b"1"}),
         (
-            "add_dependency_version",
+            "add_secret_or_config_version",
             {"kind": Config, "ref": "c", "data": b"x", "request_id": b"1", "keep_services": True, "by": "root on m1"},
         ),
-        ("remove_dependency", {"kind": Secret, "ref": ""}),
+        ("remove_secret_or_config", {"kind": Secret, "ref": ""}),
     ],
 )
 def test_leader_gets_the_arguments_that_were_sent(name: str, arguments: dict[str, object]):

@@ -10,10 +10,10 @@ from core.errors import (
 )
 from core.model import (
     Config,
-    DependencyKind,
     Mount,
     MountType,
     Secret,
+    SecretOrConfigKind,
     ServiceMode,
     Task,
     UpdateState,
@@ -51,10 +51,10 @@ async def test_names_are_unique_and_repeated_requests_create_one_object(world, k
     assert await create(world, kind) == first
     noun = kind.__name__.lower()
     await refused(
-        world.control.create_dependency(make(kind, "One"), b"2"), f"^{noun} One already exists$", AlreadyExists
+        world.control.create_secret_or_config(make(kind, "One"), b"2"), f"^{noun} One already exists$", AlreadyExists
     )
     await refused(
-        world.control.create_dependency(make(kind, "two"), f"make {kind.__name__} one".encode()), "already used"
+        world.control.create_secret_or_config(make(kind, "two"), f"make {kind.__name__} one".encode()), "already used"
     )
     await refused(get(world, kind, "nosuch"), f"^{noun} nosuch not found$", NotFound)
 
@@ -66,19 +66,19 @@ async def test_secret_and_config_may_have_the_same_name(world: ControlWorld) -> 
 
 @pytest.mark.parametrize(("kind", "limit"), [(Secret, 500 << 10), (Config, 1000 << 10)])
 async def test_API_04_empty_and_too_large_data_is_refused(
-    world: ControlWorld, kind: DependencyKind, limit: int
+    world: ControlWorld, kind: SecretOrConfigKind, limit: int
 ) -> None:
     noun = kind.__name__.lower()
     for data in (b"", b"x" * limit):
         words = f"^{noun} data must be larger than 0 and less than {limit} bytes$"
-        await refused(world.control.create_dependency(make(kind, data=data), b"1"), words)
+        await refused(world.control.create_secret_or_config(make(kind, data=data), b"1"), words)
     await create(world, kind, data=b"x" * (limit - 1))
-    await refused(world.control.add_dependency_version(kind, "one", b"", b"2"), "must be larger than 0")
+    await refused(world.control.add_secret_or_config_version(kind, "one", b"", b"2"), "must be larger than 0")
 
 
 @pytest.mark.parametrize("name", ["", "-a", "a-", "a b", "ä", "a/b", "a\n", "x" * 65, "."])
 async def test_API_04_invalid_names_are_refused(world: ControlWorld, name: str) -> None:
-    await refused(world.control.create_dependency(make(Secret, name), b"1"), "name")
+    await refused(world.control.create_secret_or_config(make(Secret, name), b"1"), "name")
 
 
 @pytest.mark.parametrize("name", ["a", "A1", "a.b-c_d", "x" * 64])
@@ -87,37 +87,39 @@ async def test_API_04_valid_names_are_accepted(world: ControlWorld, name: str) -
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_API_04_only_labels_can_be_updated(world: ControlWorld, kind: DependencyKind) -> None:
+async def test_API_04_only_labels_can_be_updated(world: ControlWorld, kind: SecretOrConfigKind) -> None:
     item_id = await create(world, kind)
     item = await get(world, kind, item_id)
     labelled = make(kind, labels={"a": "b"})
-    await world.control.update_dependency(item_id, item.meta.version, labelled)
-    stale = world.control.update_dependency(item_id, item.meta.version, labelled)
+    await world.control.update_secret_or_config(item_id, item.meta.version, labelled)
+    stale = world.control.update_secret_or_config(item_id, item.meta.version, labelled)
     await refused(stale, "out of sequence", OutOfSequence)
     version = (await get(world, kind, item_id)).meta.version
     for spec in (make(kind, "other"), make(kind, data=b"else")):
-        await refused(world.control.update_dependency(item_id, version, spec), "^only updates to Labels are allowed$")
-    await world.control.update_dependency(item_id, version, make(kind, data=b""))
-    held = world.store.dependency((kind, item_id))
+        await refused(
+            world.control.update_secret_or_config(item_id, version, spec), "^only updates to Labels are allowed$"
+        )
+    await world.control.update_secret_or_config(item_id, version, make(kind, data=b""))
+    held = world.store.secret_or_config((kind, item_id))
     assert held is not None
     assert (held.spec.labels, held.spec.data, held.revision) == ({}, b"data", 1)
-    await refused(world.control.update_dependency("nosuch", 1, make(kind)), "nosuch not found", NotFound)
+    await refused(world.control.update_secret_or_config("nosuch", 1, make(kind)), "nosuch not found", NotFound)
 
 
 async def test_too_large_labels_are_refused(world: ControlWorld) -> None:
     spec = make(Config, labels={"a": "x" * (16 << 10)})
-    await refused(world.control.create_dependency(spec, b"1"), "the limit is 16KiB", ResourceExhausted)
+    await refused(world.control.create_secret_or_config(spec, b"1"), "the limit is 16KiB", ResourceExhausted)
 
 
 async def test_unknown_template_driver_is_refused(world: ControlWorld) -> None:
-    await refused(world.control.create_dependency(make(Config, templating="jinja"), b"1"), "jinja")
+    await refused(world.control.create_secret_or_config(make(Config, templating="jinja"), b"1"), "jinja")
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_lists_support_dockers_filters(world: ControlWorld, kind: DependencyKind) -> None:
+async def test_lists_support_dockers_filters(world: ControlWorld, kind: SecretOrConfigKind) -> None:
     ids = {name: await create(world, kind, name) for name in ("web", "web2", "db")}
     labelled = make(kind, "db", labels={"a": "b"})
-    await world.control.update_dependency(ids["db"], (await get(world, kind, "db")).meta.version, labelled)
+    await world.control.update_secret_or_config(ids["db"], (await get(world, kind, "db")).meta.version, labelled)
     for filters, names in (
         ({"name": ["we"]}, {"web", "web2"}),
         ({"names": ["web"]}, {"web"}),
@@ -131,34 +133,34 @@ async def test_lists_support_dockers_filters(world: ControlWorld, kind: Dependen
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_API_04_used_secrets_and_configs_cannot_be_removed(world: ControlWorld, kind: DependencyKind) -> None:
+async def test_API_04_used_secrets_and_configs_cannot_be_removed(world: ControlWorld, kind: SecretOrConfigKind) -> None:
     item_id = await create(world, kind)
     task = using([(item_id, "one", "one")]) if kind is Secret else using(configs=[(item_id, "one", "one")])
     web = await world.create("web", task=task)
     noun = kind.__name__.lower()
     await refused(
-        world.control.remove_dependency(kind, "one"), f"^{noun} 'one' is in use by the following service: web$"
+        world.control.remove_secret_or_config(kind, "one"), f"^{noun} 'one' is in use by the following service: web$"
     )
     await world.create("api", task=task)
-    await refused(world.control.remove_dependency(kind, item_id), "services: web, api$")
+    await refused(world.control.remove_secret_or_config(kind, item_id), "services: web, api$")
     await world.control.remove_service("api")
     await world.change(web, task=using())
-    await world.control.remove_dependency(kind, "one")
+    await world.control.remove_secret_or_config(kind, "one")
     await refused(get(world, kind, "one"), "one not found", NotFound)
 
 
 @pytest.mark.parametrize("kind", KINDS)
 async def test_secrets_and_configs_needed_for_a_rollback_cannot_be_removed(
-    world: ControlWorld, kind: DependencyKind
+    world: ControlWorld, kind: SecretOrConfigKind
 ) -> None:
     item_id = await create(world, kind)
     task = using([(item_id, "one", "one")]) if kind is Secret else using(configs=[(item_id, "one", "one")])
     web = await world.change(await world.create("web", task=task), task=using())
     for state in UNDER_WAY:
         await set_state(world, web, state)
-        await refused(world.control.remove_dependency(kind, "one"), "in use by the following service: web$")
+        await refused(world.control.remove_secret_or_config(kind, "one"), "in use by the following service: web$")
     await set_state(world, web, UpdateState.COMPLETED)
-    await world.control.remove_dependency(kind, "one")
+    await world.control.remove_secret_or_config(kind, "one")
 
 
 async def test_secret_cannot_be_removed_until_an_update_has_replaced_its_tasks(world: ControlWorld) -> None:
@@ -166,9 +168,9 @@ async def test_secret_cannot_be_removed_until_an_update_has_replaced_its_tasks(w
     web = await world.create("web", task=using([(item_id, "one", "one")]))
     await world.add_task("1", web)
     await world.change(web, task=using())
-    await refused(world.control.remove_dependency(Secret, "one"), "in use by the following service: web$")
+    await refused(world.control.remove_secret_or_config(Secret, "one"), "in use by the following service: web$")
     await world.write(lambda tx: tx.delete(Task, "1"))
-    await world.control.remove_dependency(Secret, "one")
+    await world.control.remove_secret_or_config(Secret, "one")
 
 
 async def test_secret_of_a_jobs_previous_spec_can_be_removed(world: ControlWorld) -> None:
@@ -178,13 +180,13 @@ async def test_secret_of_a_jobs_previous_spec_can_be_removed(world: ControlWorld
     )
     await world.add_task("1", job)
     await world.change(job, task=using())
-    await world.control.remove_dependency(Secret, "one")
+    await world.control.remove_secret_or_config(Secret, "one")
 
 
 async def test_rollback_to_a_removed_secret_is_refused(world: ControlWorld) -> None:
     web = await world.create("web", task=using([(await create(world), "one", "one")]))
     changed = await world.change(web, task=using())
-    await world.control.remove_dependency(Secret, "one")
+    await world.control.remove_secret_or_config(Secret, "one")
     await refused(world.control.rollback_service(web.id, changed.meta.version), "secret not found: one")
 
 

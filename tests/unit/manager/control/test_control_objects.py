@@ -37,7 +37,7 @@ PIN = VolumeCommand(VolumeAction.UPDATE, "data", labels={PLACEMENT: "pin"})
 
 @pytest.fixture(autouse=True)
 async def objects(world: ControlWorld) -> None:
-    await world.control.create_dependency(SecretSpec("keys", data=b"RESTIC_PASSWORD=x"), b"keys")
+    await world.control.create_secret_or_config(SecretSpec("keys", data=b"RESTIC_PASSWORD=x"), b"keys")
     await world.write(lambda tx: tx.create(Volume("volume1", spec=VolumeSpec("data"))))
 
 

@@ -9,12 +9,12 @@ from core.errors import (
 )
 from core.model import (
     Config,
-    DependencyKind,
     Secret,
+    SecretOrConfigKind,
     Task,
     UpdateState,
 )
-from core.model.dependencies import references_of
+from core.model.secrets_and_configs import references_of
 from tests.support.control_world import ControlWorld
 from tests.support.secrets_and_configs import KINDS, UNDER_WAY, create, get, refused, set_state, used_by, using
 
@@ -31,9 +31,9 @@ async def test_new_version_updates_every_service_that_uses_the_old_one(world: Co
     pairs = [(old, "one", "a"), (other, "other", "b"), (old, "one", "c")]
     task = using(pairs) if kind is Secret else using(configs=pairs)
     web, idle = await world.create("web", task=task), await world.create("idle", task=using())
-    new = await world.control.add_dependency_version(kind, "one", b"newer", b"v2")
-    newest = world.store.dependency((kind, new))
-    former = world.store.dependency((kind, old))
+    new = await world.control.add_secret_or_config_version(kind, "one", b"newer", b"v2")
+    newest = world.store.secret_or_config((kind, new))
+    former = world.store.secret_or_config((kind, old))
     assert newest is not None
     assert former is not None
     assert (newest.spec.data, newest.revision, newest.spec.name, newest.superseded_by) == (b"newer", 2, "one", "")
@@ -51,7 +51,7 @@ async def test_new_version_updates_every_service_that_uses_the_old_one(world: Co
 async def test_services_can_keep_the_old_version(world: ControlWorld) -> None:
     old = await create(world)
     web = await world.create("web", task=using([(old, "one", "one")]))
-    new = await world.control.add_dependency_version(Secret, "one", b"newer", b"v2", keep_services=True)
+    new = await world.control.add_secret_or_config_version(Secret, "one", b"newer", b"v2", keep_services=True)
     assert new != old
     assert await world.control.get_service(web.id) == web
     assert await world.control.has_data(Secret, "one", b"newer")
@@ -63,7 +63,7 @@ async def test_new_version_updates_services_in_the_same_log_entry(world: Control
     for name in ("a", "b", "c"):
         await world.create(name, task=task)
     before = world.store.index
-    await world.control.add_dependency_version(Secret, "one", b"newer", b"v2")
+    await world.control.add_secret_or_config_version(Secret, "one", b"newer", b"v2")
     assert world.store.index == before + 1
 
 
@@ -73,26 +73,26 @@ async def test_many_service_updates_are_split_over_several_log_entries(world: Co
     for number in range(20):
         await world.create(f"s{number}", task=using(configs=[(item_id, "one", "one")]), labels=labels)
     before = world.store.index
-    new = await world.control.add_dependency_version(Config, "one", b"x" * (1000 << 10 - 1), b"v2")
+    new = await world.control.add_secret_or_config_version(Config, "one", b"x" * (1000 << 10 - 1), b"v2")
     assert world.store.index > before + 2
     assert all(used_by(service) == {"one": new} for service in world.store.services())
 
 
 async def test_repeated_request_or_the_same_data_creates_no_new_version(world: ControlWorld) -> None:
     old = await create(world)
-    assert await world.control.add_dependency_version(Secret, "one", b"data", b"v2") == old
-    new = await world.control.add_dependency_version(Secret, "one", b"newer", b"v3")
+    assert await world.control.add_secret_or_config_version(Secret, "one", b"data", b"v2") == old
+    new = await world.control.add_secret_or_config_version(Secret, "one", b"newer", b"v3")
     before = world.store.index
-    assert await world.control.add_dependency_version(Secret, "one", b"newer", b"v3") == new
+    assert await world.control.add_secret_or_config_version(Secret, "one", b"newer", b"v3") == new
     assert world.store.index == before
 
 
 async def test_repeated_request_does_not_replace_a_later_version(world: ControlWorld) -> None:
     web = await world.create("web", task=using([(await create(world), "one", "one")]))
-    await world.control.add_dependency_version(Secret, "one", b"mine", b"v2")
-    theirs = await world.control.add_dependency_version(Secret, "one", b"theirs", b"v3")
+    await world.control.add_secret_or_config_version(Secret, "one", b"mine", b"v2")
+    theirs = await world.control.add_secret_or_config_version(Secret, "one", b"theirs", b"v3")
     before = world.store.index
-    await world.control.add_dependency_version(Secret, "one", b"mine", b"v2")
+    await world.control.add_secret_or_config_version(Secret, "one", b"mine", b"v2")
     assert world.store.index == before
     assert (await world.control.get_object(Secret, "one")).id == theirs
     assert used_by(await world.control.get_service(web.id)) == {"one": theirs}
@@ -110,14 +110,14 @@ async def test_new_version_is_refused_during_a_service_update(world: ControlWorl
         await set_state(world, web, state)
         before = world.store.index
         await refused(
-            world.control.add_dependency_version(kind, "one", b"newer", b"v2"),
+            world.control.add_secret_or_config_version(kind, "one", b"newer", b"v2"),
             r"following service: web\. .* update the service again or roll it back$",
             FailedPrecondition,
         )
         assert world.store.index == before
     for done, state in enumerate((UpdateState.COMPLETED, UpdateState.ROLLBACK_COMPLETED)):
         await set_state(world, web, state)
-        newest = await world.control.add_dependency_version(kind, "one", f"{done}".encode(), f"v{done}".encode())
+        newest = await world.control.add_secret_or_config_version(kind, "one", f"{done}".encode(), f"v{done}".encode())
         assert all(used_by(service) == {"one": newest} for service in world.store.services())
 
 
@@ -126,7 +126,7 @@ async def test_new_version_is_refused_while_a_task_has_an_old_spec(world: Contro
     web = await world.create("web", task=using(pairs))
     await world.add_task("1", web)
     changed = await world.change(web, task=replace(web.spec.task, force_update=1))
-    call = world.control.add_dependency_version
+    call = world.control.add_secret_or_config_version
     await refused(call(Secret, "one", b"newer", b"v2"), r"following service: web\.", FailedPrecondition)
     assert await world.control.get_service(web.id) == changed
     await world.write(lambda tx: tx.delete(Task, "1"))
@@ -136,28 +136,28 @@ async def test_new_version_is_refused_while_a_task_has_an_old_spec(world: Contro
 async def test_next_version_also_updates_a_service_that_was_rolled_back(world: ControlWorld) -> None:
     old = await create(world)
     web = await world.create("web", task=using([(old, "one", "one")]))
-    await world.control.add_dependency_version(Secret, "one", b"bad", b"v2")
+    await world.control.add_secret_or_config_version(Secret, "one", b"bad", b"v2")
     current = await world.control.get_service(web.id)
     await world.control.rollback_service(web.id, current.meta.version)
     assert used_by(await world.control.get_service(web.id)) == {"one": old}
     await set_state(world, web, UpdateState.ROLLBACK_COMPLETED)
-    newest = await world.control.add_dependency_version(Secret, old, b"good", b"v3")
+    newest = await world.control.add_secret_or_config_version(Secret, old, b"good", b"v3")
     assert used_by(await world.control.get_service(web.id)) == {"one": newest}
     assert (await world.control.get_object(Secret, "one")).revision == 3
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_removal_deletes_all_versions_unless_one_is_used(world: ControlWorld, kind: DependencyKind) -> None:
+async def test_removal_deletes_all_versions_unless_one_is_used(world: ControlWorld, kind: SecretOrConfigKind) -> None:
     old = await create(world, kind)
     task = using([(old, "one", "one")]) if kind is Secret else using(configs=[(old, "one", "one")])
     web = await world.create("web", task=task)
-    new = await world.control.add_dependency_version(kind, "one", b"newer", b"v2")
+    new = await world.control.add_secret_or_config_version(kind, "one", b"newer", b"v2")
     current = await world.control.get_service(web.id)
     await world.control.rollback_service(web.id, current.meta.version)
     for ref in ("one", old, new):
-        await refused(world.control.remove_dependency(kind, ref), "in use by the following service: web")
+        await refused(world.control.remove_secret_or_config(kind, ref), "in use by the following service: web")
     await world.control.remove_service("web")
-    await world.control.remove_dependency(kind, old)
+    await world.control.remove_secret_or_config(kind, old)
     assert (list(world.store.secrets()), list(world.store.configs())) == ([], [])
     assert await create(world, kind) != new
 

@@ -6,12 +6,12 @@ from types import SimpleNamespace
 import pytest
 
 from benchmarks import fleet
-from core.clock import ManualClock
 from core.model import Node
 from manager.dispatcher.admission import SessionAdmission
 from manager.distribution.change_log import LARGE_CLUSTER
 from proto import dispatcher_pb2 as pb
 from proto.dispatcher_pb2_grpc import DispatcherStub
+from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager
 from tests.support.ports import free_port
 

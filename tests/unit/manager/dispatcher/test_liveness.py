@@ -7,13 +7,14 @@ import asyncio
 
 import pytest
 
-from core.clock import SECOND, ManualClock
+from core.clock import SECOND
 from manager.config import TIMING
 from manager.dispatcher.info import cluster_info
 from manager.dispatcher.liveness import Liveness, LivenessMonitor, heartbeat_period, reconnection_spread
 from manager.dispatcher.nodes import RegistrationLimit
 from manager.dispatcher.writes import WriteQueue
 from manager.store import Store
+from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager
 from tests.support.waiting import eventually
 from worker.connections import session_timeouts

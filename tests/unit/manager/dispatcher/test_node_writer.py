@@ -7,12 +7,12 @@ from functools import partial
 
 import pytest
 
-from core.clock import ManualClock
 from core.errors import NotLeader, Unavailable
 from core.model import Node, NodeDescription
 from manager.dispatcher import nodes
 from manager.dispatcher.writes import OBJECT_SIZE, Decide, NodeWriter, WriteQueue
 from proto import dispatcher_pb2 as pb
+from tests.support.clock import ManualClock
 from tests.support.leading import leading
 from tests.support.one_manager import OneManager
 from tests.support.waiting import eventually

@@ -5,7 +5,6 @@ from collections.abc import Callable
 
 import pytest
 
-from core.clock import ManualClock
 from core.codec import encode
 from core.errors import ResourceExhausted
 from core.model import IngressAck, Node, NodeSpec, PortError, TaskState, TaskStatus
@@ -14,6 +13,7 @@ from manager.dispatcher.nodes import MAX_PORT_ERRORS, MAX_TEXT, with_port_errors
 from manager.dispatcher.writes import WriteQueue
 from manager.store import Transaction
 from raft import MAX_COMMAND
+from tests.support.clock import ManualClock
 from tests.support.leading import WEB, leading, make_service, make_task
 from tests.support.one_manager import OneManager
 from tests.support.waiting import eventually

@@ -11,7 +11,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.clock import SECOND, ManualClock
+from core.clock import SECOND
 from core.errors import InvalidArgument, NotLeader, PermissionDenied, Removed, Unavailable
 from core.model import (
     Node,
@@ -30,6 +30,7 @@ from manager.dispatcher import leader_term
 from manager.store import Transaction
 from proto import dispatcher_pb2 as pb
 from raft import Leadership, Member
+from tests.support.clock import ManualClock
 from tests.support.leading import Leader, leading, make_task
 from tests.support.waiting import eventually
 

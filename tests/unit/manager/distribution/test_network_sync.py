@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from core.clock import SECOND, ManualClock
+from core.clock import SECOND
 from core.model import (
     Network,
     NetworkAddress,
@@ -20,6 +20,7 @@ from core.model import (
 from manager.distribution.network_state import NodeNetworks
 from manager.distribution.network_sync import BROADCAST_PAUSE, NetworkSync
 from manager.store import Store
+from tests.support.clock import ManualClock
 
 NODES = 500
 INGRESS = Network("ing", spec=NetworkSpec("ingress", ingress=True), vni=4098, subnets=(Subnet("10.255.0.0/16"),))

@@ -11,10 +11,10 @@ from core.model import (
     ConfigReference,
     ConfigSpec,
     ContainerSpec,
-    DependencyKind,
     FailureAction,
     FileTarget,
     Secret,
+    SecretOrConfigKind,
     SecretReference,
     SecretSpec,
     Service,
@@ -24,20 +24,20 @@ from core.model import (
     UpdateConfig,
     UpdateState,
 )
-from manager.control import dependencies
+from manager.control import secrets_and_configs
 from tests.support.small_cluster import SmallCluster, spec
 
-KINDS: list[DependencyKind] = [Secret, Config]
+KINDS: list[SecretOrConfigKind] = [Secret, Config]
 
 
 class World(SmallCluster):
     """A cluster with two nodes, and a secret or config with the name `one` and the id `v1`."""
 
-    def __init__(self, kind: DependencyKind = Secret) -> None:
+    def __init__(self, kind: SecretOrConfigKind = Secret) -> None:
         super().__init__(nodes=2)
         self.kind = kind
         made = SecretSpec("one", data=b"1") if kind is Secret else ConfigSpec("one", data=b"1")
-        self.write(lambda tx: dependencies.create(tx, "v1", made))
+        self.write(lambda tx: secrets_and_configs.create(tx, "v1", made))
 
     def using(self, replicas: int = 2, name: str = "web", mode: ServiceMode = ServiceMode.REPLICATED) -> ServiceSpec:
         file = FileTarget("one")
@@ -50,7 +50,7 @@ class World(SmallCluster):
 
     def renew(self, number: int) -> None:
         data = str(number).encode()
-        self.write(lambda tx: dependencies.add_version(tx, self.kind, "one", data, f"v{number}"))
+        self.write(lambda tx: secrets_and_configs.add_version(tx, self.kind, "one", data, f"v{number}"))
         self.settle()
 
     def versions(self) -> list[str]:
@@ -73,14 +73,14 @@ class World(SmallCluster):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_unused_version_is_deleted_at_once(kind: DependencyKind) -> None:
+def test_unused_version_is_deleted_at_once(kind: SecretOrConfigKind) -> None:
     world = World(kind)
     world.renew(2)
     assert world.versions() == ["v2"]
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_tasks_get_the_new_version_and_a_rollback_restores_the_old_version(kind: DependencyKind) -> None:
+def test_tasks_get_the_new_version_and_a_rollback_restores_the_old_version(kind: SecretOrConfigKind) -> None:
     world = World(kind)
     web = world.create(world.using())
     world.run_agents()
@@ -204,7 +204,7 @@ def test_paused_update_prevents_new_versions() -> None:
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_update_is_not_rolled_back_if_the_previous_spec_needs_a_removed_object(
-    kind: DependencyKind,
+    kind: SecretOrConfigKind,
 ) -> None:
     world = World(kind)
     config = UpdateConfig(failure_action=FailureAction.ROLLBACK)
@@ -215,7 +215,7 @@ def test_update_is_not_rolled_back_if_the_previous_spec_needs_a_removed_object(
     without = spec(None, mode=ServiceMode.GLOBAL, image="other")
     wanted = world.update(web.id, replace(without, update=config)).spec
     world.roll_out()
-    world.write(lambda tx: dependencies.remove(tx, kind, "one"))
+    world.write(lambda tx: secrets_and_configs.remove(tx, kind, "one"))
     world.put_node(node)
     world.settle()
     world.run_agents(without=["node-1"])

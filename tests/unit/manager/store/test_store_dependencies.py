@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import Config, ConfigSpec, Dependency, Secret, SecretSpec
-from core.model.dependencies import key_of, with_data
+from core.model import Config, ConfigSpec, Secret, SecretOrConfig, SecretSpec
+from core.model.secrets_and_configs import key_of, with_data
 from manager.store import Store, Transaction, encode_entry
 
 DATA = b"some data" * 1000
-ITEMS: list[Dependency] = [
+ITEMS: list[SecretOrConfig] = [
     Secret(id="s1", spec=SecretSpec(name="one", data=DATA)),
     Config(id="c1", spec=ConfigSpec(name="one", data=DATA)),
 ]
@@ -31,39 +31,39 @@ class Pair:
         for store in (self.leader, self.follower):
             store.apply(index, b"%d" % index, self.entries[-1])
 
-    def create(self, item: Dependency) -> None:
+    def create(self, item: SecretOrConfig) -> None:
         tx = self.leader.transaction()
         tx.create(item)
         self.commit(tx)
 
-    def update(self, item: Dependency) -> None:
+    def update(self, item: SecretOrConfig) -> None:
         tx = self.leader.transaction()
-        held = tx.dependency(key_of(item))
+        held = tx.secret_or_config(key_of(item))
         assert held is not None
         tx.update(replace(item, meta=held.meta))
         self.commit(tx)
 
 
 @pytest.mark.parametrize("item", ITEMS)
-def test_only_the_first_log_entry_contains_the_data(item: Dependency) -> None:
+def test_only_the_first_log_entry_contains_the_data(item: SecretOrConfig) -> None:
     pair = Pair()
     pair.create(item)
     pair.update(replace(item, superseded_by="other"))
     assert DATA in pair.entries[0]
     assert DATA not in pair.entries[1]
     for store in (pair.leader, pair.follower):
-        held = store.dependency(key_of(item))
+        held = store.secret_or_config(key_of(item))
         assert held is not None
         assert (held.spec.data, held.superseded_by) == (DATA, "other")
 
 
 @pytest.mark.parametrize("item", ITEMS)
-def test_update_cannot_change_the_data(item: Dependency) -> None:
+def test_update_cannot_change_the_data(item: SecretOrConfig) -> None:
     pair = Pair()
     pair.create(item)
     pair.update(with_data(item, b"other"))
     for store in (pair.leader, pair.follower):
-        held = store.dependency(key_of(item))
+        held = store.secret_or_config(key_of(item))
         assert held is not None
         assert held.spec.data == DATA
 
@@ -75,5 +75,5 @@ def test_snapshot_contains_superseded_secrets_and_configs() -> None:
     restored = Store()
     restored.restore(2, pair.leader.freeze()())
     for item in ITEMS:
-        assert restored.dependency(key_of(item)) == pair.leader.dependency(key_of(item))
+        assert restored.secret_or_config(key_of(item)) == pair.leader.secret_or_config(key_of(item))
         assert restored.secret_by_name("one") is None

@@ -2,11 +2,11 @@
 
 import re
 
-from core.clock import ManualClock
 from identity.model import PemBundle
 from identity.tokens import parse_token
 from manager.store import Commit
 from pyswarm.daemon.node_api import JoinRequest
+from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager
 
 

@@ -26,7 +26,7 @@ from core.model import (
 )
 from core.model import VolumeJobKind as Job
 from core.volumes import HOMES, MOVE_ON_DRAIN
-from manager.control import dependencies
+from manager.control import secrets_and_configs
 from manager.volumes import commands
 from manager.volumes.orders import orders_for
 from tests.support.volume_cluster import VolumeCluster, mount, using
@@ -282,7 +282,7 @@ def test_target_and_its_secret_stay_while_they_are_used(cluster):
     with pytest.raises(FailedPrecondition, match="volume data uses"):
         commands.check_target_unused(cluster.store, cluster.store.named(BackupTarget, "offsite"))
     with pytest.raises(InvalidArgument, match="in use by the backup target offsite"):
-        cluster.write(lambda tx: dependencies.remove(tx, Secret, "keys"))
+        cluster.write(lambda tx: secrets_and_configs.remove(tx, Secret, "keys"))
 
 
 @pytest.mark.parametrize("url", ["", "backups", "-o x", "https://host/bucket", "rest:https://user:secret@host/"])

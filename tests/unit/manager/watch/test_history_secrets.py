@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import Config, ConfigSpec, Dependency, Secret, SecretSpec
+from core.model import Config, ConfigSpec, Secret, SecretOrConfig, SecretSpec
 from manager.store import Commit, Event, EventKind
 from manager.watch import History
 
@@ -14,7 +14,7 @@ DATA = b"not to be kept"
 @pytest.mark.parametrize(
     "item", [Secret(id="1", spec=SecretSpec("one", data=DATA)), Config(id="1", spec=ConfigSpec("one", data=DATA))]
 )
-def test_history_does_not_keep_data_of_secrets_and_configs(item: Dependency) -> None:
+def test_history_does_not_keep_data_of_secrets_and_configs(item: SecretOrConfig) -> None:
     history = History(0)
     labelled = replace(item, revision=2)
     history.take(Commit(1, (Event(EventKind.CREATE, item),)))

@@ -9,12 +9,12 @@ from dataclasses import replace
 
 import pytest
 
-from core.clock import ManualClock
 from core.errors import FailedPrecondition, InvalidArgument, Unavailable
 from core.model import Config as StoredConfig
 from core.model import ConfigSpec, ContainerSpec, Node, Service, ServiceSpec, Task, TaskSpec
 from manager.store import Commit, Event, EventKind, Transaction
 from manager.watch import Changes, History, Selector, Watches
+from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager
 
 ALL = (Selector(),)

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from core.model import DNSConfig
-from worker.network.resolvers import container_defaults, dns_servers
+from worker.network.dns.resolvers import container_defaults, dns_servers
 from worker.network.routes import summarized
 
 STUB = "nameserver 127.0.0.53\n# nameserver 10.9.9.9\noptions edns0\n"

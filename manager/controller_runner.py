@@ -1,0 +1,65 @@
+"""Runs the leader's controllers in turns. A turn ends when no controller has more to do, or after many writes."""
+
+from collections.abc import Sequence
+
+from manager.orchestrator.controller import Controller
+from manager.store import Event, Transaction
+
+_MOST_WRITES = 400
+"""Limits the duration of a turn and the size of its log entry."""
+
+
+class ControllerRunner:
+    def __init__(self, controllers: Sequence[Controller]) -> None:
+        self._controllers = controllers
+        self._wake_ups: list[int | None] = [None] * len(controllers)
+        self._unseen: list[list[Event]] = [[] for _ in controllers]
+        self._begun = 0
+
+    @property
+    def started(self) -> bool:
+        """Whether all controllers have started.
+
+        Each turn starts at most one controller, because a start scans the whole store.
+        """
+        return self._begun == len(self._controllers)
+
+    def run_turn(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        """Run one turn. Return the time of the next turn (ns), or None if it can wait for an event.
+
+        `events` are the changes since the last turn, except changes by the controllers.
+        """
+        begin = tx.mark
+        seen = [begin] * len(self._controllers)
+        for unseen in self._unseen[: self._begun]:
+            unseen.extend(events)
+        if not self.started:
+            self._wake_ups[self._begun] = self._controllers[self._begun].start(tx, now)
+            seen[self._begun] = tx.mark
+            self._begun += 1
+        else:
+            while self._pass(tx, seen, now) and tx.mark - begin < _MOST_WRITES:
+                pass
+        for number in range(self._begun):
+            self._unseen[number].extend(tx.events_since(seen[number]))
+        if not self.started or any(self._unseen):
+            return now
+        return min((time for time in self._wake_ups if time is not None), default=None)
+
+    def _pass(self, tx: Transaction, seen: list[int], now: int) -> bool:
+        """Run each controller that has work. Return whether a controller has written a change.
+
+        A controller does not receive its own writes as events.
+        """
+        begin = tx.mark
+        for number in range(self._begun):
+            events = [*self._unseen[number], *tx.events_since(seen[number])]
+            self._unseen[number].clear()
+            if events or self._is_due(number, now):
+                self._wake_ups[number] = self._controllers[number].step(tx, events, now)
+            seen[number] = tx.mark
+        return tx.mark > begin
+
+    def _is_due(self, number: int, now: int) -> bool:
+        time = self._wake_ups[number]
+        return time is not None and time <= now

@@ -1,0 +1,61 @@
+"""Decides where a container's DNS queries go.
+
+A container asks the Docker Engine's resolver, which asks the relay. The relay forwards unknown names from the host's
+network namespace. From there, it reaches neither the container's loopback addresses, nor virtual IPs or containers on
+other nodes. For such servers it answers SERVFAIL, and the engine then asks them from the container's namespace.
+"""
+
+from collections.abc import Iterable, Sequence
+from ipaddress import ip_address, ip_network
+from itertools import dropwhile
+
+from core.model import DNSConfig
+from core.model.dns import SEARCH_DOMAIN
+from worker.network.state import KnownNetwork
+
+_NDOTS = "ndots:"
+
+
+def engine_settings(own: DNSConfig, networks: Sequence[KnownNetwork], defaults: DNSConfig) -> DNSConfig:
+    """Return the DNS settings with which the engine creates a container. The relay goes before these servers.
+
+    `own` are the user's settings. The engine uses `defaults` for those that are empty.
+
+    If `ndots` is set, the engine passes on no name without a dot, such as `db`. The container then needs SEARCH_DOMAIN.
+    """
+    servers = tuple(dropwhile(lambda server: _is_outside(server, networks), own.nameservers))
+    options = own.options or defaults.options
+    ndots = [option.removeprefix(_NDOTS) for option in options if option.startswith(_NDOTS)]
+    if not ndots:
+        return DNSConfig(servers, own.search, own.options)
+    search = [domain for domain in own.search or defaults.search if domain not in (".", SEARCH_DOMAIN)]
+    if ndots[-1] != "0":
+        return DNSConfig(servers, (*search, SEARCH_DOMAIN), own.options)
+    # With ndots:0, musl uses no search domain. With ndots:1, the first domain keeps the networks' names first.
+    others = (option for option in options if not option.startswith(_NDOTS))
+    return DNSConfig(servers, (SEARCH_DOMAIN, *search), (*others, f"{_NDOTS}1"))
+
+
+def forwarded_servers(
+    own: Sequence[str], networks: Sequence[KnownNetwork], node_id: str, has_way_out: bool
+) -> tuple[str, ...]:
+    """Return those of a container's `own` servers to which the relay forwards its queries.
+
+    The list ends before the first server that only the engine reaches, which keeps the order of `own`.
+    """
+    peers = (peer for network in networks for peer in network.peers.values())
+    local = {ip_address(address) for peer in peers if peer.node_id == node_id for address in peer.addresses}
+    found = []
+    for server in own:
+        is_local = ip_address(server) in local
+        if not (is_local or _is_outside(server, networks)):
+            break
+        if is_local or has_way_out:
+            found.append(server)
+    return tuple(found)
+
+
+def _is_outside(server: str, networks: Iterable[KnownNetwork]) -> bool:
+    address = ip_address(server)
+    subnets = (subnet.subnet for network in networks for subnet in network.settings.subnets)
+    return not address.is_loopback and not any(address in ip_network(subnet) for subnet in subnets)

@@ -1,0 +1,146 @@
+"""The names that the containers of this node can look up.
+
+A container searches its own zone first, then the zones of its stack, and then those of its networks.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
+from ipaddress import ip_address
+
+from core.model import DNSClient, DNSZone, NetworkPeer
+from worker.network import Standalone
+from worker.network.dns.container_settings import forwarded_servers
+from worker.network.state import KnownNetwork, Networks, has_way_out, memberships
+
+_Records = dict[str, tuple[str, ...]]
+"""Maps names in lower case to addresses."""
+
+
+def zones(networks: Networks, node_id: str) -> tuple[DNSZone, ...]:
+    """Return the zones of the networks, and those of the stacks and tasks on this node.
+
+    Each name exists as NAME and as NAME.NETWORK. The name of a service resolves to the service's virtual IPs. If there
+    are none, the name resolves to the service's containers that receive new connections. `tasks.NAME` always resolves
+    to these containers.
+    """
+    by_stack = {network.id: _records_by_stack(network) for network in networks.values()}
+    uses = Counter(name for stacks in by_stack.values() for records in stacks.values() for name in records)
+    found = []
+    for network in networks.values():
+        stacks = by_stack[network.id]
+        merged: _Records = {}
+        for records in stacks.values():
+            _add(merged, records)
+        found.append(DNSZone(network.id, gateway(network), merged | _pointers(network)))
+        local = [peer for peer in network.peers.values() if peer.node_id == node_id]
+        for stack in {_stack(network, peer) for peer in local} - {""}:
+            if shared := {name: addresses for name, addresses in stacks[stack].items() if uses[name] > 1}:
+                found.append(DNSZone(f"{network.id}/stack/{stack}", records=shared))
+        for peer in local:
+            if own := _own_records(network, peer, stacks[_stack(network, peer)]):
+                found.append(DNSZone(f"{network.id}/task/{peer.task_id}", records=own))
+    return tuple(found)
+
+
+def dns_clients(
+    networks: Networks,
+    node_id: str,
+    nameservers: Mapping[str, Sequence[str]],
+    standalone: Mapping[str, Standalone],
+    default_servers: tuple[str, ...] = (),
+) -> tuple[DNSClient, ...]:
+    """Return the containers on this node.
+
+    `nameservers` maps task ids to the tasks' own DNS servers. The keys of `standalone` are addresses. Other
+    containers use `default_servers`, or else the host's servers.
+    """
+    found = []
+    for task_id, own in memberships(networks, node_id).items():
+        peers = [network.peers[task_id] for network in own]
+        addresses = [address for peer in peers for address in peer.addresses]
+        servers, way_out = nameservers.get(task_id, ()), has_way_out(own)
+        described = next(filter(None, map(standalone.get, addresses)), None)
+        if described is not None and not peers[0].service_id:
+            servers, way_out = described.nameservers, way_out or described.has_way_out
+        zone_ids = tuple(_search_order(own, task_id))
+        default = (default_servers or None) if way_out else ()
+        forwarded = forwarded_servers(servers, own, node_id, way_out) if servers else default
+        found += [DNSClient(address, zone_ids, forwarded) for address in addresses]
+    return tuple(found)
+
+
+def gateway(network: KnownNetwork) -> str:
+    """Return the address of the network's DNS server, which is the gateway of its first subnet."""
+    return next((subnet.gateway for subnet in network.settings.subnets), "")
+
+
+def _search_order(own: Iterable[KnownNetwork], task_id: str) -> Iterator[str]:
+    """Yield the ids of a container's zones. As in Docker, networks are ordered by name, internal networks last."""
+    named = [network for network in own if not network.settings.ingress]
+    named.sort(key=lambda network: (network.settings.internal, network.settings.name))
+    for network in named:
+        peer = network.peers[task_id]
+        if not peer.serving:
+            yield f"{network.id}/task/{task_id}"
+        if stack := _stack(network, peer):
+            yield f"{network.id}/stack/{stack}"
+    yield from (network.id for network in named)
+
+
+def _stack(network: KnownNetwork, peer: NetworkPeer) -> str:
+    service = network.services.get(peer.service_id)
+    return service.stack if service is not None else ""
+
+
+def _keys(network: KnownNetwork, names: Iterable[str]) -> list[str]:
+    return [key.lower() for name in names for key in (name, f"{name}.{network.settings.name}")]
+
+
+def _records_by_stack(network: KnownNetwork) -> dict[str, _Records]:
+    """Return the network's names. The keys are the names of stacks; empty for what belongs to no stack."""
+    found: dict[str, _Records] = {"": {}}
+
+    def add(stack: str, keys: Iterable[str], addresses: Sequence[str]) -> None:
+        _add(found.setdefault(stack, {}), dict.fromkeys(keys, tuple(sorted(addresses))))
+
+    reserved = {service.service_id: _keys(network, service.names) for service in network.services.values()}
+    for service in network.services.values():
+        keys = reserved[service.service_id]
+        serving = [address for peer in network.backends(service.service_id) for address in peer.addresses]
+        add(service.stack, keys, service.virtual_ips or serving)
+        add(service.stack, (f"tasks.{key}" for key in keys), serving)
+    for peer in network.peers.values():
+        # A hostname that equals the service's name must not lead clients to a task that is not healthy.
+        taken = reserved.get(peer.service_id, ())
+        add(_stack(network, peer), [key for key in _keys(network, peer.names) if key not in taken], peer.addresses)
+    return found
+
+
+def _own_records(network: KnownNetwork, peer: NetworkPeer, of_stack: _Records) -> _Records:
+    """Map the names of the task's service that have no address to the task itself, for its health check."""
+    service = network.services.get(peer.service_id)
+    if service is None or peer.serving:
+        return {}
+    return {key: peer.addresses for key in _keys(network, service.names) if not of_stack[key]}
+
+
+def _pointers(network: KnownNetwork) -> _Records:
+    """Return the records for reverse lookups. The first name of a container is its unique name."""
+    return {
+        _reverse_name(address): (f"{peer.names[0]}.{network.settings.name}".removesuffix(".") + ".",)
+        for peer in network.peers.values()
+        if peer.names
+        for address in peer.addresses
+    }
+
+
+@lru_cache(maxsize=10_000)
+def _reverse_name(address: str) -> str:
+    return ip_address(address).reverse_pointer
+
+
+def _add(records: _Records, more: _Records) -> None:
+    """Add `more` to `records`. A name in both gets the addresses of both."""
+    for name, addresses in more.items():
+        records[name] = tuple(sorted({*records[name], *addresses})) if name in records else addresses

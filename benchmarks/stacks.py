@@ -24,7 +24,7 @@ from core.event_loop import run_on_event_loop
 from core.interpreter import tune_interpreter
 from core.logs import configure
 from manager.manager import Manager
-from pyswarm.cli.stack.planned import CHANGES
+from pyswarm.cli.stack.plan import CHANGES
 from tests.support.fake_engine import FakeEngine
 
 COMMANDS = {"pyswarm": [sys.executable, "-m", "pyswarm"], "docker": ["docker"]}

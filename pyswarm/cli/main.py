@@ -9,47 +9,51 @@ import click
 
 from core.errors import PyswarmError
 from core.text import printable
-from pyswarm.cli.commands import Group, Lazy
 from pyswarm.cli.host import host_option
-from pyswarm.cli.usage import ERROR, explain
+from pyswarm.cli.parsing.commands import Group, Lazy
+from pyswarm.cli.parsing.usage import ERROR, explain
 
 INTERRUPTED = 130
 """The exit code after Ctrl-C."""
 
 COMMANDS: Lazy = {
-    "check": ("pyswarm.cli.check", "check", "Check whether this machine can join a cluster"),
-    "init": ("pyswarm.cli.swarm", "init", "Initialize a cluster"),
-    "join": ("pyswarm.cli.swarm", "join", "Join a cluster as a worker or manager"),
-    "leave": ("pyswarm.cli.swarm", "leave", "Leave the cluster"),
-    "update": ("pyswarm.cli.swarm", "update", "Update the cluster's settings"),
-    "join-token": ("pyswarm.cli.swarm", "join_token", "Manage join tokens"),
-    "ca": ("pyswarm.cli.authority", "authority", "Display and rotate the root certificate"),
-    "unlock": ("pyswarm.cli.unlocking", "unlock", "Unlock this manager"),
-    "unlock-key": ("pyswarm.cli.unlocking", "unlock_key", "Manage the unlock key"),
-    "swarm": ("pyswarm.cli.swarm", "swarm", "Manage the cluster (init, join, leave, update, ca and more)"),
+    "check": ("pyswarm.cli.machine.check", "check", "Check whether this machine can join a cluster"),
+    "init": ("pyswarm.cli.cluster.swarm", "init", "Initialize a cluster"),
+    "join": ("pyswarm.cli.cluster.swarm", "join", "Join a cluster as a worker or manager"),
+    "leave": ("pyswarm.cli.cluster.swarm", "leave", "Leave the cluster"),
+    "update": ("pyswarm.cli.cluster.swarm", "update", "Update the cluster's settings"),
+    "join-token": ("pyswarm.cli.cluster.swarm", "join_token", "Manage join tokens"),
+    "ca": ("pyswarm.cli.cluster.ca", "authority", "Display and rotate the root certificate"),
+    "unlock": ("pyswarm.cli.cluster.unlock", "unlock", "Unlock this manager"),
+    "unlock-key": ("pyswarm.cli.cluster.unlock", "unlock_key", "Manage the unlock key"),
+    "swarm": ("pyswarm.cli.cluster.swarm", "swarm", "Manage the cluster (init, join, leave, update, ca and more)"),
     "node": ("pyswarm.cli.node", "node", "Manage nodes"),
     "network": ("pyswarm.cli.network", "network", "Manage networks"),
     "volume": ("pyswarm.cli.volume", "volume", "Manage the volumes of services"),
-    "secret": ("pyswarm.cli.dependency", "secret", "Manage secrets"),
-    "config": ("pyswarm.cli.dependency", "config", "Manage configs"),
+    "secret": ("pyswarm.cli.secrets_configs", "secret", "Manage secrets"),
+    "config": ("pyswarm.cli.secrets_configs", "config", "Manage configs"),
     "service": ("pyswarm.cli.service", "service", "Manage services"),
-    "exec": ("pyswarm.cli.exec", "execute", "Run a command in a task's container on any node"),
+    "exec": ("pyswarm.cli.task.exec", "execute", "Run a command in a task's container on any node"),
     "stack": ("pyswarm.cli.stack", "stack", "Manage stacks"),
-    "task": ("pyswarm.cli.explain", "task", "Show why tasks are pending"),
-    "port-forward": ("pyswarm.cli.port_forward", "port_forward", "Forward local ports to a task on any node"),
-    "backup": ("pyswarm.cli.backup", "backup", "Write the cluster's state to an encrypted file"),
-    "restore": ("pyswarm.cli.backup", "restore", "Start a cluster from a backup"),
-    "dashboard": ("pyswarm.cli.dashboard", "dashboard", "Show and change the cluster in a browser"),
-    "events": ("pyswarm.cli.events", "events", "Show events of the cluster and of this node"),
-    "stats": ("pyswarm.cli.stats", "stats", "Show the live resource use of services, tasks and nodes"),
-    "metrics": ("pyswarm.cli.metrics", "metrics", "Print a dashboard for Grafana, or alert rules for Prometheus"),
-    "system": ("pyswarm.cli.system", "system", "Show events and information"),
-    "info": ("pyswarm.cli.system", "info", "Show this node and its cluster"),
-    "version": ("pyswarm.cli.system", "version", "Show the versions of the command and the daemon"),
-    "daemon": ("pyswarm.cli.daemon", "daemon", "Run the daemon in the foreground"),
-    "raft": ("pyswarm.cli.raft", "raft", "Inspect the Raft log of a stopped manager"),
-    "dev": ("pyswarm.cli.dev", "dev", "Run several test hosts on this machine"),
-    "completion": ("pyswarm.cli.completion", "completion", "Print a shell's completion script"),
+    "task": ("pyswarm.cli.service.explain", "task", "Show why tasks are pending"),
+    "port-forward": ("pyswarm.cli.task.port_forward", "port_forward", "Forward local ports to a task on any node"),
+    "backup": ("pyswarm.cli.cluster.backup", "backup", "Write the cluster's state to an encrypted file"),
+    "restore": ("pyswarm.cli.cluster.backup", "restore", "Start a cluster from a backup"),
+    "dashboard": ("pyswarm.cli.monitoring.dashboard", "dashboard", "Show and change the cluster in a browser"),
+    "events": ("pyswarm.cli.monitoring.events", "events", "Show events of the cluster and of this node"),
+    "stats": ("pyswarm.cli.monitoring.stats", "stats", "Show the live resource use of services, tasks and nodes"),
+    "metrics": (
+        "pyswarm.cli.monitoring.metrics",
+        "metrics",
+        "Print a dashboard for Grafana, or alert rules for Prometheus",
+    ),
+    "system": ("pyswarm.cli.monitoring.system", "system", "Show events and information"),
+    "info": ("pyswarm.cli.monitoring.system", "info", "Show this node and its cluster"),
+    "version": ("pyswarm.cli.monitoring.system", "version", "Show the versions of the command and the daemon"),
+    "daemon": ("pyswarm.cli.machine.daemon", "daemon", "Run the daemon in the foreground"),
+    "raft": ("pyswarm.cli.cluster.raft", "raft", "Inspect the Raft log of a stopped manager"),
+    "dev": ("pyswarm.cli.machine.dev", "dev", "Run several test hosts on this machine"),
+    "completion": ("pyswarm.cli.parsing.completion", "completion", "Print a shell's completion script"),
 }
 
 

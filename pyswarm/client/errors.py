@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from core.errors import FailedPrecondition, OutOfSequence, PyswarmError
-from pyswarm.client.words import with_own_commands
+from pyswarm.client.formatting import with_own_commands
 
 NOT_FOUND = 404
 UNAVAILABLE = 503

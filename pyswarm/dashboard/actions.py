@@ -11,10 +11,10 @@ from core.volumes import Policy, Sharing, settings_of
 from core.words import agreeing, shortened
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.buttons import digest, fingerprint
+from pyswarm.dashboard.views.problems import explanation_of
 from pyswarm.dashboard.views.reasons import with_commands
 from pyswarm.dashboard.views.settings import difference
 from pyswarm.dashboard.views.tasks import counts_of, is_wanted, node_name
-from pyswarm.dashboard.views.trouble import explanation_of
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_on
 
 _IMAGE = re.compile(r"[a-zA-Z0-9][\w.:/@-]{0,999}", re.ASCII)

@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager, suppress
 
 from core.errors import InvalidArgument, PyswarmError
 from core.logs import logger
-from pyswarm.cli.volume.words import is_active
 from pyswarm.client.connection import path_to
 from pyswarm.client.errors import DAEMON_PREFIX
+from pyswarm.client.texts.volumes import is_active
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.logs import read_log

@@ -7,7 +7,7 @@ from core.errors import Unavailable
 from core.log_frames import error_text
 from core.text import printable
 from pyswarm.cli.service.logs import STDERR, STDOUT, SYSTEM, Details, Frames, split
-from pyswarm.client.words import seconds_of
+from pyswarm.client.formatting import seconds_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.views.tasks import name_of, node_name

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from core.errors import PyswarmError
-from pyswarm.cli.service.image import registry_path
+from pyswarm.client.deployment.images import registry_path
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.daemon import Daemon
 

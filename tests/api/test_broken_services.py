@@ -13,8 +13,8 @@ from core.clock import SECOND
 from core.errors import FailedPrecondition
 from core.model import NetworkError, NodeState, NodeStatus, PortError, Protocol, ServiceDependency, TaskState
 from proto.streams_pb2 import ContainerFacts, HealthResult, ListeningSocket
-from pyswarm.cli.stack.progress import ServiceProgress, warnings_of
-from pyswarm.client.findings import findings_of, lines_of
+from pyswarm.client.progress.stack import ServiceProgress, warnings_of
+from pyswarm.client.texts.findings import findings_of, lines_of
 from pyswarm.dashboard.views.pages import read_page, reads_for, view_of
 from pyswarm.dashboard.views.parts import Context
 from tests.support import dashboard_data

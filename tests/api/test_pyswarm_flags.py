@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from pyswarm.cli.help_pages import FILTERS
 from pyswarm.cli.main import cli
-from pyswarm.cli.usage import UNSUPPORTED_FLAGS
+from pyswarm.cli.parsing.help_pages import FILTERS
+from pyswarm.cli.parsing.usage import UNSUPPORTED_FLAGS
 from tests.support.docker_cli import DockerCli
 from tests.support.pyswarm_cli import PyswarmCli
 

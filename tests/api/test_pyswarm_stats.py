@@ -13,7 +13,7 @@ from core.errors import FailedPrecondition
 from core.model import NodeState, NodeStatus
 from proto.streams_pb2 import StreamFrame, StreamRequest
 from proto.usage_pb2 import NodeUsage, ServiceUsage, TaskUsage, Usage, UsageReport
-from pyswarm.cli.stats import _screen
+from pyswarm.cli.monitoring.stats import _screen
 from tests.support.waiting import eventually
 
 GIB = 1 << 30

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pyswarm.cli.usage import UNSUPPORTED_FLAGS
+from pyswarm.cli.parsing.usage import UNSUPPORTED_FLAGS
 from tests.api.sent_cases import CASES
 from tests.support.docker_cli import Result
 from tests.support.pyswarm_here import pyswarm

@@ -9,7 +9,7 @@ import pytest
 from core.model import UpdateState, UpdateStatus
 from manager.store import Store, Transaction
 from manager.tasks import replicas_of
-from pyswarm.cli.stack.planned import CHANGES
+from pyswarm.cli.stack.plan import CHANGES
 from tests.support.docker_cli import Result
 from tests.support.memory_cluster import MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli

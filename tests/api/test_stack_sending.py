@@ -11,9 +11,9 @@ import pytest
 
 from core.model import UpdateState, UpdateStatus
 from manager.store import Transaction
-from pyswarm.cli.stack.sending import send_services
 from pyswarm.client.compose.names import IMAGE
 from pyswarm.client.connection import Client, Json
+from pyswarm.client.deployment.sending import send_services
 from pyswarm.client.errors import ApiError
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.docker_cli import Result

@@ -14,7 +14,7 @@ from pyswarm.client.compose.load import load
 from pyswarm.client.compose.merge import merged
 from pyswarm.client.compose.output import compose_file
 from tests.api.stack_forms import FORMS
-from tests.unit.stack.test_errors import convert
+from tests.unit.client.compose.test_errors import convert
 
 PLACE = Place("stack.yml", 1)
 VARIABLES = {"SET": "value", "EMPTY": ""}

@@ -12,7 +12,7 @@ import aiohttp
 
 from core.model import NodeDescription
 from pyswarm.client.compose.document import Items, Table, parse
-from pyswarm.client.files import read_text
+from pyswarm.client.inputs.files import read_text
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.api_server import serve
 from tests.support.docker_cli import DockerCli, Result

@@ -32,7 +32,7 @@ PURE_MODULES = {
     "manager/volumes": "*",
     "manager/watch": "history selector",
     "pyswarm/tools/check": "findings",
-    "pyswarm/cli/volume": "progress words",
+    "pyswarm/cli/volume": "progress",
     "pyswarm/dashboard": "actions cluster usage",
     "pyswarm/dashboard/views": "*",
     "pyswarm/daemon": "task_lookup",
@@ -40,8 +40,11 @@ PURE_MODULES = {
     "pyswarm/daemon/api/history": "*",
     "pyswarm/daemon/wire": "discovery",
     "pyswarm/tools/monitoring": "*",
-    "pyswarm/client/compose": "document existing_networks interpolation merge mounts names normal output"
-    " port_order section services start_order unsupported words",
+    "pyswarm/client/compose": "document interpolation merge mounts names normal output section services shell_words"
+    " start_order unsupported",
+    "pyswarm/client/deployment": "existing_networks port_order",
+    "pyswarm/client/progress": "*",
+    "pyswarm/client/texts": "*",
     "pyswarm/common": "spec_changes",
     "raft": "membership messages pause_aware_clock",
     "raft/algorithm": "failure_detector reads",

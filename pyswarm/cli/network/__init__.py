@@ -1,6 +1,6 @@
 """Commands for the networks of the cluster and of this node's engine."""
 
-from pyswarm.cli.commands import Group
+from pyswarm.cli.parsing.commands import Group
 
 network = Group(
     "network",

@@ -7,9 +7,9 @@ from typing import Any
 import click
 
 from core.errors import InvalidArgument
-from pyswarm.cli.commands import command
-from pyswarm.cli.completion import complete_containers, complete_networks
-from pyswarm.cli.options import LIST, NUMBER, Parsed
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.completion import complete_containers, complete_networks
+from pyswarm.cli.parsing.options import LIST, NUMBER, Parsed
 from pyswarm.client.connection import Client, path_to
 
 

@@ -5,10 +5,10 @@ from typing import Any
 
 import click
 
-from pyswarm.cli.commands import command
 from pyswarm.cli.network.ipam import subnet_configs
-from pyswarm.cli.options import LABEL, LIST, Switch, mapping
-from pyswarm.cli.output import print_text
+from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.options import LABEL, LIST, Switch, mapping
 from pyswarm.client.connection import Client, Json
 
 

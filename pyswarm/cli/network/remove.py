@@ -4,9 +4,9 @@ import sys
 
 import click
 
-from pyswarm.cli.commands import command, fail_if, for_each
 from pyswarm.cli.network.show import networks_argument
-from pyswarm.cli.options import FILTER, filters_of
+from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.parsing.options import FILTER, filters_of
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
 

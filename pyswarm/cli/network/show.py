@@ -2,13 +2,13 @@
 
 import click
 
-from pyswarm.cli.commands import command, fail_if, for_each
-from pyswarm.cli.completion import complete_networks
-from pyswarm.cli.options import filters_of, inspect_format_option, listing_flags, no_trunc_option
-from pyswarm.cli.output import Listing, print_inspected, print_listing
-from pyswarm.cli.template import Row
+from pyswarm.cli.output.printing import Listing, print_inspected, print_listing
+from pyswarm.cli.output.template import Row
+from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.parsing.completion import complete_networks
+from pyswarm.cli.parsing.options import filters_of, inspect_format_option, listing_flags, no_trunc_option
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.words import go_time, natural_sort_key, short_id
+from pyswarm.client.formatting import go_time, natural_sort_key, short_id
 
 LISTING = Listing(
     headings={

@@ -1,6 +1,6 @@
 """Commands for nodes."""
 
-from pyswarm.cli.commands import Group
+from pyswarm.cli.parsing.commands import Group
 
 node = Group(
     "node",

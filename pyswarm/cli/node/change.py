@@ -5,10 +5,10 @@ from collections.abc import Callable
 import click
 
 from core.volumes import MOVE_ON_DRAIN
-from pyswarm.cli.commands import command, fail_if, for_each
-from pyswarm.cli.completion import complete_nodes
 from pyswarm.cli.node.listing import nodes_argument, resolve
-from pyswarm.cli.options import LABEL, Choice, mapping
+from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.parsing.completion import complete_nodes
+from pyswarm.cli.parsing.options import LABEL, Choice, mapping
 from pyswarm.cli.volume.notes import print_drain, print_lost, volumes_on
 from pyswarm.cli.volume.waiting import wait_for_drain
 from pyswarm.client.connection import Client, Json, path_to

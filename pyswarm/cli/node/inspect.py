@@ -5,13 +5,13 @@ from collections.abc import Iterator
 import click
 
 from core.units import format_size
-from pyswarm.cli.commands import command
-from pyswarm.cli.completion import complete_nodes
 from pyswarm.cli.node.listing import resolve
-from pyswarm.cli.options import inspect_format_option, pretty_option
-from pyswarm.cli.output import inspect_each, label_lines
+from pyswarm.cli.output.printing import inspect_each, label_lines
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.completion import complete_nodes
+from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.words import capitalised, go_time
+from pyswarm.client.formatting import capitalised, go_time
 
 
 @command("inspect", "Display detailed information on one or more nodes.")

@@ -7,14 +7,14 @@ from typing import Any
 import click
 
 from core.units import format_size
-from pyswarm.cli.commands import command, fail_if, for_each
-from pyswarm.cli.completion import complete_nodes
-from pyswarm.cli.options import filters_of, listing_flags
-from pyswarm.cli.output import Listing, print_listing, print_text
-from pyswarm.cli.tasks import print_tasks, task_flags
-from pyswarm.cli.template import Row
+from pyswarm.cli.output.printing import Listing, print_listing, print_text
+from pyswarm.cli.output.task_list import print_tasks, task_flags
+from pyswarm.cli.output.template import Row
+from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.parsing.completion import complete_nodes
+from pyswarm.cli.parsing.options import filters_of, listing_flags
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.words import capitalised, natural_sort_key
+from pyswarm.client.formatting import capitalised, natural_sort_key
 
 LISTING = Listing(
     headings={

@@ -1,12 +1,12 @@
 """Commands for services."""
 
-from pyswarm.cli.commands import Group
+from pyswarm.cli.parsing.commands import Group
 
 service = Group(
     "service",
     {
         "create": ("pyswarm.cli.service.create", "create", "Create a new service"),
-        "explain": ("pyswarm.cli.explain", "explain_service", "Show why tasks are pending, and how to fix it"),
+        "explain": ("pyswarm.cli.service.explain", "explain_service", "Show why tasks are pending, and how to fix it"),
         "history": ("pyswarm.cli.service.history", "history", "Show what happened to a service"),
         "inspect": ("pyswarm.cli.service.inspect", "inspect", "Display detailed information on one or more services"),
         "logs": ("pyswarm.cli.service.logs", "logs", "Fetch the logs of a service or task"),

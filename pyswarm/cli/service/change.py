@@ -7,12 +7,12 @@ from typing import Any, TypeVar
 import click
 
 from core.host_addresses import PortHolders
-from pyswarm.cli.service.dependencies import remove_references
 from pyswarm.cli.service.flags import apply_shared
 from pyswarm.cli.service.lists import by_key, change_lists, change_mapping
 from pyswarm.cli.service.mode import change_mode
+from pyswarm.cli.service.secrets_configs import remove_references
 from pyswarm.client.connection import Json
-from pyswarm.client.words import tagged_image_name
+from pyswarm.client.formatting import tagged_image_name
 
 T = TypeVar("T")
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from pyswarm.cli.output import print_warnings
+from pyswarm.cli.output.printing import print_warnings
 from pyswarm.client.connection import Client, Json
 
 

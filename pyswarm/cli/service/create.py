@@ -7,24 +7,24 @@ from typing import Any
 
 import click
 
-from pyswarm.cli.commands import command
-from pyswarm.cli.explain import print_explanation
-from pyswarm.cli.options import ENV, ENV_FILE, LABEL, MOUNT, PUBLISH, Choice, mapping
-from pyswarm.cli.output import print_once
-from pyswarm.cli.registry_auth import auth_headers
+from pyswarm.cli.output.printing import print_once
+from pyswarm.cli.output.progress import follow_change
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.options import ENV, ENV_FILE, LABEL, MOUNT, PUBLISH, Choice, mapping
 from pyswarm.cli.service.change import env_key
 from pyswarm.cli.service.checks import check_services
-from pyswarm.cli.service.dependencies import CONFIG, SECRET, add_references
+from pyswarm.cli.service.explain import print_explanation
 from pyswarm.cli.service.flags import apply_shared, shared_flags
-from pyswarm.cli.service.host_addresses import check_host_addresses
-from pyswarm.cli.service.image import pin_image
 from pyswarm.cli.service.lists import by_key, create_lists, set_lists
 from pyswarm.cli.service.mode import MODES, new_mode
 from pyswarm.cli.service.networks import NETWORK, change_networks
-from pyswarm.cli.service.progress import follow_change
+from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.volume.notes import print_plan
 from pyswarm.client.connection import Client, Json
-from pyswarm.client.words import tagged_image_name
+from pyswarm.client.deployment.images import pin_image
+from pyswarm.client.deployment.service_calls import check_host_addresses
+from pyswarm.client.formatting import tagged_image_name
+from pyswarm.client.registry_auth import auth_headers
 
 _ADJECTIVES = "brave calm clever eager fair gentle happy keen kind lively merry nimble proud quick sharp steady wise"
 _NOUNS = "badger crane falcon ferret finch gecko heron ibex koala lemur lynx marten otter owl puffin raven seal wren"

@@ -5,8 +5,8 @@ from typing import Any, TypeVar
 
 import click
 
-from pyswarm.cli.completion import complete_services
-from pyswarm.cli.options import (
+from pyswarm.cli.parsing.completion import complete_services
+from pyswarm.cli.parsing.options import (
     COMMAND,
     COUNT,
     CPUS,

@@ -5,14 +5,14 @@ from datetime import datetime
 
 import click
 
-from pyswarm.cli.commands import command
-from pyswarm.cli.explain import explain_format_option
-from pyswarm.cli.options import parse_moment
-from pyswarm.cli.output import aligned, print_text
+from pyswarm.cli.output.printing import aligned, print_text
+from pyswarm.cli.output.template import dump_json
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.options import parse_moment
+from pyswarm.cli.service.explain import explain_format_option
 from pyswarm.cli.service.flags import service_argument
-from pyswarm.cli.template import dump_json
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.words import seconds_of
+from pyswarm.client.formatting import seconds_of
 
 
 @command("history", "Show what happened to a service: changes, failed tasks, lost nodes, volumes.")

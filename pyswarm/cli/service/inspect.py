@@ -7,14 +7,14 @@ import click
 
 from core.proxy_protocol import proxy_versions
 from core.units import format_duration, format_size
-from pyswarm.cli.commands import command
-from pyswarm.cli.options import inspect_format_option, pretty_option
-from pyswarm.cli.output import inspect_each
+from pyswarm.cli.output.printing import inspect_each
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
 from pyswarm.cli.service.flags import services_argument
 from pyswarm.cli.service.networks import network_names
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
-from pyswarm.client.words import duration_in_words, seconds_of
+from pyswarm.client.formatting import duration_in_words, seconds_of
 
 
 @command("inspect", "Display detailed information on one or more services.")

@@ -6,15 +6,15 @@ from typing import Any
 import click
 
 from core.host_addresses import with_address
-from pyswarm.cli.commands import command
 from pyswarm.cli.node.listing import resolve as resolve_node
-from pyswarm.cli.options import filters_of, listing_flags
-from pyswarm.cli.output import Listing, print_listing, print_text
+from pyswarm.cli.output.printing import Listing, print_listing, print_text
+from pyswarm.cli.output.task_list import print_tasks, task_flags
+from pyswarm.cli.output.template import Row
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.options import filters_of, listing_flags
 from pyswarm.cli.service.flags import services_argument
-from pyswarm.cli.tasks import print_tasks, task_flags
-from pyswarm.cli.template import Row
 from pyswarm.client.connection import Client, Json
-from pyswarm.client.words import natural_sort_key, short_id, short_image_name
+from pyswarm.client.formatting import natural_sort_key, short_id, short_image_name
 
 LISTING = Listing(
     headings={

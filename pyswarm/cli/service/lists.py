@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 import click
 
 from core.errors import InvalidArgument
-from pyswarm.cli.options import LABEL, Parsed, mapping
+from pyswarm.cli.parsing.options import LABEL, Parsed, mapping
 from pyswarm.client.connection import Json
 
 F = TypeVar("F", bound=Callable[..., Any])

@@ -12,13 +12,13 @@ from typing import Any, NamedTuple, TypeVar
 import click
 
 from core.text import printable
-from pyswarm.cli.commands import command
-from pyswarm.cli.completion import complete_services
-from pyswarm.cli.options import no_resolve_option, no_trunc_option, parse_moment
-from pyswarm.cli.tasks import Names
+from pyswarm.cli.output.task_list import Names
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.completion import complete_services
+from pyswarm.cli.parsing.options import no_resolve_option, no_trunc_option, parse_moment
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
-from pyswarm.client.words import short_id
+from pyswarm.client.formatting import short_id
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 import click
 
 from core.errors import InvalidArgument
-from pyswarm.cli.arguments import fields
-from pyswarm.cli.options import Parsed
+from pyswarm.cli.parsing.options import Parsed
+from pyswarm.cli.parsing.switches import fields
 from pyswarm.cli.service.change import removed_nothing
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError

@@ -6,14 +6,14 @@ from dataclasses import dataclass, field
 import click
 
 from core.words import agreeing
-from pyswarm.cli.commands import command, fail_if, for_each
-from pyswarm.cli.completion import complete_services
-from pyswarm.cli.options import COUNT, filters_of
+from pyswarm.cli.output.progress import wait_until_done
+from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.parsing.completion import complete_services
+from pyswarm.cli.parsing.options import COUNT, filters_of
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option
-from pyswarm.cli.service.progress import wait_until_done
-from pyswarm.cli.service.report import VERIFY, Line, Report
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.words import natural_sort_key
+from pyswarm.client.formatting import natural_sort_key
+from pyswarm.client.progress.report import VERIFY, Line, Report
 
 
 @command("rebalance", "Spread the tasks of services evenly over the nodes, for example after a node has come back.")

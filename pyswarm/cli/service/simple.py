@@ -4,13 +4,13 @@ from collections.abc import Mapping
 
 import click
 
-from pyswarm.cli.commands import command, fail_if, for_each
-from pyswarm.cli.completion import complete_scale
-from pyswarm.cli.output import print_once, remove_each
+from pyswarm.cli.output.printing import print_once, remove_each
+from pyswarm.cli.output.progress import follow_change
+from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.parsing.completion import complete_scale
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option, service_argument, services_argument
-from pyswarm.cli.service.host_addresses import check_host_addresses, with_stated_addresses
-from pyswarm.cli.service.progress import follow_change
 from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.deployment.service_calls import check_host_addresses, with_stated_addresses
 from pyswarm.client.errors import ApiError
 
 

@@ -4,19 +4,19 @@ from typing import Any
 
 import click
 
-from pyswarm.cli.commands import command
-from pyswarm.cli.options import COMMAND, CONFIG_NAME, ENV, LABEL, MOUNT, NETWORK_NAME, PUBLISH, SECRET_NAME
-from pyswarm.cli.output import print_text
-from pyswarm.cli.registry_auth import auth_headers
+from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.output.progress import follow_change
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.options import COMMAND, CONFIG_NAME, ENV, LABEL, MOUNT, NETWORK_NAME, PUBLISH, SECRET_NAME
 from pyswarm.cli.service.change import change_spec, unmatched_removals
-from pyswarm.cli.service.dependencies import CONFIG, SECRET, add_references
 from pyswarm.cli.service.flags import service_argument, shared_flags
-from pyswarm.cli.service.image import pin_image
 from pyswarm.cli.service.lists import add_and_remove, update_lists
 from pyswarm.cli.service.networks import NETWORK, change_networks
-from pyswarm.cli.service.progress import follow_change
+from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.service.simple import send_update
 from pyswarm.client.connection import Client, path_to
+from pyswarm.client.deployment.images import pin_image
+from pyswarm.client.registry_auth import auth_headers
 
 _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
 

@@ -1,6 +1,6 @@
 """Commands for stacks."""
 
-from pyswarm.cli.commands import Group
+from pyswarm.cli.parsing.commands import Group
 
 stack = Group(
     "stack",
@@ -10,7 +10,7 @@ stack = Group(
         "explain": ("pyswarm.cli.stack.explain", "explain", "Show why services of the stack do not run as specified"),
         "logs": ("pyswarm.cli.stack.logs", "logs", "Fetch the logs of all services in the stack"),
         "ls": ("pyswarm.cli.stack.show", "list_stacks", "List stacks"),
-        "plan": ("pyswarm.cli.stack.planned", "plan", "Show what `deploy` would change"),
+        "plan": ("pyswarm.cli.stack.plan", "plan", "Show what `deploy` would change"),
         "ps": ("pyswarm.cli.stack.show", "ps", "List the tasks in the stack"),
         "rm": ("pyswarm.cli.stack.remove", "remove", "Remove one or more stacks"),
         "rollback": ("pyswarm.cli.stack.rollback", "rollback", "Return the stack to its state before the last change"),

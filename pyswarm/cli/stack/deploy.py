@@ -7,15 +7,14 @@ from typing import Any
 import click
 
 from core.errors import PyswarmError
-from pyswarm.cli.commands import command, fail_if
-from pyswarm.cli.output import print_text
+from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.parsing.commands import command, fail_if
 from pyswarm.cli.stack.flags import deploy_options
-from pyswarm.cli.stack.history import Specs, read_record, recorded_deployment, services_by_name, write_record
-from pyswarm.cli.stack.planned import network_names
+from pyswarm.cli.stack.plan import network_names
 from pyswarm.cli.stack.remove import OTHERS, name_of, remove_objects, remove_services
-from pyswarm.cli.stack.sending import Headers, prepare_services, send_services
-from pyswarm.cli.stack.waiting import wait_for_services
-from pyswarm.cli.stack.wanted import (
+from pyswarm.cli.volume.notes import print_problems_of
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.deployment.desired import (
     NOUNS,
     Wanted,
     add_ids,
@@ -25,9 +24,10 @@ from pyswarm.cli.stack.wanted import (
     stack_argument,
     wanted_objects,
 )
-from pyswarm.cli.volume.notes import print_problems_of
-from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.mounts import named_volumes
+from pyswarm.client.deployment.history import Specs, read_record, recorded_deployment, services_by_name, write_record
+from pyswarm.client.deployment.sending import Headers, prepare_services, send_services
+from pyswarm.client.deployment.waiting import wait_for_services
+from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.common.spec_changes import changes, other_versions
 
 _IN_BACKGROUND = (
@@ -61,7 +61,7 @@ def deploy(client: Client, /, stack: str, files: tuple[str, ...], profiles: tupl
             needs_no_update = before.keys() - earlier.keys() - _affected_without_change(before, headers)
             send_services(client, wanted.services, before, headers, unchanged=needs_no_update)
             if waits:
-                from pyswarm.cli.stack.progress import ServiceProgress
+                from pyswarm.client.progress.stack import ServiceProgress
 
                 services = [ServiceProgress(item["Name"], before.get(item["Name"])) for item in wanted.services]
                 has_ended = wait_for_services(client, stack, services, given["quiet"], given["timeout"])
@@ -108,7 +108,7 @@ def _undo(
     given: dict[str, Any],
 ) -> None:
     """Restore the services' `earlier` specs. Remove the networks, secrets and configs that are not in `known`."""
-    from pyswarm.cli.stack.restore import plan_restoration, restore, wait_until_restored
+    from pyswarm.client.deployment.rollback import plan_restoration, restore, wait_until_restored
 
     restore(client, plan_restoration(client, stack, earlier, given["with_registry_auth"]))
     wait_until_restored(client, stack, earlier, before, given["quiet"])

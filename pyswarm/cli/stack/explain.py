@@ -5,18 +5,18 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pyswarm.cli.commands import command
-from pyswarm.cli.output import print_text
-from pyswarm.cli.service.verification import NOT_AS_SPECIFIED
-from pyswarm.cli.stack.reasons import reasons
-from pyswarm.cli.stack.wanted import services_of, stack_argument
+from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.parsing.commands import command
 from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.deployment.desired import services_of, stack_argument
 from pyswarm.client.errors import unless_not_found
-from pyswarm.client.findings import NOTE, VOLUME, attention, findings_of, indented, problems_in
-from pyswarm.client.words import natural_sort_key
+from pyswarm.client.formatting import natural_sort_key
+from pyswarm.client.progress.verification import NOT_AS_SPECIFIED
+from pyswarm.client.texts.findings import NOTE, VOLUME, attention, findings_of, indented, problems_in
+from pyswarm.client.texts.reasons import reasons
 
 if TYPE_CHECKING:
-    from pyswarm.cli.stack.progress import ServiceProgress
+    from pyswarm.client.progress.stack import ServiceProgress
 
 _UNCHECKED = "no-health-check"
 

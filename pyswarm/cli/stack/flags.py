@@ -5,8 +5,8 @@ from typing import Any, TypeVar
 
 import click
 
-from pyswarm.cli.options import Choice
-from pyswarm.cli.stack.waiting import wait_options
+from pyswarm.cli.parsing.options import Choice
+from pyswarm.client.deployment.waiting import wait_options
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -4,10 +4,10 @@ from typing import Any
 
 import click
 
-from pyswarm.cli.commands import command
+from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.service.logs import log_flags, print_logs, replicas_of
-from pyswarm.cli.stack.wanted import filters_for, services_of, stack_argument
 from pyswarm.client.connection import Client
+from pyswarm.client.deployment.desired import filters_for, services_of, stack_argument
 
 
 @command("logs", "Fetch the logs of all services in the stack, sorted by time.")

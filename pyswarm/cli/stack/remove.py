@@ -7,12 +7,12 @@ from collections.abc import Mapping, Sequence
 import click
 
 from core.words import agreeing
-from pyswarm.cli.commands import command, fail_if, for_each
-from pyswarm.cli.output import print_text
-from pyswarm.cli.retry import INTERVAL, ask_again
-from pyswarm.cli.stack.wanted import complete_stacks, objects_of
+from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.parsing.commands import command, fail_if, for_each
 from pyswarm.cli.volume.notes import kept_volumes, volumes_of_stack
 from pyswarm.client.connection import Client, Json
+from pyswarm.client.deployment.desired import complete_stacks, objects_of
+from pyswarm.client.retry import INTERVAL, ask_again
 
 OTHERS = ("secrets", "configs", "networks")
 

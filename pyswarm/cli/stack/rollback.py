@@ -2,10 +2,13 @@
 
 import click
 
-from pyswarm.cli.commands import command
-from pyswarm.cli.output import print_text
+from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.service.flags import detach_option
-from pyswarm.cli.stack.history import (
+from pyswarm.cli.volume.notes import print_problems_of
+from pyswarm.client.connection import Client
+from pyswarm.client.deployment.desired import services_of, stack_argument
+from pyswarm.client.deployment.history import (
     Record,
     leaves_services,
     read_record,
@@ -13,11 +16,8 @@ from pyswarm.cli.stack.history import (
     specs_of,
     write_record,
 )
-from pyswarm.cli.stack.restore import plan_restoration, restore, wait_until_restored
-from pyswarm.cli.stack.waiting import wait_options
-from pyswarm.cli.stack.wanted import services_of, stack_argument
-from pyswarm.cli.volume.notes import print_problems_of
-from pyswarm.client.connection import Client
+from pyswarm.client.deployment.rollback import plan_restoration, restore, wait_until_restored
+from pyswarm.client.deployment.waiting import wait_options
 
 
 @command("rollback", "Return all services of the stack to their state before the last `stack deploy`.")

@@ -6,17 +6,17 @@ from typing import Any
 import click
 
 from core.labels import STACK
-from pyswarm.cli.commands import command
 from pyswarm.cli.node.listing import resolve as resolve_node
-from pyswarm.cli.options import filters_of, listing_flags
-from pyswarm.cli.output import Listing, print_listing, print_text
+from pyswarm.cli.output.printing import Listing, print_listing, print_text
+from pyswarm.cli.output.task_list import print_tasks, task_flags
+from pyswarm.cli.output.template import Row
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.options import filters_of, listing_flags
 from pyswarm.cli.service.listing import print_services
-from pyswarm.cli.stack.wanted import files_options, objects_of, read_stack, stack_argument
-from pyswarm.cli.tasks import print_tasks, task_flags
-from pyswarm.cli.template import Row
 from pyswarm.client.compose.output import compose_file
 from pyswarm.client.connection import Client
-from pyswarm.client.words import natural_sort_key
+from pyswarm.client.deployment.desired import files_options, objects_of, read_stack, stack_argument
+from pyswarm.client.formatting import natural_sort_key
 
 LISTING = Listing(headings={"Name": "NAME", "Services": "SERVICES"}, raw={})
 

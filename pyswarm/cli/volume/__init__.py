@@ -1,6 +1,6 @@
 """Commands for the volumes of services, and for backup targets."""
 
-from pyswarm.cli.commands import Group
+from pyswarm.cli.parsing.commands import Group
 
 _SHOW, _CHANGE, _COPY, _TARGET = (f"pyswarm.cli.volume.{name}" for name in ("show", "change", "copying", "targets"))
 

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 
 import click
 
-from pyswarm.cli.completion import complete_names
-from pyswarm.cli.output import print_warnings
+from pyswarm.cli.output.printing import print_warnings
+from pyswarm.cli.parsing.completion import complete_names
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import unless_not_found
 

@@ -7,14 +7,14 @@ from typing import Any, TypeVar
 import click
 
 from core.volumes import PREFIX, BackupMode, Policy, Sharing, check_labels
-from pyswarm.cli.commands import command
-from pyswarm.cli.completion import complete_nodes
 from pyswarm.cli.node.listing import resolve
-from pyswarm.cli.options import Choice, Parsed
-from pyswarm.cli.output import print_text, print_warnings
+from pyswarm.cli.output.printing import print_text, print_warnings
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.completion import complete_nodes
+from pyswarm.cli.parsing.options import Choice, Parsed
 from pyswarm.cli.volume.calls import find_volume, node_is_off_option, send, volume_argument
-from pyswarm.cli.volume.words import set_aside
 from pyswarm.client.connection import Client
+from pyswarm.client.texts.volumes import set_aside
 
 F = TypeVar("F", bound=Callable[..., Any])
 

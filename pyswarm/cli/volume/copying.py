@@ -4,10 +4,10 @@ from functools import partial
 
 import click
 
-from pyswarm.cli.commands import command
-from pyswarm.cli.completion import complete_nodes
 from pyswarm.cli.node.listing import resolve
-from pyswarm.cli.output import print_text
+from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.volume.calls import (
     complete_targets,
     find_volume,
@@ -18,9 +18,9 @@ from pyswarm.cli.volume.calls import (
 )
 from pyswarm.cli.volume.progress import backup_report, transfer_report
 from pyswarm.cli.volume.waiting import wait_for_volume
-from pyswarm.cli.volume.words import set_aside
 from pyswarm.client.connection import Client
-from pyswarm.client.words import local_time
+from pyswarm.client.formatting import local_time
+from pyswarm.client.texts.volumes import set_aside
 
 _detach_option = click.option("-d", "--detach", is_flag=True, help="Exit immediately instead of waiting for the end.")
 _to_option = partial(click.option, "--to", "node", default="", metavar="NODE", shell_complete=complete_nodes)

@@ -7,13 +7,13 @@ from functools import partial
 import click
 
 from core.units import format_duration, format_size
-from pyswarm.cli.commands import command
-from pyswarm.cli.options import inspect_format_option, pretty_option
-from pyswarm.cli.output import aligned, inspect_each, label_lines
+from pyswarm.cli.output.printing import aligned, inspect_each, label_lines
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
 from pyswarm.cli.volume.calls import read_volume, volumes_argument
-from pyswarm.cli.volume.words import status_of
 from pyswarm.client.connection import Client, Json
-from pyswarm.client.words import ago, local_time
+from pyswarm.client.formatting import ago, local_time
+from pyswarm.client.texts.volumes import status_of
 
 
 @command("inspect", "Display detailed information on one or more volumes.")

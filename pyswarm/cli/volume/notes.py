@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from core.labels import STACK
 from core.volumes import Policy
 from core.words import shortened
-from pyswarm.cli.output import print_text, print_warnings
+from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.volume.calls import VOLUMES, find_volume, print_problems
-from pyswarm.cli.volume.words import without_repeats
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import unless_not_found
-from pyswarm.client.mounts import named_volumes
+from pyswarm.client.inputs.mounts import named_volumes
+from pyswarm.client.texts.volumes import without_repeats
 
 _LONGEST_LIST = 200
 """The maximum length of a list of nodes, in bytes."""

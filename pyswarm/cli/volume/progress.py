@@ -7,9 +7,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from core.units import format_size
-from pyswarm.cli.service.report import MAX_IDLE_POLLS, Line, Report
-from pyswarm.cli.volume.words import is_active
 from pyswarm.client.connection import Json
+from pyswarm.client.progress.report import MAX_IDLE_POLLS, Line, Report
+from pyswarm.client.texts.volumes import is_active
 
 _STEPS = {
     "copying": "copying to {}",

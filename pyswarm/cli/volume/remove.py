@@ -5,10 +5,10 @@ from functools import partial
 
 import click
 
-from pyswarm.cli.commands import command, fail_if, for_each
-from pyswarm.cli.completion import complete_nodes
 from pyswarm.cli.node.listing import resolve
-from pyswarm.cli.output import print_text
+from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.volume.calls import VOLUMES, find_volume, volumes_argument
 from pyswarm.cli.volume.progress import removal_report
 from pyswarm.cli.volume.waiting import wait_for_volume

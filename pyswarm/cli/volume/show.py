@@ -5,14 +5,14 @@ import time
 import click
 
 from core.units import format_size
-from pyswarm.cli.commands import command
-from pyswarm.cli.options import filter_option, filters_of, format_option, quiet_option
-from pyswarm.cli.output import Listing, print_listing, print_text
-from pyswarm.cli.template import Row
+from pyswarm.cli.output.printing import Listing, print_listing, print_text
+from pyswarm.cli.output.template import Row
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.options import filter_option, filters_of, format_option, quiet_option
 from pyswarm.cli.volume.calls import VOLUMES, print_problems, read_volume, volume_argument
-from pyswarm.cli.volume.words import age_of_copy, status_of
 from pyswarm.client.connection import Client, Json
-from pyswarm.client.words import ago, local_time, natural_sort_key, seconds_of
+from pyswarm.client.formatting import ago, local_time, natural_sort_key, seconds_of
+from pyswarm.client.texts.volumes import age_of_copy, status_of
 
 _FIELDS = ("Name", "Node", "Size", "Services", "Placement", "Backup", "Standby", "Status")
 _VOLUMES = Listing(

@@ -4,13 +4,13 @@ import time
 
 import click
 
-from pyswarm.cli.commands import command, fail_if, for_each
-from pyswarm.cli.options import LABEL, SECRET_NAME, filters_of, inspect_format_option, listing_flags, mapping
-from pyswarm.cli.output import Listing, print_inspected, print_listing, print_text, remove_each
-from pyswarm.cli.template import Row
+from pyswarm.cli.output.printing import Listing, print_inspected, print_listing, print_text, remove_each
+from pyswarm.cli.output.template import Row
+from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.parsing.options import LABEL, SECRET_NAME, filters_of, inspect_format_option, listing_flags, mapping
 from pyswarm.cli.volume.calls import TARGETS, complete_targets
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.words import ago, natural_sort_key
+from pyswarm.client.formatting import ago, natural_sort_key
 
 _LISTING = Listing(
     {"ID": "ID", "Name": "NAME", "URL": "URL", "Secret": "SECRET", "CreatedAt": "CREATED"},

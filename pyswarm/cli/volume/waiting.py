@@ -5,14 +5,14 @@ from collections.abc import Callable, Sequence
 
 import click
 
-from pyswarm.cli.output import print_text
-from pyswarm.cli.retry import INTERVAL, ask_again
-from pyswarm.cli.service.progress import display_for
-from pyswarm.cli.service.report import Report
+from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.output.progress import display_for
 from pyswarm.cli.volume.calls import VOLUMES, find_volume, send
 from pyswarm.cli.volume.progress import DrainProgress
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import ApiError
+from pyswarm.client.progress.report import Report
+from pyswarm.client.retry import INTERVAL, ask_again
 
 _CONTINUES = "The operation continues in the cluster. Check it with `pyswarm volume ls`."
 

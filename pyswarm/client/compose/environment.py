@@ -8,7 +8,7 @@ import click
 
 from core.errors import InvalidArgument
 from pyswarm.client.compose.document import Place, StackError, Table
-from pyswarm.client.env_file import read_env_file
+from pyswarm.client.inputs.env_file import read_env_file
 
 
 def with_environment(service: Table, name: str, folder: Path, environment: Mapping[str, str]) -> Table:

@@ -14,7 +14,7 @@ from pyswarm.client.compose.interpolation import Interpolation
 from pyswarm.client.compose.merge import merged, without_resets
 from pyswarm.client.compose.normal import normal_definition, normal_service, without_empty_values
 from pyswarm.client.compose.start_order import check_dependencies, dependency_warnings, in_start_order
-from pyswarm.client.files import read_text
+from pyswarm.client.inputs.files import read_text
 
 SECTIONS = ("networks", "volumes", "secrets", "configs")
 _MAX_FILES = 100

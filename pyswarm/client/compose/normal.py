@@ -8,8 +8,8 @@ from typing import Any
 
 from core.errors import InvalidArgument
 from pyswarm.client.compose.document import Items, Place, StackError, Table, text_of
-from pyswarm.client.compose.words import split_words
-from pyswarm.client.ports import parse_publish
+from pyswarm.client.compose.shell_words import split_words
+from pyswarm.client.inputs.ports import parse_publish
 
 Normalize = Callable[[Any, Place], Any]
 

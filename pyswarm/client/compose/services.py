@@ -10,7 +10,7 @@ from pyswarm.client.compose.mounts import mounts
 from pyswarm.client.compose.names import IMAGE, is_external, labelled, object_name, undefined
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.start_order import dependencies, must_complete
-from pyswarm.client.words import tagged_image_name
+from pyswarm.client.formatting import tagged_image_name
 
 Json = dict[str, Any]
 

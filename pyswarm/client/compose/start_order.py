@@ -8,7 +8,7 @@ from typing import Any
 from pyswarm.client.compose.document import StackError, Table
 from pyswarm.client.compose.names import scoped, undefined
 from pyswarm.client.compose.section import Section
-from pyswarm.client.mounts import named_volumes
+from pyswarm.client.inputs.mounts import named_volumes
 
 Json = dict[str, Any]
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from pyswarm.client.words import natural_sort_key
+from pyswarm.client.formatting import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.nodes import nodes_table
 from pyswarm.dashboard.views.parts import Context

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from pyswarm.client.words import seconds_of
+from pyswarm.client.formatting import seconds_of
 from pyswarm.dashboard.cluster import Json
 from pyswarm.dashboard.views.parts import Column, Context, age, table
 

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.parts import Context, Page
+from pyswarm.dashboard.views.problems import Trouble, troubles
 from pyswarm.dashboard.views.services import services_table
-from pyswarm.dashboard.views.trouble import Trouble, troubles
 from pyswarm.dashboard.views.volume_problems import volume_reads
 
 _MAX_TROUBLES = 20

@@ -1,6 +1,6 @@
 """The list of the cluster's networks, and the page of a network with the services that use it."""
 
-from pyswarm.client.words import natural_sort_key
+from pyswarm.client.formatting import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.parts import Column, Context, cell, facts, link, missing, table
 from pyswarm.dashboard.views.services import services_table

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from pyswarm.client.words import natural_sort_key
+from pyswarm.client.formatting import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.buttons import node_buttons
 from pyswarm.dashboard.views.figures import plots, show_size, usage_columns

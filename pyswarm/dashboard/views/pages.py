@@ -9,12 +9,12 @@ from pyswarm.dashboard.views.home import home, home_reads
 from pyswarm.dashboard.views.networks import network_page, networks_page
 from pyswarm.dashboard.views.nodes import node_page, nodes_page
 from pyswarm.dashboard.views.parts import Context, Page, cell, link
+from pyswarm.dashboard.views.problems import trouble_reads
 from pyswarm.dashboard.views.service import find_service, service_page, service_reads
 from pyswarm.dashboard.views.services import pinned_image
 from pyswarm.dashboard.views.stacks import stack_page, stack_reads, stacks_page
 from pyswarm.dashboard.views.task import task_page, task_reads
 from pyswarm.dashboard.views.tasks import counts_of, node_name
-from pyswarm.dashboard.views.trouble import trouble_reads
 from pyswarm.dashboard.views.volumes import volume_page, volumes_page
 
 _LISTS: Mapping[str, Callable[[Context], Json]] = {

@@ -3,21 +3,21 @@
 import shlex
 
 from core.labels import STACK
-from pyswarm.client.words import seconds_of
+from pyswarm.client.formatting import seconds_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.buttons import service_buttons
 from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
 from pyswarm.dashboard.views.home import show_troubles
 from pyswarm.dashboard.views.parts import Context, Page, age, cell, facts, link, missing, tabs
+from pyswarm.dashboard.views.placement import verdicts_table
 from pyswarm.dashboard.views.ports import service_ports
+from pyswarm.dashboard.views.problems import explanation_of, troubles_of_services
 from pyswarm.dashboard.views.reasons import with_commands
 from pyswarm.dashboard.views.services import image_of, pinned_image, row_of, show_count
 from pyswarm.dashboard.views.settings import settings_table
 from pyswarm.dashboard.views.task_table import tasks_table
 from pyswarm.dashboard.views.tasks import is_wanted, log_part, slots
-from pyswarm.dashboard.views.trouble import explanation_of, troubles_of_services
-from pyswarm.dashboard.views.verdicts import verdicts_table
 from pyswarm.dashboard.views.volume_problems import volume_reads
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_tables
 

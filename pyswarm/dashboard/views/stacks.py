@@ -5,13 +5,13 @@ from dataclasses import dataclass
 from urllib.parse import urlencode
 
 from core.labels import STACK
-from pyswarm.client.words import natural_sort_key
+from pyswarm.client.formatting import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.home import show_troubles
 from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, cell, facts, link, missing, table, tabs
+from pyswarm.dashboard.views.problems import troubles_of_services
 from pyswarm.dashboard.views.services import row_of, services_table
 from pyswarm.dashboard.views.tasks import log_part
-from pyswarm.dashboard.views.trouble import troubles_of_services
 from pyswarm.dashboard.views.volume_problems import volume_reads
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_tables
 

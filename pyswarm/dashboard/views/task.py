@@ -1,15 +1,15 @@
 """The page of a task: its state, why it waits or has failed, and the other tasks in its slot."""
 
-from pyswarm.client.words import seconds_of, short_id, short_image_name
+from pyswarm.client.formatting import seconds_of, short_id, short_image_name
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.buttons import task_buttons
 from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
 from pyswarm.dashboard.views.parts import Column, Context, Page, age, cell, facts, link, missing, table, tabs
+from pyswarm.dashboard.views.placement import verdicts_table
 from pyswarm.dashboard.views.ports import task_ports
 from pyswarm.dashboard.views.task_table import error_of, show_state
 from pyswarm.dashboard.views.tasks import LIVE, is_running, is_wanted, log_part, name_of, node_name, state_since
-from pyswarm.dashboard.views.verdicts import verdicts_table
 
 TABS = {"": "Task", "logs": "Logs"}
 

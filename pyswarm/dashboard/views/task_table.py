@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from functools import lru_cache
 
-from pyswarm.client.words import natural_sort_key, seconds_of
+from pyswarm.client.formatting import natural_sort_key, seconds_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.figures import usage_columns
 from pyswarm.dashboard.views.parts import Column, Context, age, cell, link, table

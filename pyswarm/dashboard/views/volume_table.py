@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
-from pyswarm.cli.volume.words import is_active, status_of
-from pyswarm.client.words import natural_sort_key, seconds_of
+from pyswarm.client.formatting import natural_sort_key, seconds_of
+from pyswarm.client.texts.volumes import is_active, status_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.figures import show_size
 from pyswarm.dashboard.views.parts import Column, Context, age, cell, link, table

@@ -3,12 +3,12 @@
 import shlex
 
 from core.units import format_duration
-from pyswarm.client.words import seconds_of
+from pyswarm.client.formatting import seconds_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.home import show_troubles
 from pyswarm.dashboard.views.parts import Column, Context, age, cell, facts, missing, table
+from pyswarm.dashboard.views.problems import troubles_of_volumes
 from pyswarm.dashboard.views.services import services_table
-from pyswarm.dashboard.views.trouble import troubles_of_volumes
 from pyswarm.dashboard.views.volume_table import show_node, show_runs, show_state, show_volume_size, volumes_tables
 
 _NO_VOLUMES = "The cluster tracks no volume yet. It does so when a service with one replica uses a named volume:"

@@ -6,13 +6,13 @@ import sys
 
 import pytest
 
+from pyswarm.cli.cluster.raft import raft
+from pyswarm.cli.cluster.swarm import swarm
 from pyswarm.cli.main import COMMANDS
+from pyswarm.cli.monitoring.system import system
 from pyswarm.cli.network import network
 from pyswarm.cli.node import node
-from pyswarm.cli.raft import raft
 from pyswarm.cli.service import service
-from pyswarm.cli.swarm import swarm
-from pyswarm.cli.system import system
 from pyswarm.cli.volume import volume
 
 _HEAVY = """

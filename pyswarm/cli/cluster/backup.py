@@ -1,0 +1,122 @@
+"""`pyswarm backup` and `pyswarm restore`: the cluster's state in one file, which the daemon encrypts."""
+
+import base64
+import os
+import sys
+import tempfile
+from collections.abc import Iterable
+from pathlib import Path
+
+import click
+
+from core.files import sync_folder
+from pyswarm.cli.cluster.swarm import STDIN, advertise_option, ensure_daemon, listen_option, print_how_to_join
+from pyswarm.cli.parsing.commands import command
+from pyswarm.client.connection import Client
+from pyswarm.client.errors import ApiError
+from pyswarm.client.inputs.files import read_line, read_text
+
+_HEADER = "X-Pyswarm-Passphrase"
+_WRONG_PASSPHRASE = "the passphrase is wrong"  # noqa: S105 - an error message of the daemon
+_BYTE_ORDER_MARK = "\ufeff"
+
+_passphrase_option = click.option(
+    "--passphrase-file",
+    default="",
+    type=click.Path(),
+    metavar="FILE",
+    help="File whose first line is the passphrase, or `-` for standard input. Default: ask for it.",
+)
+
+
+@command("backup", "Write the cluster's state and keys to FILE, encrypted with a passphrase.")
+@click.argument("file", type=click.Path(path_type=Path))
+@_passphrase_option
+@click.option("-f", "--force", is_flag=True, help="Replace FILE if it exists.")
+@click.pass_obj
+def backup(client: Client, file: Path, passphrase_file: str, force: bool) -> None:
+    _check_free(file, force)
+    headers = _headers(_passphrase(passphrase_file, twice=True))
+    try:
+        size = _write_file(Path(os.path.realpath(file)), client.stream("/pyswarm/backup", headers=headers), force)
+    except OSError as error:
+        raise click.ClickException(f"cannot write {file}: {error.strerror or error}") from None
+    click.echo(f"Backup of {size} bytes written to {file}. It can only be restored with its passphrase.")
+
+
+@command(
+    "restore",
+    "Start a cluster from the backup FILE, with this node as its only manager. Stop all managers of the old cluster "
+    "first; otherwise, two clusters run.",
+)
+@click.argument("file", type=click.Path(path_type=Path))
+@_passphrase_option
+@advertise_option
+@listen_option
+@click.pass_obj
+def restore(client: Client, file: Path, passphrase_file: str, advertise_addr: str, listen_addr: str) -> None:
+    query = {"advertiseAddr": advertise_addr, "listenAddr": listen_addr}
+    try:
+        opened = file.open("rb")
+    except OSError as error:
+        raise click.ClickException(f"cannot read {file}: {error.strerror}") from None
+    with opened:
+        passphrase = _passphrase(passphrase_file, twice=False)
+        ensure_daemon(client)
+        try:
+            node_id = client.upload("/pyswarm/restore", opened, query, _headers(passphrase))
+        except ApiError as error:
+            if _WRONG_PASSPHRASE not in error.message:
+                raise
+            # Version 0.1.0 kept a file's byte-order mark in the passphrase, so add the mark and try again.
+            opened.seek(0)
+            node_id = client.upload("/pyswarm/restore", opened, query, _headers(_BYTE_ORDER_MARK + passphrase))
+    click.echo(f"Swarm restored: current node ({node_id}) is now its only manager.")
+    click.echo("Join tokens from before the restore are no longer valid.\n")
+    print_how_to_join(client)
+
+
+def _write_file(file: Path, chunks: Iterable[bytes], force: bool) -> int:
+    """Write `chunks` to `file`, readable only by its owner, and return the number of bytes.
+
+    After an error, `file` is unchanged. Raises OSError, also if `file` exists and `force` is not set.
+    """
+    descriptor, temporary = tempfile.mkstemp(prefix=f".{file.name}.", dir=file.parent)
+    try:
+        with os.fdopen(descriptor, "wb") as written:
+            for chunk in chunks:
+                written.write(chunk)
+            written.flush()
+            os.fsync(written.fileno())
+            size = written.tell()
+        if not force:
+            os.close(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600))
+        os.replace(temporary, file)
+    except BaseException:
+        os.unlink(temporary)
+        raise
+    sync_folder(file.parent)
+    return size
+
+
+def _check_free(file: Path, force: bool) -> None:
+    if str(file) == STDIN or (file.exists() and not file.is_file()):
+        raise click.ClickException(f"cannot write a backup to {file}: give the path of a regular file")
+    if file.exists() and not force:
+        raise click.ClickException(f"{file} exists: give another name, or replace it with --force")
+
+
+def _passphrase(source: str, twice: bool) -> str:
+    if source == STDIN:
+        text = read_line(sys.stdin.buffer, "the passphrase")
+    elif source:
+        text = read_text(Path(source), "the passphrase").partition("\n")[0]
+    elif sys.stdin.isatty():
+        text = click.prompt("Passphrase", hide_input=True, confirmation_prompt=twice, err=True)
+    else:
+        raise click.ClickException("cannot ask for the passphrase without a terminal: give --passphrase-file FILE")
+    return text.rstrip("\r\n")
+
+
+def _headers(passphrase: str) -> dict[str, str]:
+    return {_HEADER: base64.b64encode(passphrase.encode()).decode()}

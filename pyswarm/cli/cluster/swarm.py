@@ -1,0 +1,345 @@
+"""Commands for the whole cluster, such as `init` and `join`. They also exist under `swarm`, as in Docker."""
+
+import shlex
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from itertools import chain
+from typing import Any, TypeVar
+
+import click
+from click.core import ParameterSource
+
+from core.errors import PyswarmError
+from core.progress import JOINING
+from core.volumes import Policy
+from pyswarm.cli.cluster.unlock import print_unlock_key
+from pyswarm.cli.machine.check import warn_about_machine
+from pyswarm.cli.network.ipam import parse_range
+from pyswarm.cli.parsing.commands import Group, command
+from pyswarm.cli.parsing.options import BOOLEAN, COUNT, NUMBER, PERIOD, POSITIVE_COUNT, Choice, Parsed
+from pyswarm.cli.parsing.switches import comma_separated
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.inputs.files import read_line
+
+STDIN = "-"
+DEFAULT_LISTEN = "0.0.0.0:2377"
+_PROGRESS_INTERVAL = 2.0
+"""Seconds between two updates of a join's progress."""
+F = TypeVar("F", bound=Callable[..., Any])
+
+swarm = Group(
+    "swarm",
+    {
+        "ca": ("pyswarm.cli.cluster.ca", "authority", "Display and rotate the root certificate"),
+        "init": (__name__, "init", "Initialize a cluster"),
+        "join": (__name__, "join", "Join a cluster as a worker or manager"),
+        "join-token": (__name__, "join_token", "Manage join tokens"),
+        "leave": (__name__, "leave", "Leave the cluster"),
+        "unlock": ("pyswarm.cli.cluster.unlock", "unlock", "Unlock this manager"),
+        "unlock-key": ("pyswarm.cli.cluster.unlock", "unlock_key", "Manage the unlock key"),
+        "update": (__name__, "update", "Update the cluster's settings"),
+    },
+    help="Manage the cluster.",
+)
+
+_SETTINGS = (
+    (
+        "dispatcher_heartbeat",
+        PERIOD,
+        "Dispatcher",
+        "HeartbeatPeriod",
+        "Time between node heartbeats (default 1s).",
+    ),
+    (
+        "cert_expiry",
+        PERIOD,
+        "CAConfig",
+        "NodeCertExpiry",
+        "Validity of node certificates (minimum 1h, default 2160h).",
+    ),
+    (
+        "task_history_limit",
+        NUMBER,
+        "Orchestration",
+        "TaskHistoryRetentionLimit",
+        "Number of tasks to keep for each slot (default 5).",
+    ),
+    ("snapshot_interval", POSITIVE_COUNT, "Raft", "SnapshotInterval", "Number of log entries between Raft snapshots."),
+    ("max_snapshots", COUNT, "Raft", "KeepOldSnapshots", "Number of older Raft snapshots to keep (default 0)."),
+    (
+        "volume_placement",
+        Choice([*map(str, Policy)]),
+        "",
+        "VolumePlacement",
+        "What a task does if the node of its volume cannot run it, unless the volume has its own setting: see "
+        "`pyswarm volume update --help` (default pin).",
+    ),
+)
+"""The flags for the cluster's settings: name, type, section in the API (if any), field in the section, help."""
+
+advertise_option = click.option(
+    "--advertise-addr",
+    default="",
+    metavar="ADDR|IFACE[:PORT]",
+    help="The address that other nodes connect to (default: the address of the only network interface).",
+)
+listen_option = click.option("--listen-addr", default=DEFAULT_LISTEN, show_default=True, metavar="ADDR:PORT")
+_data_path_option = click.option(
+    "--data-path-addr",
+    default="",
+    metavar="ADDR|IFACE",
+    help="The address to which other nodes send the packets of overlay networks (default: the advertised address).",
+)
+_availability = click.option(
+    "--availability", type=Choice(["active", "pause", "drain"]), default="active", show_default=True
+)
+
+
+def _parse_pools(text: str) -> list[str]:
+    """Return the comma-separated address ranges in `text`. Raises InvalidArgument."""
+    return [str(parse_range(pool)) for pool in comma_separated(text)]
+
+
+def _setting_options(function: F) -> F:
+    for name, kind, _, _, text in reversed(_SETTINGS):
+        function = click.option(f"--{name.replace('_', '-')}", type=kind, help=text)(function)
+    return function
+
+
+def _with_settings(spec: Json, given: dict[str, Any]) -> Json:
+    """Write the settings that are not None into `spec`, and return it."""
+    for name, _, section, field, _ in _SETTINGS:
+        if given[name] is not None:
+            (spec.setdefault(section, {}) if section else spec)[field] = given[name]
+    return spec
+
+
+@command("init", "Initialize a cluster: this node becomes its first manager.")
+@advertise_option
+@listen_option
+@_data_path_option
+@click.option(
+    "--data-path-port",
+    type=COUNT,
+    default="0",
+    help="The UDP port for the packets of overlay networks, from 1024 to 49151 (default 4789).",
+)
+@click.option(
+    "--default-addr-pool",
+    type=Parsed("cidr", _parse_pools),
+    multiple=True,
+    help="Address range from which networks get their subnets, like 10.20.0.0/16; repeatable.",
+)
+@click.option(
+    "--default-addr-pool-mask-length",
+    type=POSITIVE_COUNT,
+    default="24",
+    show_default=True,
+    help="Prefix length of the subnets from the address pools.",
+)
+@_availability
+@click.option(
+    "--force-new-cluster",
+    is_flag=True,
+    help="Recover from a permanent loss of the quorum: this node keeps all data and becomes the only manager. Stop all "
+    "other managers first, because they could form a second cluster.",
+)
+@click.option("--autolock", is_flag=True, help="Require the unlock key after a manager's restart.")
+@_setting_options
+@click.pass_context
+def init(
+    ctx: click.Context,
+    /,
+    advertise_addr: str,
+    listen_addr: str,
+    data_path_addr: str,
+    data_path_port: int,
+    default_addr_pool: tuple[list[str], ...],
+    default_addr_pool_mask_length: int,
+    availability: str,
+    force_new_cluster: bool,
+    autolock: bool,
+    **settings: Any,
+) -> None:
+    keep_listen_addr = force_new_cluster and ctx.get_parameter_source("listen_addr") is ParameterSource.DEFAULT
+    ensure_daemon(ctx.obj)
+    warn_about_machine(ctx.obj, data_path_port)
+    node_id = ctx.obj.post(
+        "/swarm/init",
+        {
+            "ListenAddr": "" if keep_listen_addr else listen_addr,
+            "AdvertiseAddr": advertise_addr,
+            "DataPathAddr": data_path_addr,
+            "DataPathPort": data_path_port,
+            "DefaultAddrPool": list(chain(*default_addr_pool)),
+            "SubnetSize": default_addr_pool_mask_length,
+            "Availability": availability,
+            "ForceNewCluster": force_new_cluster,
+            "AutoLockManagers": autolock,
+            "Spec": _with_settings({"Labels": {}}, settings),
+        },
+    )
+    click.echo(f"Swarm initialized: current node ({node_id}) is now a manager.\n")
+    print_how_to_join(ctx.obj)
+    if autolock:
+        print_unlock_key(ctx.obj)
+    _print_docker_context(ctx.obj)
+
+
+@command("join", "Join a cluster as a worker or manager, depending on the token.")
+@click.argument("remote", metavar="HOST:PORT")
+@click.option(
+    "--token",
+    required=True,
+    help="The join token. `-` reads it from standard input, so that it does not appear in lists of processes.",
+)
+@advertise_option
+@listen_option
+@_data_path_option
+@_availability
+@click.pass_obj
+def join(
+    client: Client,
+    remote: str,
+    token: str,
+    advertise_addr: str,
+    listen_addr: str,
+    data_path_addr: str,
+    availability: str,
+) -> None:
+    secret = read_line(sys.stdin.buffer, "the token").strip() if token == STDIN else token
+    if not secret:
+        raise click.ClickException("no token on standard input: write it there as one line")
+    ensure_daemon(client)
+    warn_about_machine(client)
+    with _progress_printed(client):
+        client.post(
+            "/swarm/join",
+            {
+                "ListenAddr": listen_addr,
+                "AdvertiseAddr": advertise_addr,
+                "DataPathAddr": data_path_addr,
+                "RemoteAddrs": [remote],
+                "JoinToken": secret,
+                "Availability": availability,
+            },
+        )
+    role = "manager" if client.get("/info")["Swarm"]["ControlAvailable"] else "worker"
+    click.echo(f"This node joined a swarm as a {role}.")
+    _print_docker_context(client)
+
+
+def _print_docker_context(client: Client) -> None:
+    """Print to standard error, because scripts parse the standard output of `init` and `join`."""
+    click.echo(
+        "\nThe `docker` command talks to the Docker Engine, which does not know this cluster: do not run `docker swarm "
+        "init`.\nTo make `docker` talk to pyswarm, run once:\n\n"
+        f"    docker context create pyswarm --docker {shlex.quote(f'host={client.host}')}\n"
+        "    docker context use pyswarm",
+        err=True,
+    )
+
+
+@contextmanager
+def _progress_printed(client: Client) -> Iterator[None]:
+    """Print the progress of a joining manager to standard error while the block runs.
+
+    A join of less than 2 s prints nothing.
+    """
+    done = threading.Event()
+    thread = threading.Thread(target=_print_progress, args=(client, done), daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thread.join(_PROGRESS_INTERVAL)
+
+
+def _print_progress(client: Client, done: threading.Event) -> None:
+    printed = ""
+    while not done.wait(_PROGRESS_INTERVAL):
+        with suppress(PyswarmError, OSError):
+            for warning in client.get("/info").get("Warnings") or ():
+                line = warning.removeprefix("WARNING: ")
+                if line.startswith(JOINING) and line != printed:
+                    printed = line
+                    click.echo(line, err=True)
+
+
+@command("leave", "Leave the cluster: this node's tasks, published ports and state are removed.")
+@click.option("-f", "--force", is_flag=True, help="Leave even if this node is a manager. The quorum may be lost.")
+@click.pass_obj
+def leave(client: Client, force: bool) -> None:
+    client.post("/swarm/leave", query={"force": force})
+    click.echo("Node left the swarm.")
+
+
+@command("update", "Update the cluster's settings.")
+@click.option(
+    "--autolock",
+    is_flag=False,
+    flag_value="true",
+    type=BOOLEAN,
+    help="Require the unlock key after a manager's restart (true or false).",
+)
+@_setting_options
+@click.pass_context
+def update(ctx: click.Context, /, autolock: bool | None, **settings: Any) -> None:
+    if autolock is None and all(value is None for value in settings.values()):
+        click.echo(ctx.get_help())
+        return
+    current = ctx.obj.get("/swarm")
+    spec = _with_settings(current["Spec"], settings)
+    encryption = spec.setdefault("EncryptionConfig", {})
+    was_locked = encryption.get("AutoLockManagers", False)
+    if autolock is not None:
+        encryption["AutoLockManagers"] = autolock
+    ctx.obj.post("/swarm/update", spec, {"version": current["Version"]["Index"]})
+    click.echo("Swarm updated.")
+    if autolock and not was_locked:
+        print_unlock_key(ctx.obj)
+
+
+@command("join-token", "Show the command that joins a node. --rotate replaces the token.")
+@click.argument("role", metavar="(worker|manager)", type=Choice(["worker", "manager"]))
+@click.option("--rotate", is_flag=True, help="Rotate join token.")
+@click.option("-q", "--quiet", is_flag=True, help="Only display token.")
+@click.pass_obj
+def join_token(client: Client, role: str, rotate: bool, quiet: bool) -> None:
+    if rotate:
+        current = client.get("/swarm")
+        query = {"version": current["Version"]["Index"], f"rotate{role.capitalize()}Token": True}
+        client.post("/swarm/update", current["Spec"], query)
+        if not quiet:
+            click.echo(f"Successfully rotated {role} join token.\n")
+    if quiet:
+        click.echo(_token(client, role))
+    else:
+        _print_join_command(client, role)
+
+
+def _token(client: Client, role: str) -> str:
+    return str(client.get("/swarm")["JoinTokens"][role.capitalize()])
+
+
+def _print_join_command(client: Client, role: str) -> None:
+    swarm = client.get("/info")["Swarm"]
+    own = [manager["Addr"] for manager in swarm["RemoteManagers"] if manager["NodeID"] == swarm["NodeID"]]
+    address = own[0] if own else swarm["NodeAddr"]
+    click.echo(f"To add a {role} to this swarm, run the following command:\n")
+    click.echo(f"    pyswarm join --token {_token(client, role)} {address}\n")
+
+
+def print_how_to_join(client: Client) -> None:
+    _print_join_command(client, "worker")
+    click.echo("To add a manager to this swarm, run 'pyswarm join-token manager' and follow the instructions.")
+
+
+def ensure_daemon(client: Client) -> None:
+    if not client.is_up():
+        from pyswarm.daemon.launch import start_daemon
+
+        start_daemon(client.socket_path, client.is_up)

@@ -1,0 +1,90 @@
+"""`pyswarm daemon`: run the node's daemon in the foreground."""
+
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import click
+
+from core.errors import FailedPrecondition
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.options import Choice, IntRange
+from pyswarm.common.socket_path import DEFAULT_SOCKET
+
+_LEVELS = Choice(["debug", "info", "warning", "error"])
+
+_CERTIFICATES = "SSL_CERT_FILE"
+"""The environment variable with the file of public CA certificates."""
+
+
+@contextmanager
+def _no_public_certificates() -> Iterator[None]:
+    """Prevent imports inside the block from reading public CA certificates.
+
+    aiohttp reads all of them when it is imported. The daemon does not need them, because it trusts only its cluster's
+    root certificate.
+    """
+    before = os.environ.get(_CERTIFICATES)
+    os.environ[_CERTIFICATES] = os.devnull
+    try:
+        yield
+    finally:
+        del os.environ[_CERTIFICATES]
+        if before is not None:
+            os.environ[_CERTIFICATES] = before
+
+
+@command("daemon", "Run the daemon in the foreground.")
+@click.option("--state-dir", type=click.Path(path_type=Path), default="/var/lib/pyswarm", show_default=True)
+@click.option("--socket", type=click.Path(path_type=Path), default=DEFAULT_SOCKET, show_default=True)
+@click.option("--engine", default="unix:///var/run/docker.sock", show_default=True, help="The Docker Engine's socket.")
+@click.option("--listen-addr", default="", metavar="ADDR:PORT", help="Overrides --listen-addr of `init` and `join`.")
+@click.option(
+    "--generic-resource",
+    multiple=True,
+    metavar="KIND=NAME|NUMBER",
+    help="A resource that tasks can reserve on this node: one named unit (gpu=UUID1), or a number of units (ssd=3).",
+)
+@click.option("--metrics-addr", default="127.0.0.1:9377", show_default=True, help="Address for metrics (empty: none).")
+@click.option(
+    "--timeout-factor",
+    type=IntRange(1, 20),
+    default=1,
+    show_default=True,
+    help="Multiplies the time-outs of connections to other nodes. Raise it on slow networks.",
+)
+@click.option("--log-format", type=Choice(["human", "json"]), default="human", show_default=True)
+@click.option("--log-level", type=_LEVELS, default="info", show_default=True)
+def daemon(
+    state_dir: Path,
+    socket: Path,
+    engine: str,
+    listen_addr: str,
+    generic_resource: tuple[str, ...],
+    metrics_addr: str,
+    timeout_factor: int,
+    log_format: str,
+    log_level: str,
+) -> int:
+    from pyswarm.cli.machine.generic_resources import parse_generic_resources
+
+    if not hasattr(os, "memfd_create"):  # such builds also cannot start the relay in a session of its own
+        raise FailedPrecondition(
+            f"{sys.executable} was built for an old C library and lacks os.memfd_create: install pyswarm with your "
+            "distribution's Python"
+        )
+    generic = parse_generic_resources(generic_resource)
+    # Stop grpc from printing a line for every failed handshake. This must precede the import of grpc.
+    os.environ.setdefault("GRPC_VERBOSITY", "NONE")
+    # structlog loads rich if it is installed. This takes a tenth of the start time, and the daemon does not use rich.
+    sys.modules["rich"] = None  # type: ignore[assignment]
+    with _no_public_certificates():
+        from pyswarm.daemon.main import DaemonConfig, run
+
+    return run(
+        DaemonConfig(
+            state_dir, socket, engine, listen_addr, metrics_addr, log_format, log_level, generic, timeout_factor
+        )
+    )

@@ -1,0 +1,91 @@
+"""`pyswarm dev`: run several test hosts on this machine, and simulate their failures."""
+
+import json
+from collections.abc import Callable
+from typing import Literal
+
+import click
+
+from pyswarm.cli.parsing.options import IntRange
+from pyswarm.tools.dev import Host, Lab
+
+_SECOND_SET = """
+To run a second set of hosts, set PYSWARM_DEV_NAME, PYSWARM_DEV_ROOT (the folder of the second set) and
+PYSWARM_DEV_SUBNET in the environment of every command.
+"""
+
+
+@click.group(
+    "dev",
+    help="Run test hosts on this machine, each with its own address and Docker Engine (root only).",
+    epilog=_SECOND_SET,
+)
+def dev() -> None:
+    pass
+
+
+@dev.command(help="Create the hosts m1, m2 ... and w1, w2 ..., or start those that exist.")
+@click.option("--managers", default=3, show_default=True, type=IntRange(0, 50), help="Hosts named m1, m2, ...")
+@click.option("--workers", default=2, show_default=True, type=IntRange(0, 150), help="Hosts named w1, w2, ...")
+@click.option(
+    "--hardened",
+    multiple=True,
+    metavar="HOST",
+    help="Give HOST a firewall that opens only pyswarm's ports and 8000-8999, a stub resolver, and the address label "
+    "eth0:1.",
+)
+def up(managers: int, workers: int, hardened: tuple[str, ...]) -> None:
+    for host in Lab().up(managers, workers, report=click.echo, hardened=hardened):
+        click.echo(f"{host.name}\t{host.address}")
+
+
+@dev.command(help="Remove all hosts and their data.")
+def down() -> None:
+    Lab().down()
+
+
+@dev.command(help="Print one line of JSON for each host.")
+def status() -> None:
+    for host in Lab().hosts:
+        row = {"name": host.name, "address": host.address, "up": host.pid is not None, "pid": host.pid}
+        click.echo(json.dumps(row))
+
+
+@dev.command(
+    "exec",
+    help="Run COMMAND inside HOST, in the folder /root. COMMAND has access to all files of this machine, but does not "
+    "get your environment variables: pass them with `env NAME=value COMMAND`.",
+    context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False},
+)
+@click.argument("host")
+@click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
+def execute(host: str, command: tuple[str, ...]) -> None:
+    Lab().host(host).execute(command[1:] if command[0] == "--" else command)
+
+
+def _add_host_command(name: str, help: str, action: Callable[[Host], None]) -> None:
+    @dev.command(name, help=help)
+    @click.argument("host")
+    def command(host: str) -> None:
+        action(Lab().host(host))
+        click.echo(host)
+
+
+@dev.command(help="Disconnect HOST from the network.")
+@click.argument("host")
+@click.option("--only", type=click.Choice(("in", "out")), help="Drop only the packets to HOST (in) or from HOST (out).")
+def cut(host: str, only: Literal["in", "out"] | None) -> None:
+    Lab().host(host).cut(only or "both")
+    click.echo(host)
+
+
+_add_host_command("mend", "Reconnect HOST to the network.", Host.reconnect)
+_add_host_command("freeze", "Suspend all processes of HOST.", Host.freeze)
+_add_host_command("thaw", "Resume the processes of HOST.", Host.thaw)
+_add_host_command("poweroff", "Kill all processes of HOST at once, but keep its disk.", Host.poweroff)
+_add_host_command(
+    "poweron",
+    "Start HOST and its Docker Engine. If HOST is a node, also start pyswarm's daemon, with its default flags. "
+    "If HOST is on, start those of them that have ended.",
+    Host.poweron,
+)

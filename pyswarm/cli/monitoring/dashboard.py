@@ -1,0 +1,36 @@
+"""`pyswarm dashboard`: show and change the cluster in a browser."""
+
+import click
+
+from core.errors import FailedPrecondition
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.options import IntRange
+from pyswarm.client.connection import Client
+from pyswarm.client.errors import ApiError
+
+DEFAULT_PORT = 9378
+
+
+@command("dashboard", "Show and change the cluster in a browser.")
+@click.option("--port", type=IntRange(1, 65535), default=DEFAULT_PORT, show_default=True, help="Port on 127.0.0.1.")
+@click.option("--read-only", is_flag=True, help="Allow no changes, and hide the values of environment variables.")
+@click.pass_obj
+def dashboard(client: Client, port: int, read_only: bool) -> None:
+    _check_manager(client)
+    from pyswarm.dashboard.serve import run
+
+    run(client.socket_path, port, read_only)
+
+
+def _check_manager(client: Client) -> None:
+    """Raise an error if this node is not a manager. The error lists the managers' addresses, if known."""
+    swarm = client.get("/info")["Swarm"]
+    if swarm["ControlAvailable"]:
+        return
+    try:
+        client.get("/swarm")
+    except ApiError as error:
+        managers = [peer["Addr"].rpartition(":")[0] for peer in swarm["RemoteManagers"] or ()]
+        if not managers:
+            raise
+        raise FailedPrecondition(f"{error.message}\nManagers: {', '.join(managers)}") from None

@@ -1,0 +1,115 @@
+"""`pyswarm info` and `pyswarm version`."""
+
+import sys
+from collections.abc import Iterator
+
+import click
+
+from core.clock import SECOND
+from core.units import format_duration
+from pyswarm.cli.output.printing import print_object, print_text
+from pyswarm.cli.parsing.commands import Group, command
+from pyswarm.cli.parsing.options import inspect_format_option
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.errors import CannotConnect
+from pyswarm.client.formatting import duration_in_words, with_own_commands
+
+_UNSET_PLACEMENT = (
+    "prefer (a task may start with an empty volume on another node; to prevent this, run "
+    "`pyswarm update --volume-placement pin`)"
+)
+
+system = Group(
+    "system",
+    {
+        "events": ("pyswarm.cli.monitoring.events", "events", "Show events of the cluster and of this node"),
+        "info": (__name__, "info", "Show this node and its cluster"),
+    },
+    help="Show events and information.",
+)
+
+
+@command("info", "Show this node and its cluster.")
+@inspect_format_option
+@click.pass_obj
+def info(client: Client, template: str) -> None:
+    found = client.get("/info")
+    if template:
+        print_object(found, template)
+        return
+    print_text("\n".join(_lines(found)))
+    for warning in found.get("Warnings") or ():
+        print_text(warning, err=True)
+
+
+def _lines(found: Json) -> Iterator[str]:
+    """Yield the lines of `docker info` that are about the cluster."""
+    swarm = found["Swarm"]
+    yield f"Name: {found.get('Name', '')}"
+    yield f"Server Version: {found.get('ServerVersion', '')}"
+    yield f"Swarm: {swarm['LocalNodeState']}"
+    if swarm.get("NodeID"):
+        yield f" NodeID: {swarm['NodeID']}"
+        yield f" Is Manager: {str(swarm['ControlAvailable']).lower()}"
+    if swarm.get("Cluster"):
+        yield f" ClusterID: {swarm['Cluster']['ID']}"
+        yield f" Managers: {swarm['Managers']}"
+        yield f" Nodes: {swarm['Nodes']}"
+        yield from _data_path(swarm["Cluster"])
+        yield from _settings(swarm["Cluster"]["Spec"])
+        yield f" Root Rotation In Progress: {str(swarm['Cluster']['RootRotationInProgress']).lower()}"
+    if swarm.get("Error"):
+        yield f" Error: {with_own_commands(swarm['Error'])}"
+    if swarm.get("NodeAddr"):
+        yield f" Node Address: {swarm['NodeAddr']}"
+    if managers := swarm.get("RemoteManagers"):
+        yield " Manager Addresses:"
+        yield from sorted(f"  {manager['Addr']}" for manager in managers)
+
+
+def _data_path(cluster: Json) -> Iterator[str]:
+    if cluster.get("DefaultAddrPool"):
+        yield f" Default Address Pool: {''.join(f'{pool}  ' for pool in cluster['DefaultAddrPool'])}"
+        yield f" SubnetSize: {cluster['SubnetSize']}"
+    if cluster.get("DataPathPort"):
+        yield f" Data Path Port: {cluster['DataPathPort']}"
+
+
+def _settings(spec: Json) -> Iterator[str]:
+    yield " Orchestration:"
+    yield f"  Task History Retention Limit: {spec['Orchestration']['TaskHistoryRetentionLimit']}"
+    yield " Raft:"
+    yield f"  Snapshot Interval: {spec['Raft']['SnapshotInterval']}"
+    yield " Dispatcher:"
+    yield f"  Heartbeat Period: {_period(spec['Dispatcher']['HeartbeatPeriod'])}"
+    yield " CA Configuration:"
+    yield f"  Expiry Duration: {_period(spec['CAConfig']['NodeCertExpiry'])}"
+    yield f"  Force Rotate: {spec['CAConfig'].get('ForceRotate', 0)}"
+    yield f" Autolock Managers: {str(spec['EncryptionConfig']['AutoLockManagers']).lower()}"
+    yield f" Volume Placement: {spec.get('VolumePlacement') or _UNSET_PLACEMENT}"
+
+
+def _period(nanoseconds: int) -> str:
+    """Return whole seconds in Docker's words, such as `5 seconds`. Return other durations like `1.5s`."""
+    if nanoseconds % SECOND:
+        return format_duration(nanoseconds)
+    return duration_in_words(nanoseconds / SECOND).lower()
+
+
+@command("version", "Show the versions of the command and the daemon.")
+@inspect_format_option
+@click.pass_obj
+def version(client: Client, template: str) -> None:
+    from importlib.metadata import version as installed_version  # slow, and `pyswarm info` does not need it
+
+    own = {"Version": installed_version("pyswarm-orchestrator"), "Python": sys.version.split()[0]}
+    try:
+        server = client.get("/version")
+    except CannotConnect:
+        server = None
+    if template:
+        print_object({"Client": own, "Server": server}, template)
+        return
+    click.echo(f"Client:\n Version: {own['Version']}\n Python:  {own['Python']}")
+    if server is not None:
+        click.echo(f"\nServer:\n Version:     {server['Version']}\n API version: {server['ApiVersion']}")

@@ -1,0 +1,1 @@
+"""Printing of tables, JSON, Go templates and progress."""

@@ -1,0 +1,173 @@
+"""Task lists of `service ps` and `node ps`."""
+
+import time
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from typing import Any, TypeVar
+
+from core.host_addresses import with_address
+from pyswarm.cli.output.printing import Listing, print_listing
+from pyswarm.cli.output.template import Row
+from pyswarm.cli.parsing.options import listing_flags, no_resolve_option, no_trunc_option
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import ApiError
+from pyswarm.client.formatting import (
+    capitalised,
+    duration_in_words,
+    ellipsis,
+    natural_sort_key,
+    seconds_of,
+    short_id,
+    short_image_name,
+)
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+_ERROR_LENGTH = 30
+_IDS_PER_REQUEST = 500
+LISTING = Listing(
+    headings={
+        "ID": "ID",
+        "Name": "NAME",
+        "Image": "IMAGE",
+        "Node": "NODE",
+        "DesiredState": "DESIRED STATE",
+        "CurrentState": "CURRENT STATE",
+        "Error": "ERROR",
+        "Ports": "PORTS",
+    },
+    raw={
+        "id": "ID",
+        "name": "Name",
+        "image": "Image",
+        "node": "Node",
+        "desired_state": "DesiredState",
+        "current_state": "CurrentState",
+        "error": "Error",
+        "ports": "Ports",
+    },
+)
+
+
+class Names:
+    """Looks up the names of nodes and services, and caches them.
+
+    If an object was removed or its name cannot be read, its id is used as the name.
+    """
+
+    def __init__(self, client: Client, resolve: bool = True) -> None:
+        self._client = client
+        self._resolve = resolve
+        self._cache: dict[str, str] = {}
+        self.down: set[str] = set()
+        """The ids of the nodes that were looked up and are down."""
+
+    def look_up(self, tasks: Sequence[Json]) -> None:
+        """Look up the nodes and services of `tasks` with few requests."""
+        self._look_up("/nodes", {task.get("NodeID", "") for task in tasks}, self._node_name)
+        self._look_up("/services", {task["ServiceID"] for task in tasks}, _service_name)
+
+    def node(self, node_id: str) -> str:
+        return self._name("/nodes", node_id, self._node_name)
+
+    def service(self, service_id: str) -> str:
+        return self._name("/services", service_id, _service_name)
+
+    def _look_up(self, collection: str, identifiers: set[str], name_of: Callable[[Json], str]) -> None:
+        wanted = sorted(identifiers.difference(self._cache, [""]))
+        if not self._resolve or len(wanted) < 2:
+            return
+        self._cache.update(zip(wanted, wanted, strict=True))  # the id replaces the name of a removed object
+        with suppress(ApiError, KeyError):
+            for start in range(0, len(wanted), _IDS_PER_REQUEST):
+                ids = wanted[start : start + _IDS_PER_REQUEST]
+                found = self._client.get(collection, {"filters": {"id": dict.fromkeys(ids, True)}})
+                self._cache.update((item["ID"], name_of(item)) for item in found)
+
+    def _name(self, collection: str, identifier: str, name_of: Callable[[Json], str]) -> str:
+        if not self._resolve or not identifier:
+            return identifier
+        if identifier not in self._cache:
+            try:
+                self._cache[identifier] = name_of(self._client.get(path_to(collection, identifier)))
+            except (ApiError, KeyError):
+                self._cache[identifier] = identifier
+        return self._cache[identifier]
+
+    def _node_name(self, node: Json) -> str:
+        if node.get("Status", {}).get("State") == "down":
+            self.down.add(node["ID"])
+        return str(node["Spec"].get("Name") or node["Description"]["Hostname"])
+
+
+def _service_name(service: Json) -> str:
+    return str(service["Spec"]["Name"])
+
+
+def task_flags(command: F) -> F:
+    """Add the flags of `ps` to a command. All but --filter are passed on to `print_tasks`."""
+    return listing_flags(no_trunc_option(no_resolve_option(command)))
+
+
+def print_tasks(
+    client: Client, tasks: Sequence[Json], template: str, quiet: bool, no_trunc: bool, no_resolve: bool
+) -> None:
+    names = Names(client, not no_resolve)
+    names.look_up(tasks)
+    nodes = {task.get("NodeID", ""): names.node(task.get("NodeID", "")) for task in tasks}
+    named = [(task_name(task, names.service(task["ServiceID"])), _marked(task, names.down)) for task in tasks]
+    rows = task_rows(named, nodes, time.time(), LISTING.is_table(template, quiet), no_trunc)
+    print_listing(LISTING, rows, template, quiet)
+
+
+def _marked(task: Json, down: Collection[str]) -> Json:
+    """Add an error to a task that is said to run on a node that is down. The node cannot report its end."""
+    if task.get("NodeID") not in down or task["Status"]["State"] != "running":
+        return task
+    return {**task, "Status": {**task["Status"], "Err": "node is down"}}
+
+
+def task_name(task: Json, service: str) -> str:
+    """Return `web.1`, or `web.<node id>` for a global service."""
+    return f"{service}.{task.get('Slot') or task.get('NodeID', '')}"
+
+
+def task_rows(
+    named: Sequence[tuple[str, Json]], nodes: dict[str, str], now: float, indent: bool, whole: bool
+) -> list[Row]:
+    """Return rows for (name, task) pairs, sorted by name and then from new to old.
+
+    With `indent`, the names of a slot's older tasks begin with ` \\_ `. With `whole`, ids, images and errors are not
+    shortened. `now` is in seconds since 1970.
+    """
+    rows: list[Row] = []
+    before = None
+    for name, task in sorted(named, key=lambda pair: (natural_sort_key(pair[0]), -seconds_of(pair[1]["CreatedAt"]))):
+        mark = " \\_ " if indent and name == before else ""
+        before = name
+        rows.append(_row(task, mark + name, nodes.get(task.get("NodeID", ""), ""), now, whole))
+    return rows
+
+
+def _row(task: Json, name: str, node: str, now: float, whole: bool) -> Row:
+    status = task["Status"]
+    error = status.get("Err", "")
+    shown = error if whole else ellipsis(error, _ERROR_LENGTH)
+    image = task["Spec"]["ContainerSpec"]["Image"]
+    ports = (status.get("PortStatus") or {}).get("Ports") or []
+    age = duration_in_words(now - seconds_of(status["Timestamp"])).lower()
+    return Row(
+        ID=task["ID"] if whole else short_id(task["ID"]),
+        Name=name,
+        Image=image if whole else short_image_name(image),
+        Node=node,
+        DesiredState=capitalised(task["DesiredState"]),
+        CurrentState=f"{capitalised(status['State'])} {age} ago",
+        Error=f'"{shown}"' if shown else "",
+        Ports=",".join(map(_port, ports)),
+    )
+
+
+def _port(port: Json) -> str:
+    published = with_address(port.get("HostIP", ""), port.get("PublishedPort", 0), "*:")
+    return f"{published}->{port['TargetPort']}/{port['Protocol']}"

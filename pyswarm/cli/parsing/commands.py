@@ -1,0 +1,127 @@
+"""Click commands with Docker's flag syntax, and command groups that import their subcommands on demand."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from importlib import import_module
+from typing import Any
+
+import click
+from click.shell_completion import CompletionItem
+
+from core.errors import InvalidArgument
+from pyswarm.cli.parsing.help_pages import write_epilog
+from pyswarm.cli.parsing.switches import normalize_switches
+from pyswarm.cli.parsing.usage import TooManyArguments, UnknownCommand
+from pyswarm.client.errors import ApiError
+
+Lazy = Mapping[str, tuple[str, str, str]]
+"""The keys are names of subcommands. Each value is a module, the command's name in the module, and one line of help."""
+
+_ALIASES = {"list": "ls", "remove": "rm"}
+
+
+class Command(click.Command):
+    """A command whose flags are parsed as Docker parses them. Surplus arguments raise TooManyArguments."""
+
+    def __init__(self, *args: Any, **attributes: Any) -> None:
+        super().__init__(*args, **attributes)
+        if not any(isinstance(param, click.Option) for param in self.params):
+            self.options_metavar = None
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        options = [param for param in self.params if isinstance(param, click.Option)]
+        switches = {
+            name: next(iter(option.secondary_opts), "") for option in options if option.is_flag for name in option.opts
+        }
+        valued = {name for option in options if not option.is_flag for name in option.opts}
+        ctx.allow_extra_args = True
+        try:
+            settled = normalize_switches(args, switches, valued, ctx.allow_interspersed_args)
+        except InvalidArgument as error:
+            raise click.BadParameter(error.message, ctx, options[0]) from None
+        with _name_command_in_errors(ctx):
+            rest = super().parse_args(ctx, settled)
+        if ctx.args and not ctx.resilient_parsing:
+            raise TooManyArguments("", ctx)
+        return rest
+
+    def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the filter keys and examples of this command at the end of its help."""
+        write_epilog(ctx, formatter)
+
+
+class Group(click.Group):
+    """A group that imports only the subcommand that is used. Without a subcommand, the group prints its help."""
+
+    def __init__(self, name: str, commands: Lazy, **attributes: Any) -> None:
+        super().__init__(name, **attributes)
+        self._lazy = commands
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        if not args and not ctx.resilient_parsing:
+            click.echo(ctx.get_help())
+            ctx.exit()
+        with _name_command_in_errors(ctx):
+            return super().parse_args(ctx, args)
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        return list(self._lazy)
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        name = cmd_name if cmd_name in self._lazy else _ALIASES.get(cmd_name, cmd_name)
+        if name not in self._lazy:
+            return None
+        module, attribute, _ = self._lazy[name]
+        command: click.Command = getattr(import_module(module), attribute)
+        return command
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        command = self.get_command(ctx, args[0])
+        if command is None and not ctx.resilient_parsing:
+            if args[0].startswith("-"):
+                raise click.NoSuchOption(args[0], ctx=ctx)
+            raise UnknownCommand(args[0], ctx, self._lazy)
+        return args[0] if command else None, command, args[1:]
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        with formatter.section("Commands"):
+            formatter.write_dl([(name, text) for name, (_, _, text) in self._lazy.items()])
+
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
+        commands = [CompletionItem(name, help=text) for name, (_, _, text) in self._lazy.items()]
+        options = click.Command.shell_complete(self, ctx, incomplete)
+        return [item for item in commands if item.value.startswith(incomplete)] + options
+
+
+@contextmanager
+def _name_command_in_errors(ctx: click.Context) -> Iterator[None]:
+    """Add `ctx` to each BadOptionUsage error, so that its message names the command."""
+    try:
+        yield
+    except click.BadOptionUsage as error:
+        error.ctx = ctx
+        raise
+
+
+def command(name: str, help: str, **attributes: Any) -> Callable[[Callable[..., Any]], Command]:
+    """Return a decorator that turns a function into the Command `name`."""
+    return click.command(name, cls=Command, help=help, **attributes)
+
+
+def for_each(things: Sequence[str], act: Callable[[str], None]) -> list[str]:
+    """Call `act` for each of `things`, even after errors. Return the messages of the errors."""
+    errors: list[str] = []
+    for thing in things:
+        try:
+            act(thing)
+        except (ApiError, click.ClickException) as error:
+            errors.append(error.message)
+    return errors
+
+
+def fail_if(errors: Sequence[str]) -> None:
+    """Raise click.ClickException with one line for each of `errors`, if there are any."""
+    if errors:
+        raise click.ClickException("\n".join(errors))

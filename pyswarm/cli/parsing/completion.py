@@ -1,0 +1,78 @@
+"""`pyswarm completion SHELL`, and functions that complete names of objects and files."""
+
+from collections.abc import Callable, Iterable
+
+import click
+from click.shell_completion import CompletionItem
+
+from core.errors import PyswarmError
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.completion_scripts import SCRIPTS
+from pyswarm.client.connection import Client, Json
+
+Complete = Callable[[click.Context, click.Parameter, str], list[CompletionItem]]
+
+
+@command("completion", "Print the completion script of SHELL. To use it, run `source <(pyswarm completion bash)`.")
+@click.argument("shell", type=click.Choice(list(SCRIPTS)))
+def completion(shell: str) -> None:
+    click.echo(SCRIPTS[shell], nl=False)
+
+
+def complete_names(path: str, names_of: Callable[[Json], Iterable[str]]) -> Complete:
+    """Return a function that completes the names of the objects at `path` of the API.
+
+    The returned function returns no names if the API call fails, because an error would disturb the user's input line.
+    """
+
+    def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+        try:
+            found = Client(ctx.find_root().params["host"]).get(path)
+        except PyswarmError:
+            return []
+        names = {name for item in found for name in names_of(item)}
+        return [CompletionItem(name) for name in sorted(names) if name.startswith(incomplete)]
+
+    return complete
+
+
+complete_services = complete_names("/services", lambda service: [service["Spec"]["Name"]])
+complete_secrets = complete_names("/secrets", lambda secret: [secret["Spec"]["Name"]])
+complete_configs = complete_names("/configs", lambda config: [config["Spec"]["Name"]])
+complete_containers = complete_names(
+    "/containers/json", lambda container: [name.removeprefix("/") for name in container["Names"]]
+)
+complete_networks = complete_names("/networks", lambda network: [network["Name"]])
+complete_service_networks = complete_names(
+    "/networks", lambda network: [network["Name"]] if _is_for_services(network) else []
+)
+complete_nodes = complete_names(
+    "/nodes", lambda node: ["self", (node.get("Description") or {}).get("Hostname") or node["ID"]]
+)
+
+
+def _is_for_services(network: Json) -> bool:
+    """Return whether services can use the network.
+
+    Besides the cluster's networks, services can use `host` and `bridge`, because every node has these networks.
+    """
+    return (network["Scope"] == "swarm" and not network["Ingress"]) or network["Name"] in ("host", "bridge")
+
+
+def complete_scale(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+    """Complete the service name and the `=` of `SERVICE=REPLICAS`."""
+    return [CompletionItem(f"{item.value}=") for item in complete_services(ctx, param, incomplete)]
+
+
+def complete_files(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+    """Let the shell complete the names of files."""
+    return [CompletionItem(incomplete, type="file")]
+
+
+BY_TYPE = {
+    "file": complete_files,
+    "secret": complete_secrets,
+    "config": complete_configs,
+    "network": complete_service_networks,
+}
+"""Maps the name of a flag's type to the function that completes the flag's values."""

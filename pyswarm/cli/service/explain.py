@@ -1,0 +1,87 @@
+"""`service explain`, `task explain` and `service create --dry-run`: what is wrong, and where tasks can run."""
+
+from collections.abc import Iterator
+
+import click
+
+from pyswarm.cli.output.printing import aligned, print_text
+from pyswarm.cli.output.template import dump_json
+from pyswarm.cli.parsing.commands import Group, command
+from pyswarm.cli.parsing.options import Choice
+from pyswarm.cli.service.flags import service_argument
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.texts.findings import NOTE, findings_of, indented, labelled
+from pyswarm.client.texts.volumes import without_repeats
+
+explain_format_option = click.option(
+    "--format", "shown_as", type=Choice(["table", "json"]), default="table", show_default=True
+)
+
+task = Group(
+    "task",
+    {
+        "explain": (
+            "pyswarm.cli.service.explain",
+            "explain_task",
+            "Show why a task waits or has failed, and how to fix it",
+        )
+    },
+    help="Show why tasks wait or have failed.",
+)
+
+
+@command("explain", "Show what is wrong with a service and how to fix it, and which nodes can run another task.")
+@service_argument
+@explain_format_option
+@click.pass_obj
+def explain_service(client: Client, service: str, shown_as: str) -> None:
+    print_explanation(client.get(path_to("/pyswarm/services", service) + "/explain"), shown_as)
+
+
+@command("explain", "Show why a task waits or has failed, and how to fix it.")
+@click.argument("task")
+@explain_format_option
+@click.pass_obj
+def explain_task(client: Client, task: str, shown_as: str) -> None:
+    print_explanation(client.get(path_to("/pyswarm/tasks", task) + "/explain"), shown_as)
+
+
+def print_explanation(found: Json, shown_as: str = "table", planned: bool = False) -> None:
+    """Print the API's explanation of a service or task.
+
+    If `planned` is set, `found` is the API's answer to a dry run.
+    """
+    if shown_as == "json":
+        click.echo(dump_json(found, indent=4))
+        return
+    for line in [found["Message"]] if planned else _summary(found):
+        print_text(line)
+    if found["Nodes"]:
+        click.echo()
+        for line in aligned([("NODE", "TASKS", "VERDICT"), *_rows(found["Nodes"], planned)]):
+            print_text(line)
+
+
+def _summary(found: Json) -> Iterator[str]:
+    """Yield the lines above the table of nodes."""
+    findings, message = findings_of(found), found["Message"]
+    if "TaskID" in found or not findings:
+        yield message
+        for finding in findings:
+            yield from indented(finding.get("Details", ())) if finding["Message"] in message else labelled([finding])
+        yield from (f"WARNING: {text}" for text in without_repeats(found.get("Volumes") or (), shown=message))
+        return
+    if findings[0]["Severity"] == NOTE:
+        yield message.partition("; ")[0]
+    yield from labelled(findings)
+
+
+def _rows(nodes: Json, planned: bool) -> Iterator[tuple[str, str, str]]:
+    """Yield one or more rows for each node. Only the first row has the node's name and number of tasks."""
+    for node in nodes:
+        number = node.get("Planned" if planned else "Tasks", 0)
+        reasons = [reason for objection in node["Objections"] for reason in objection["Reasons"]]
+        accepts = f"gets {number}" if planned and number else "can run another task"
+        first, *rest = [*(reasons or [accepts]), *filter(None, [node.get("Failures")])]
+        yield node["Hostname"], str(number), first
+        yield from (("", "", line) for line in rest)

@@ -1,0 +1,1 @@
+"""Commands that connect to a task's container on any node."""

@@ -1,0 +1,114 @@
+"""`pyswarm exec`: runs a command in the container of a task on any node."""
+
+import sys
+import time
+from contextlib import AbstractContextManager, nullcontext
+from typing import Any
+
+import click
+
+from core.errors import PyswarmError
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.completion import complete_services
+from pyswarm.cli.parsing.options import ENV, ENV_FILE
+from pyswarm.cli.task.terminal import exchange, on_terminal, terminal_size
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import NOT_FOUND, ApiError
+
+_SHELL = ("sh", "-c", "if command -v bash >/dev/null; then exec bash; fi; exec sh")
+_UNKNOWN = 255
+"""The exit code of `pyswarm exec` if the command's exit code is unknown."""
+_DETACH_SECONDS = 1.0
+"""If a command still runs this long after its terminal's output has ended, its user has detached from it."""
+_PAUSE = 0.05
+
+
+@command(
+    "exec",
+    "Run a command in a task's container on any node. TARGET is a service, a task such as web.3, or a container. "
+    "Without COMMAND, open a shell.",
+    context_settings={"allow_interspersed_args": False},
+)
+@click.argument("target", shell_complete=complete_services)
+@click.argument("arguments", metavar="[COMMAND] [ARG...]", nargs=-1, type=click.UNPROCESSED)
+@click.option("-i", "--interactive", is_flag=True, help="Pass standard input to the command.")
+@click.option("-t", "--tty", is_flag=True, help="Give the command a terminal.")
+@click.option("-d", "--detach", is_flag=True, help="Do not wait for the command.")
+@click.option("-e", "--env", multiple=True, type=ENV, help="Set environment variables, like KEY=VALUE.")
+@click.option("--env-file", multiple=True, type=ENV_FILE, help="Read environment variables from a file.")
+@click.option("-u", "--user", default="", help="User of the command, like USER or USER:GROUP (names or IDs).")
+@click.option("-w", "--workdir", default="", help="Working directory in the container.")
+@click.option("--privileged", is_flag=True, help="Give the command extended privileges.")
+@click.pass_obj
+def execute(client: Client, /, target: str, arguments: tuple[str, ...], **given: Any) -> int:
+    if not arguments:
+        given["interactive"], given["tty"] = True, sys.stdin.isatty()
+    elif given["tty"] and given["interactive"] and not sys.stdin.isatty():
+        raise click.ClickException("standard input is not a terminal: leave out --tty")
+    attached = not given["detach"]
+    options = {
+        "Cmd": arguments or _SHELL,
+        "AttachStdin": given["interactive"] and attached,
+        "AttachStdout": attached,
+        "AttachStderr": attached,
+        "Tty": given["tty"],
+        "Env": [*(variable for file in given["env_file"] for variable in file), *given["env"]],
+        "User": given["user"],
+        "WorkingDir": given["workdir"],
+        "Privileged": given["privileged"],
+    }
+    if attached and given["tty"] and sys.stdin.isatty():
+        options["ConsoleSize"] = terminal_size()
+    exec_id = _create(client, target, options)
+    if not attached:
+        client.post(f"/exec/{exec_id}/start", {"Detach": True, "Tty": given["tty"]})
+        return 0
+    return _run(client, exec_id, given["tty"], given["interactive"])
+
+
+def _run(client: Client, exec_id: str, has_terminal: bool, is_interactive: bool) -> int:
+    """Run the command until it ends, and return its exit code."""
+    options: Json = {"Detach": False, "Tty": has_terminal}
+    on_this_terminal: AbstractContextManager[None] = nullcontext()
+    if has_terminal and sys.stdin.isatty():
+        options["ConsoleSize"] = terminal_size()
+        on_this_terminal = on_terminal(client, f"/exec/{exec_id}/resize", is_raw=is_interactive)
+    with on_this_terminal:
+        exchange(client.upgrade(f"/exec/{exec_id}/start", options), is_interactive, is_framed=not has_terminal)
+    try:
+        return _exit_code(client, exec_id, has_terminal)
+    except PyswarmError as error:
+        click.echo(f"{error.message}\nThe command's exit code is unknown, and it may still run.", err=True)
+        return _UNKNOWN
+
+
+def _exit_code(client: Client, exec_id: str, has_terminal: bool) -> int:
+    """Return the exit code, or 0 if the user has detached from the command's terminal."""
+    end = time.monotonic() + _DETACH_SECONDS
+    while (description := client.get(f"/exec/{exec_id}/json"))["Running"]:
+        if has_terminal and time.monotonic() > end:
+            return 0
+        time.sleep(_PAUSE)
+    return _UNKNOWN if description["ExitCode"] is None else int(description["ExitCode"])
+
+
+def _create(client: Client, target: str, options: Json) -> str:
+    """Create the command in the container that `target` means, and return the command's id."""
+    try:
+        return str(client.post(f"{path_to('/containers', _container(client, target))}/exec", options)["Id"])
+    except ApiError as error:
+        if error.status == NOT_FOUND:
+            client.get(path_to("/pyswarm/port-forward", target))  # this fails too, and suggests a similar name
+        raise
+
+
+def _container(client: Client, target: str) -> str:
+    """Return the first running task if `target` is a service, else `target`."""
+    try:
+        service = client.get(path_to("/services", target))
+    except ApiError as error:
+        if error.status == NOT_FOUND:
+            return target
+        raise
+    running = client.get(path_to("/pyswarm/port-forward", service["Spec"]["Name"]))
+    return str(running[0]["ID"])

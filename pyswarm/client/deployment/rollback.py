@@ -1,0 +1,113 @@
+"""Restores the earlier specs of a stack's services."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+import click
+
+from pyswarm.cli.parsing.commands import fail_if
+from pyswarm.cli.stack.plan import lines_for, network_names
+from pyswarm.cli.stack.remove import remove_services
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.deployment.history import Specs, services_by_name
+from pyswarm.client.deployment.port_order import port_holders
+from pyswarm.client.deployment.sending import (
+    Headers,
+    description,
+    image_of,
+    registry_headers,
+    send_services,
+    without_restarts,
+)
+from pyswarm.client.deployment.waiting import wait_for_services
+from pyswarm.client.errors import unless_not_found
+from pyswarm.client.progress.convergence import PAUSED
+from pyswarm.client.progress.stack import ServiceProgress
+from pyswarm.common.spec_changes import changes, other_versions
+
+
+class Restoration(NamedTuple):
+    """The changes that return a stack's services to earlier specs."""
+
+    existing: Mapping[str, Json]
+    """The stack's services by name."""
+    removed: list[Json]
+    """The services to remove."""
+    specs: list[Json]
+    """The specs of the services to create or update."""
+    headers: Mapping[str, Headers]
+    """The headers with the registry credentials for each of `specs`, by the service's name."""
+
+
+def plan_restoration(client: Client, stack: str, specs: Specs, with_registry_auth: bool) -> Restoration:
+    """Return the changes that lead to `specs`. Change nothing.
+
+    Raise click.ClickException if `specs` refer to a network, secret or config that was removed, and InvalidArgument if
+    services would exchange published ports.
+    """
+    existing = services_by_name(client, stack)
+    changed = {name: spec for name, spec in specs.items() if spec and _needs_update(existing.get(name), spec)}
+    if missing := sorted(set(_missing(client, changed.values(), network_names(client)))):
+        raise click.ClickException(
+            f"cannot return to the earlier state of {stack}, because it needs objects that were removed: "
+            f"{', '.join(missing)}. Deploy the earlier files instead"
+        )
+    port_holders(list(changed.values()), existing)  # raises InvalidArgument
+    headers = {name: registry_headers(image_of(spec), with_registry_auth) for name, spec in changed.items()}
+    removed = [existing[name] for name, spec in specs.items() if spec is None and name in existing]
+    return Restoration(existing, removed, list(changed.values()), headers)
+
+
+def restore(client: Client, restoration: Restoration) -> None:
+    """Make the changes, and print each of them."""
+    networks = network_names(client)
+    fail_if(remove_services(client, restoration.removed))
+
+    def describe(service: Json, known: Json | None) -> str:
+        return "\n".join(_lines(known["Spec"], service, networks)) if known else description(service, None)
+
+    send_services(client, restoration.specs, restoration.existing, restoration.headers, describe, is_rollback=True)
+
+
+def wait_until_restored(
+    client: Client, stack: str, specs: Specs, before: Mapping[str, Json], quiet: bool, timeout: int | None = None
+) -> None:
+    """Wait for all services in `specs`, even if they already have their earlier specs.
+
+    The managers may still be replacing the tasks of such a service.
+    """
+    services = [ServiceProgress(name, before.get(name), is_rollback=True) for name, spec in specs.items() if spec]
+    wait_for_services(client, stack, services, quiet, timeout)
+
+
+def _needs_update(service: Json | None, spec: Json) -> bool:
+    """Return whether the service is missing, has another spec, or has a paused update.
+
+    A paused update continues when the spec is sent again.
+    """
+    if service is None or (service.get("UpdateStatus") or {}).get("State") in PAUSED:
+        return True
+    return bool(without_restarts(service["Spec"]) != without_restarts(spec))
+
+
+def _lines(current: Json, spec: Json, networks: Mapping[str, str]) -> Iterator[str]:
+    """Yield the lines that describe how the service changes."""
+    name = spec["Name"]
+    previous = [f"{noun} {item}: previous data" for noun, item in other_versions(current, spec)]
+    yield from list(lines_for(name, changes(current, spec, networks), previous)) or [
+        f"~ service {name}: restarts no task"
+    ]
+
+
+def _missing(client: Client, specs: Iterable[Json], networks: Mapping[str, str]) -> Iterator[str]:
+    """Yield a description of each missing network, secret or config to which the specs refer."""
+    for spec in specs:
+        template = spec["TaskTemplate"]
+        for network in template.get("Networks") or spec.get("Networks") or ():
+            if network["Target"] not in networks:
+                yield f"a network of {spec['Name']}"
+        for noun in ("secret", "config"):
+            kind = noun.capitalize()
+            for item in template["ContainerSpec"].get(f"{kind}s") or ():
+                if unless_not_found(client.get, path_to(f"/{noun}s", item[f"{kind}ID"])) is None:
+                    yield f"the earlier data of {noun} {item[f'{kind}Name']}"

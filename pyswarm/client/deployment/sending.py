@@ -1,0 +1,155 @@
+"""Creates and updates the services of a stack."""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import click
+
+from pyswarm.cli.output.printing import print_once, print_text
+from pyswarm.cli.service.simple import send_update
+from pyswarm.client.compose.names import IMAGE
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.deployment.groups import groups_to_send
+from pyswarm.client.deployment.images import pin_image
+from pyswarm.client.errors import ApiError
+from pyswarm.client.registry_auth import auth_headers
+
+Headers = Mapping[str, str]
+
+_AT_ONCE = 25
+"""The maximum number of services that are sent at the same time."""
+
+
+def prepare_services(
+    client: Client, services: Sequence[Json], existing: Mapping[str, Json], given: Mapping[str, Any]
+) -> dict[str, Headers]:
+    """Write the images' digests into `services`, depending on --resolve-image. Change nothing in the cluster.
+
+    Return the headers with the registry credentials for each service. The keys are the services' names.
+
+    Look up each image only once, so that all its services run the same version. If the registry cannot be read, print a
+    warning. Services then keep the old digest if their image's name has not changed.
+    """
+
+    def keep(service: Json) -> bool:
+        known = existing.get(service["Name"])
+        return known is not None and keep_pinned_image(known["Spec"], service)
+
+    def read(image: str) -> tuple[Json, str]:
+        template: Json = {"ContainerSpec": {"Image": image}}
+        return template, pin_image(client, template, headers[image])
+
+    images = {image_of(service) for service in services}
+    headers = {image: registry_headers(image, given["with_registry_auth"]) for image in images}
+    by_service = {service["Name"]: headers[image_of(service)] for service in services}
+    users: dict[str, list[Json]] = {}
+    mode = given["resolve_image"]
+    for service in services:
+        if mode == "always" or not (keep(service) or mode == "never"):
+            users.setdefault(image_of(service), []).append(service)
+    with ThreadPoolExecutor(_AT_ONCE) as threads:
+        found = list(threads.map(read, users))
+    for image, (template, warning) in zip(users, found, strict=True):
+        if warning:
+            print_text(warning, err=True)
+        for service in users[image]:
+            if warning:
+                keep(service)
+                continue
+            service["TaskTemplate"]["ContainerSpec"] |= template["ContainerSpec"]
+            if placement := template.get("Placement"):
+                service["TaskTemplate"].setdefault("Placement", {}).update(placement)
+    return by_service
+
+
+def registry_headers(image: str, with_registry_auth: bool) -> Headers:
+    """Return the headers with the registry's saved credentials, or no headers if `with_registry_auth` is false."""
+    return auth_headers(image) if with_registry_auth else {}
+
+
+def image_of(service: Json) -> str:
+    return str(service["TaskTemplate"]["ContainerSpec"]["Image"])
+
+
+def without_restarts(spec: Json) -> Json:
+    """Return the spec without the counter that `service update --force` increases."""
+    return {**spec, "TaskTemplate": {**spec["TaskTemplate"], "ForceUpdate": 0}}
+
+
+def description(service: Json, known: Json | None) -> str:
+    """Return the line to print before `service` is sent. `known` is the existing service."""
+    return f"Updating service {service['Name']} (id: {known['ID']})" if known else f"Creating service {service['Name']}"
+
+
+def send_services(
+    client: Client,
+    services: Sequence[Json],
+    existing: Mapping[str, Json],
+    headers: Mapping[str, Headers],
+    describe: Callable[[Json, Json | None], str] = description,
+    is_rollback: bool = False,
+    unchanged: Collection[str] = (),
+) -> None:
+    """Create or update the services, and print what `describe` returns for each.
+
+    The services with names in `unchanged` are printed, but not sent.
+
+    `existing` maps names to the stack's services. `headers` maps names to the headers with the registry credentials.
+    With `is_rollback`, managers roll back the services that return to their previous spec.
+
+    Services are sent in groups. After an error, no further group is sent.
+    """
+
+    def send(service: Json) -> None:
+        name = service["Name"]
+        if name in unchanged:
+            return
+        if known := existing.get(name):
+            _update(client, known, service, headers[name], is_rollback)
+        else:
+            _create(client, service, headers[name])
+
+    with ThreadPoolExecutor(_AT_ONCE) as threads:
+        for group in groups_to_send(client, services, existing, _AT_ONCE):
+            for service in group:
+                print_text(describe(service, existing.get(service["Name"])))
+            list(threads.map(send, group))
+
+
+def _create(client: Client, service: Json, headers: Headers) -> None:
+    answer = client.post("/services/create", service, headers=headers)
+    for warning in answer.get("Warnings") or ():
+        print_once(warning)
+
+
+def _update(client: Client, known: Json, service: Json, headers: Headers, is_rollback: bool) -> None:
+    """Update the service `known`. If it has changed since it was read, read it again and repeat the update."""
+    try:
+        try:
+            _send_update(client, known, service, headers, is_rollback)
+        except ApiError as error:
+            if not error.is_out_of_sequence:
+                raise
+            current = client.get(path_to("/services", known["ID"]))
+            _send_update(client, current, service, headers, is_rollback)
+    except ApiError as error:
+        raise click.ClickException(f"failed to update service {service['Name']}: {error.message}") from None
+
+
+def _send_update(client: Client, current: Json, service: Json, headers: Headers, is_rollback: bool) -> None:
+    service["TaskTemplate"]["ForceUpdate"] = current["Spec"]["TaskTemplate"].get("ForceUpdate", 0)
+    previous = current.get("PreviousSpec")
+    is_previous = is_rollback and previous is not None and without_restarts(previous) == without_restarts(service)
+    send_update(client, {**current, "Spec": service}, rollback=is_previous, headers=headers)
+
+
+def keep_pinned_image(current: Json, wanted: Json) -> bool:
+    """If the image's name has not changed, copy the image's digest and platforms to `wanted`, and return True."""
+    if (current.get("Labels") or {}).get(IMAGE) != wanted["Labels"][IMAGE]:
+        return False
+    template = current["TaskTemplate"]
+    wanted["TaskTemplate"]["ContainerSpec"]["Image"] = template["ContainerSpec"]["Image"]
+    if platforms := (template.get("Placement") or {}).get("Platforms"):
+        wanted["TaskTemplate"].setdefault("Placement", {})["Platforms"] = platforms
+    return True

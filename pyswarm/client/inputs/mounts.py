@@ -1,0 +1,97 @@
+"""Parsing of --mount to the API's JSON."""
+
+import os
+import re
+from typing import Any
+
+from core.errors import InvalidArgument
+from core.units import parse_size
+from pyswarm.cli.parsing.switches import fields, parse_bool
+from pyswarm.client.connection import Json
+
+_NAMES = {
+    "type": "Type",
+    "source": "Source",
+    "src": "Source",
+    "target": "Target",
+    "dst": "Target",
+    "destination": "Target",
+    "consistency": "Consistency",
+    "readonly": "ReadOnly",
+    "ro": "ReadOnly",
+    "bind-propagation": "BindOptions.Propagation",
+    "bind-nonrecursive": "BindOptions.NonRecursive",
+    "bind-recursive": "BindOptions.NonRecursive",
+    "bind-create-src": "BindOptions.CreateMountpoint",
+    "volume-nocopy": "VolumeOptions.NoCopy",
+    "volume-subpath": "VolumeOptions.Subpath",
+    "volume-label": "VolumeOptions.Labels",
+    "volume-driver": "VolumeOptions.DriverConfig.Name",
+    "volume-opt": "VolumeOptions.DriverConfig.Options",
+    "tmpfs-size": "TmpfsOptions.SizeBytes",
+    "tmpfs-mode": "TmpfsOptions.Mode",
+}
+_FLAGS = frozenset({"readonly", "ro", "bind-nonrecursive", "bind-create-src", "volume-nocopy"})
+_MAPS = frozenset({"volume-label", "volume-opt"})
+_TYPES = ("bind", "volume", "tmpfs")
+_EXAMPLE = "write it like type=bind,source=/on/node,target=/in/container"
+
+
+def parse_mount(text: str) -> Json:
+    """Parse a mount such as `type=bind,source=/a,target=/b,readonly`. The default type is `volume`.
+
+    A source that begins with a dot is relative to the working directory. Raises InvalidArgument.
+    """
+    mount: dict[str, Json] = {"Type": "volume"}
+    for key, value in fields(text):
+        if key not in _NAMES:
+            raise InvalidArgument(f"unknown key {key!r}; valid keys: {', '.join(_NAMES)}")
+        if not value and key not in _FLAGS:
+            raise InvalidArgument(f"invalid field {key!r} must be a key=value pair: {_EXAMPLE}")
+        _put(mount, key, value)
+    if mount["Type"] not in _TYPES:
+        raise InvalidArgument(f"invalid mount type {mount['Type']!r}: write {', '.join(_TYPES)}")
+    if "Target" not in mount:
+        raise InvalidArgument(f"target is required: {_EXAMPLE}")
+    for section, kind in (("BindOptions", "bind"), ("VolumeOptions", "volume"), ("TmpfsOptions", "tmpfs")):
+        if section in mount and mount["Type"] != kind:
+            raise InvalidArgument(f"cannot mix {kind}-* options with mount type {mount['Type']!r}")
+    return mount
+
+
+def _put(mount: dict[str, Any], key: str, text: str) -> None:
+    """Write the value of `key` to its field in `mount`, and create missing sections, such as `BindOptions`."""
+    *sections, name = _NAMES[key].split(".")
+    for section in sections:
+        mount = mount.setdefault(section, {})
+    if key in _MAPS:
+        label, _, value = text.partition("=")
+        mount.setdefault(name, {})[label] = value
+    else:
+        mount[name] = _value(key, text)
+
+
+def _value(key: str, text: str) -> Json:
+    if key in _FLAGS:
+        return parse_bool(text or "true", f"for {key}")
+    if key == "tmpfs-size":
+        return parse_size(text)
+    if key == "tmpfs-mode":
+        if not re.fullmatch(r"[0-7]{1,4}", text):
+            raise InvalidArgument(f"invalid tmpfs-mode {text!r}: write it in octal, like 1777")
+        return int(text, 8)
+    if key == "bind-recursive":
+        if text not in ("enabled", "disabled"):
+            raise InvalidArgument(f"invalid value for bind-recursive: {text!r}: write enabled or disabled")
+        return text == "disabled"
+    if key in ("type", "bind-propagation", "consistency"):
+        return text.lower()
+    if key in ("source", "src") and text.startswith("."):
+        return os.path.abspath(text)
+    return text
+
+
+def named_volumes(spec: Json) -> list[Json]:
+    """Return the mounts of named volumes in a service's spec."""
+    mounts = spec.get("TaskTemplate", {}).get("ContainerSpec", {}).get("Mounts") or ()
+    return [mount for mount in mounts if mount.get("Type") == "volume" and mount.get("Source")]

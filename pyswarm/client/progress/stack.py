@@ -1,0 +1,122 @@
+"""Progress of a stack's services. This module does no I/O.
+
+A service counts as failed if it needs the user's help to reach its goal.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from pyswarm.client.connection import Json
+from pyswarm.client.progress.convergence import Convergence
+from pyswarm.client.progress.job import JobProgress
+from pyswarm.client.progress.report import MAX_IDLE_POLLS, Line, Report
+from pyswarm.client.progress.verification import Verification
+from pyswarm.client.texts.findings import attention
+
+_ROLLED_BACK = "rollback_completed"
+
+
+@dataclass
+class ServiceProgress:
+    """Progress of one service. `before` is the service before the change; None if the service is new.
+
+    If the user has requested a rollback (`is_rollback`), a rollback is no failure.
+    """
+
+    name: str
+    before: Json | None = None
+    is_rollback: bool = False
+    done: bool = field(default=False, init=False)
+    error: str = field(default="", init=False)
+    text: str = field(default="", init=False)
+    """The text of the last line."""
+    verification: Verification = field(default_factory=lambda: Verification(list), init=False)
+    """The caller replaces it with one that reads the service's findings."""
+    _wait: Convergence | JobProgress | None = field(default=None, init=False)
+    _blocked_polls: int = field(default=0, init=False)
+    """The number of successive polls with an obstacle. The service fails only at MAX_IDLE_POLLS, because an obstacle
+    may go away."""
+
+    @property
+    def is_up(self) -> bool:
+        """Whether all tasks run, or the job is complete."""
+        return self._wait is not None and self._wait.converged and not self.error
+
+    def line(self, service: Json, tasks: Sequence[Json], nodes: Sequence[Json], now: float) -> Line:
+        """Update the progress, and return the line to show. `now` is in seconds of a monotonic clock."""
+        if self._wait is None:
+            self._wait = JobProgress() if "JobStatus" in service else Convergence(self.name, self.before)
+        report = self.verification.checked(self._wait.report(service, tasks, nodes, now), now)
+        obstacle = service.get("Blocked", "") or (self._new_error(service) if report.done else "")
+        self._blocked_polls = self._blocked_polls + 1 if obstacle else 0
+        is_final = self._blocked_polls >= MAX_IDLE_POLLS
+        self.error = report.error or self._rolled_back(service) or (obstacle if is_final else "")
+        self.done = report.done and not self.error and not obstacle
+        self.text = self._text(report, obstacle, _waits_for_health_check(service, tasks))
+        return Line(self.name, self.text)
+
+    def _text(self, report: Report, obstacle: str, waits_for_health_check: bool) -> str:
+        if self.error:
+            return "failed"
+        if self.done and self.verification.problems:
+            return f"up to date, {attention(self.verification.problems)}"
+        if self.done:
+            return "complete" if isinstance(self._wait, JobProgress) else "converged"
+        if obstacle:
+            return obstacle
+        if self._wait is not None and self._wait.converged:
+            return f"{report.summary}, waiting to verify that they are stable"
+        return f"{report.summary}, waiting for the health check" if waits_for_health_check else report.summary
+
+    def _new_error(self, service: Json) -> str:
+        """Return the service's error, unless the service had this error before the change."""
+        error = str(service.get("Error", ""))
+        return "" if error == (self.before or {}).get("Error") else error
+
+    def _rolled_back(self, service: Json) -> str:
+        """Return an error if the update was rolled back, for example by another user; else an empty string."""
+        status = service.get("UpdateStatus") or {}
+        known = ((self.before or {}).get("UpdateStatus") or {}).get("StartedAt")
+        is_new = status.get("State") == _ROLLED_BACK and status.get("StartedAt") != known
+        return "the update was rolled back" if is_new and not self.is_rollback else ""
+
+
+def _waits_for_health_check(service: Json, tasks: Sequence[Json]) -> bool:
+    """Return whether the service has a health check, and one of its tasks has started but is not healthy yet."""
+    check = service["Spec"].get("TaskTemplate", {}).get("ContainerSpec", {}).get("Healthcheck")
+    is_checked = bool(check) and check.get("Test") != ["NONE"]
+    return is_checked and any(task["Status"]["State"] == "starting" for task in tasks)
+
+
+def report_of(
+    services: Sequence[ServiceProgress],
+    found: Mapping[str, Json],
+    tasks: Sequence[Json],
+    nodes: Sequence[Json],
+    now: float,
+) -> Report:
+    """Update the progress of all `services`, and return a report.
+
+    `found` maps names to the API's service objects. `tasks` are the tasks with the services' current specs.
+    """
+    by_service: dict[str, list[Json]] = {}
+    for task in tasks:
+        by_service.setdefault(task["ServiceID"], []).append(task)
+    lines = []
+    for progress in services:
+        if service := found.get(progress.name):
+            lines.append(progress.line(service, by_service.get(service["ID"], ()), nodes, now))
+        else:
+            progress.error = "the service was removed"
+            lines.append(Line(progress.name, progress.error))
+    errors = [f"{progress.name}: {progress.error}" for progress in services if progress.error]
+    return Report(lines, done=all(progress.done for progress in services), error="\n".join(errors))
+
+
+def warnings_of(services: Sequence[ServiceProgress]) -> list[Line]:
+    """Return lines with the problems for which the services wait. Services that share a volume share its lines."""
+    lines: list[Line] = []
+    for progress in services:
+        own = progress.verification.shown(progress.is_up, prefix=f"{progress.name}: ")
+        lines += [line for line in own if line not in lines or line.text.startswith(" ")]
+    return lines

@@ -1,0 +1,98 @@
+"""Holds the progress of a service against the managers' findings, so that a broken service is not called converged.
+
+This module does no I/O.
+"""
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+
+from pyswarm.client.connection import Json
+from pyswarm.client.progress.report import VERIFY, WARNING, Line, Report
+from pyswarm.client.texts.findings import ERROR, NOTE, VOLUME, lines_of, problems_in
+
+PATIENCE = 300.0
+"""Seconds after which a command stops waiting for a service whose tasks keep failing."""
+_PERIOD = 2.0
+"""Seconds between two requests for the findings."""
+_UNRELATED = ("rolled-back", "name", "host", "daemon")
+"""The kinds of warnings that do not show whether the present tasks work."""
+NOT_AS_SPECIFIED = "the service does not run as specified"
+
+
+@dataclass
+class Verification:
+    """`read` returns the service's findings. The wait fails if tasks have kept failing for `patience` seconds."""
+
+    read: Callable[[], Sequence[Json]]
+    patience: float = float("inf")
+    findings: Sequence[Json] = field(default=(), init=False)
+    _read_at: float = field(default=-_PERIOD, init=False)
+    _had_ended: bool = field(default=False, init=False)
+    _failing_since: float | None = field(default=None, init=False)
+    _first_texts: dict[tuple[str, int], str] = field(default_factory=dict, init=False)
+
+    @property
+    def problems(self) -> list[Json]:
+        """The errors and warnings that keep the service from being called converged."""
+        return [item for item in problems_in(self.findings) if item["Kind"] not in _UNRELATED]
+
+    @property
+    def causes(self) -> list[Json]:
+        """The findings to show if the change has failed."""
+        return problems_in(self.findings)
+
+    @property
+    def remarks(self) -> list[Json]:
+        """The findings to show if the change has succeeded: the problems, and notes about unused ports."""
+        unused = [item for item in self.findings if (item["Kind"], item["Severity"]) == ("not-listening", NOTE)]
+        return [*self.problems, *unused]
+
+    @property
+    def is_undecided(self) -> bool:
+        return any(item.get("Undecided") for item in self.findings)
+
+    def checked(self, report: Report, now: float) -> Report:
+        """Return `report` as the findings allow it. `now` is in seconds of a monotonic clock.
+
+        If the service has problems, the result does not have the line that calls the service converged.
+        """
+        self._refresh(report.done or bool(report.error), now)
+        errors = [item for item in self.problems if item["Severity"] == ERROR]
+        if not any(item["Kind"] == "failures" for item in errors):
+            self._failing_since = None
+        elif self._failing_since is None:
+            self._failing_since = now
+        elif now - self._failing_since >= self.patience and not report.error:
+            return Report([line for line in report.lines if line.label != VERIFY], error=NOT_AS_SPECIFIED)
+        if not (report.done and self.problems):
+            return report
+        lines = [line for line in report.lines if line.label != VERIFY]
+        if self.is_undecided:
+            return Report([*lines, Line(VERIFY, "Waiting to verify that the service works...")])
+        return Report(lines, error=NOT_AS_SPECIFIED) if errors else replace(report, lines=lines)
+
+    def shown(self, is_up: bool, prefix: str = "") -> list[Line]:
+        """Return the problems as lines for a progress display. `prefix` is put before each message.
+
+        While all tasks run (`is_up`), only problems that delay the end of the wait are shown. Logs get a line
+        again only if more than its numbers have changed, or if it was gone for a while.
+        """
+        lines = []
+        before, self._first_texts = self._first_texts, {}
+        for finding in self.problems:
+            if is_up and not (finding.get("Undecided") and (self._had_ended or finding["Severity"] == ERROR)):
+                continue
+            message, *rest = lines_of(finding)
+            for position, text in enumerate([message if finding["Kind"] == VOLUME else prefix + message, *rest]):
+                # Output can differ in each task, for example by a time or an id.
+                is_output = text.lstrip().startswith("|")
+                key = re.sub(r"\d[\dhms]*|s\b", "", finding["Message"] if is_output else text), position
+                lines.append(Line(WARNING, text, logged=self._first_texts.setdefault(key, before.get(key, text))))
+        return lines
+
+    def _refresh(self, has_ended: bool, now: float) -> None:
+        is_final = has_ended and not self.is_undecided
+        if has_ended != self._had_ended or (not is_final and now - self._read_at >= _PERIOD):
+            self.findings, self._read_at = self.read(), now
+        self._had_ended = has_ended

@@ -1,0 +1,68 @@
+"""Short texts about the state of a volume. This module does no I/O."""
+
+import re
+from collections.abc import Iterable
+
+from core.words import shortened
+from pyswarm.client.connection import Json
+from pyswarm.client.formatting import ago
+
+_NODE_STATES = {"down": "node down", "drain": "node drained", "removed": "node removed", "": "no node"}
+_WAITS = re.compile(r"(\S+) waits for its data: (.+)", re.DOTALL)
+_LONGEST_LIST = 60
+"""The maximum length of a list of tasks, in bytes."""
+
+
+def is_active(transfer: Json | None) -> bool:
+    """Return whether a move or restore is in progress."""
+    return transfer is not None and transfer["Step"] not in ("done", "failed")
+
+
+def status_of(volume: Json) -> str:
+    if not volume["Bound"]:
+        return "not bound"
+    if volume["Removing"]:
+        return "removing"
+    if is_active(transfer := volume.get("Transfer")):
+        return f"{'moving to' if transfer['Kind'] == 'move' else 'restoring on'} {transfer['Hostname']}"
+    if volume["NodeState"] in _NODE_STATES:
+        return _NODE_STATES[volume["NodeState"]]
+    if volume["Problems"]:
+        return "needs attention"
+    return "in use" if volume["Services"] else "unused"
+
+
+def age_of_copy(runs: Json | None, now: float) -> str:
+    """Return the age of the newest backup or standby copy. `runs` is the volume's field Backup or Standby."""
+    if runs is None:
+        return "-"
+    age = ago(runs["DataAt"], now) if runs.get("DataAt") else "none yet"
+    return f"{age} (failed)" if runs.get("Error") else f"{age} (overdue)" if runs["Overdue"] else age
+
+
+def without_repeats(problems: Iterable[str], shown: str = "") -> list[str]:
+    """Return each problem once, with one text for all tasks that wait for the same reason.
+
+    Leave out what the text `shown` says already.
+    """
+    tasks: dict[str, list[str]] = {}
+    for problem in problems:
+        match = _WAITS.fullmatch(problem)
+        tasks.setdefault(match[2] if match else problem, []).extend([match[1]] if match else [])
+    return [_subject(names) + reason for reason, names in tasks.items() if reason not in shown]
+
+
+def _subject(tasks: list[str]) -> str:
+    if not tasks:
+        return ""
+    verb = "waits for its" if len(tasks) == 1 else "wait for their"
+    return f"{shortened(', '.join(tasks), _LONGEST_LIST)} {verb} data: "
+
+
+def set_aside(volume: Json) -> str:
+    """Return what becomes of a volume's data after other data has taken its place. `volume` was read before."""
+    when = " when the node is back" if volume["NodeState"] in ("down", "removed") else ""
+    return (
+        f"Old data on {volume['Hostname']} is set aside{when}, and kept until you remove it. "
+        f"`pyswarm volume inspect --pretty {volume['Name']}` lists the copies."
+    )

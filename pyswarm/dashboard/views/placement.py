@@ -1,0 +1,31 @@
+"""Which nodes can run a task, and why the others cannot."""
+
+from pyswarm.client.formatting import natural_sort_key
+from pyswarm.dashboard.cluster import Json
+from pyswarm.dashboard.views.parts import Column, Context, cell, link, table
+from pyswarm.dashboard.views.reasons import split_reason
+
+
+def verdicts_table(context: Context, explanation: Json) -> Json:
+    """Return a table of the nodes in the API's answer to `explain`."""
+    return table(context.page, _COLUMNS, explanation["Nodes"], lambda node: str(node["ID"]), title="Nodes")
+
+
+def _verdict(node: Json) -> Json:
+    reasons = [reason for objection in node["Objections"] for reason in objection["Reasons"]]
+    if failures := node.get("Failures"):
+        reasons.append(failures)
+    if not reasons:
+        return cell("can run another task", tone="good")
+    return {"list": [split_reason(reason) for reason in reasons]}
+
+
+_COLUMNS: list[Column[Json]] = [
+    Column(
+        "Node",
+        lambda node: cell(node["Hostname"], to=link("node", node["ID"])),
+        lambda node: natural_sort_key(node["Hostname"]),
+    ),
+    Column("Tasks", lambda node: str(node.get("Tasks", 0)), lambda node: node.get("Tasks", 0), is_number=True),
+    Column("Verdict", _verdict),
+]

@@ -1,0 +1,58 @@
+"""How findings change the progress of a command that waits."""
+
+from typing import Any
+
+from pyswarm.cli.output.progress import PlainLines
+from pyswarm.client.progress.report import VERIFY, Line, Report
+from pyswarm.client.progress.verification import Verification
+
+CONVERGED = Report([Line(VERIFY, "Service web converged")], done=True)
+
+
+def failures(number: int) -> dict[str, Any]:
+    message = f"{number} task{'s' * (number > 1)} failed in the last {number}m5s: exit"
+    return {"Kind": "failures", "Severity": "error", "Message": message, "Undecided": True, "Details": [f"| {message}"]}
+
+
+def test_findings_are_read_every_two_seconds_and_once_more_at_the_end():
+    times = []
+    verification = Verification(lambda: times.append(now) or [])
+    for now in range(10):
+        verification.checked(CONVERGED if now >= 5 else Report(), now)
+    assert times == [0, 2, 4, 5]
+
+
+def test_service_converges_when_it_has_recovered():
+    found = [failures(2)]
+    verification = Verification(lambda: list(found), patience=300)
+    assert verification.checked(CONVERGED, 0) == Report([Line(VERIFY, "Waiting to verify that the service works...")])
+    found.clear()
+    assert verification.checked(CONVERGED, 2) == CONVERGED
+
+
+def test_wait_fails_if_tasks_keep_failing():
+    verification = Verification(lambda: [failures(2)], patience=300)
+    errors = [
+        verification.checked(report, now).error for report, now in [(Report(), 0), (CONVERGED, 299), (Report(), 300)]
+    ]
+    assert errors == ["", "", "the service does not run as specified"]
+
+
+def test_log_gets_a_crash_loop_only_once():
+    verification, display, written = Verification(lambda: [failures(number)]), PlainLines(), ""
+    for number in range(1, 20):
+        verification.checked(Report(), 2 * number)
+        written += display.text_of(verification.shown(is_up=False))
+    assert [line.count("1 task failed") for line in written.splitlines()] == [1, 1]
+
+
+def test_log_gets_the_current_count_when_a_failure_is_shown_again():
+    verification = Verification(list)
+
+    def logged(*counts):
+        verification.findings = [
+            {"Kind": "failures", "Severity": "error", "Message": f"{count} tasks failed"} for count in counts
+        ]
+        return [line.logged for line in verification.shown(is_up=False)]
+
+    assert [logged(2), logged(3), logged(), logged(33)] == [["2 tasks failed"]] * 2 + [[], ["33 tasks failed"]]

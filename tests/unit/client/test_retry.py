@@ -1,0 +1,42 @@
+import click
+import pytest
+
+from pyswarm.client import retry
+from pyswarm.client.connection import Client
+from pyswarm.client.errors import ApiError
+from pyswarm.client.retry import ask_again
+
+
+@pytest.fixture(autouse=True)
+def no_pause(monkeypatch):
+    monkeypatch.setattr(retry, "INTERVAL", 0)
+
+
+def test_error_about_a_missing_daemon_ends_with_the_given_advice(monkeypatch):
+    monkeypatch.setattr(retry, "_TIMEOUT", 0.05)
+    with pytest.raises(click.ClickException) as failed:
+        ask_again(lambda: Client("unix:///nowhere/none.sock").get("/services"), "The update continues.")
+    assert failed.value.message.startswith("Cannot connect to the pyswarm daemon at unix:///nowhere/none.sock.")
+    assert failed.value.message.endswith("\nThe update continues.")
+
+
+def answering(*answers):
+    left = list(answers)
+
+    def ask():
+        answer = left.pop(0)
+        if isinstance(answer, Exception):
+            raise answer
+        return answer
+
+    return ask
+
+
+def test_call_is_retried_during_an_election():
+    no_leader = ApiError(503, "the cluster has no leader")
+    assert ask_again(answering(no_leader, no_leader, "service"), "") == "service"
+
+
+def test_permanent_error_is_raised_at_once():
+    with pytest.raises(ApiError, match="not found"):
+        ask_again(answering(ApiError(404, "service web not found"), "service"), "")

@@ -41,16 +41,18 @@ def versions(cluster: Cluster) -> set[str]:
 def test_no_request_fails_when_a_node_gets_its_first_published_task(cluster: Cluster) -> None:
     """A node learns of the other nodes only with this task. This test runs before `web` has tasks on every node."""
     cluster.pyswarm("m1", "update", *PATIENT)
+    flags = ("--name", "single", "--publish", f"{PORT + 1}:80", "--env", "VERSION=m1")
     rolling = ("--update-order", "start-first", "--update-monitor", "1s", "--constraint", "node.hostname==m1")
-    cluster.serve("single", 1, PORT + 1, "m1", *rolling)
+    cluster.pyswarm("m1", "service", "create", *flags, *rolling, "busybox", "sh", "-c", SERVE)
     for host in cluster.hosts:
         cluster.answers(host, PORT + 1, 1)
     with load_on([(host.address, PORT + 1) for host in cluster.hosts]) as load:
-        for count, (old, new) in enumerate((("m1", "w1"), ("w1", "m2")), 2):
+        wait_for("the first request is answered", load.requests)
+        for old, new in (("m1", "w1"), ("w1", "m2")):
             move = ("--constraint-rm", f"node.hostname=={old}", "--constraint-add", f"node.hostname=={new}")
-            cluster.pyswarm("m1", "service", "update", *move, "single")
-            wait_for("the new task responds", lambda count=count: len(load.seen.answers) == count)
+            cluster.pyswarm("m1", "service", "update", *move, "--env-add", f"VERSION={new}", "single")
     cluster.pyswarm("m1", "service", "rm", "single")
+    assert load.seen.answers == {"m1", "w1", "m2"}
     assert not load.seen.failures
 
 

@@ -4,10 +4,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from pyswarm.common.socket_path import DEFAULT_SOCKET
+
 if TYPE_CHECKING:  # commands import this module for the socket's path, and `core.model` would slow their start
     from core.model import GenericResource
-
-DEFAULT_SOCKET = "/run/pyswarm/pyswarm.sock"
 
 
 @dataclass(frozen=True)

@@ -13,12 +13,11 @@ from core.event_loop import run_on_event_loop
 from core.interpreter import tune_interpreter
 from core.late_imports import import_late
 from pyswarm.daemon.api.app import make_app, make_discovery_app
-from pyswarm.daemon.api.routes import handler_modules
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.http.server import Server
 from pyswarm.daemon.metrics.server import MetricsServer
 from pyswarm.daemon.node.local import LocalNodeApi
-from pyswarm.daemon.node.task_sockets import KeptSockets
+from pyswarm.daemon.node.task_sockets import SocketHolders
 from pyswarm.daemon.node_api import NotManager, SwarmLocked
 from pyswarm.daemon.systemd_takeover import open_state
 from worker.executor.docker.sockets import Kind
@@ -34,11 +33,11 @@ _LOAD_DELAY = 60.0
 """In seconds."""
 _LATE_MODULES = (
     "manager.manager",
+    "pyswarm.daemon.api.routes",
     "pyswarm.daemon.metrics.cluster",
     "pyswarm.daemon.node.bootstrap",
     "pyswarm.daemon.node.recovery",
     "pyswarm.daemon.metrics.volumes",
-    *handler_modules(),
 )
 
 log = logs.logger("node")
@@ -135,7 +134,7 @@ async def _start_discovery(discovery: Server) -> None:
 
 
 async def _serve_tasks(
-    sockets: KeptSockets, server: Server, discovery: Server, node: LocalNodeApi, resuming: "asyncio.Task[None]"
+    sockets: SocketHolders, server: Server, discovery: Server, node: LocalNodeApi, resuming: "asyncio.Task[None]"
 ) -> None:
     """Serve the sockets that tasks mount, until cancelled.
 

@@ -14,7 +14,7 @@ from identity.model import MANAGER_NAME
 T = TypeVar("T")
 
 
-async def ask_each(
+async def call_any_manager(
     credentials: Credentials,
     managers: Iterable[str],
     call: Callable[[grpc.aio.Channel], Awaitable[T]],

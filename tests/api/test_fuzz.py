@@ -21,8 +21,7 @@ from hypothesis import strategies as st
 from yarl import URL
 
 from manager.control.validation.service import MAX_REPLICAS
-from pyswarm.daemon.api.app import make_app
-from pyswarm.daemon.api.routes import NOUNS
+from pyswarm.daemon.api.routes import NOUNS, ROUTER
 from pyswarm.daemon.node_api import InitRequest
 from tests.api.test_unknown_keys import CLUSTER, INIT, JOIN, NODE, SERVICE
 from tests.support.api_server import serve
@@ -56,7 +55,7 @@ MAX_TASKS = 1000
 @cache
 def routes() -> list[tuple[str, str]]:
     """Return the method and path of each call that is not passed on to the engine."""
-    served = [(route.method, route.resource.canonical) for route in make_app(FakeNode()).router.routes()]
+    served = [(route.method, route.resource.canonical) for route in ROUTER.routes()]
     return [(method, path) for method, path in served if not path.startswith(("/v{", *(f"/{noun}" for noun in NOUNS)))]
 
 

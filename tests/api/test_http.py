@@ -10,8 +10,7 @@ import pytest
 
 from core import errors
 from core.model import Role
-from pyswarm.daemon.api.app import make_app
-from pyswarm.daemon.api.routes import NOUNS
+from pyswarm.daemon.api.routes import NOUNS, ROUTER
 from pyswarm.daemon.http.request import MAX_BODY
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.fake_node import FakeNode
@@ -33,7 +32,7 @@ async def manager(node: FakeNode) -> FakeNode:
 
 def paths() -> list[tuple[str, str]]:
     """Return all methods and paths, without an API version."""
-    routes = [(route.method, route.resource.canonical) for route in make_app(FakeNode()).router.routes()]
+    routes = [(route.method, route.resource.canonical) for route in ROUTER.routes()]
     return [(method, path) for method, path in routes if not path.startswith("/v{")]
 
 

@@ -14,6 +14,7 @@ from manager.store import STORED
 from manager.store.level import level_for
 from proto import level_pb2, store_pb2
 from pyswarm.daemon.api import routes
+from pyswarm.daemon.api.handlers import objects
 from pyswarm.daemon.wire.kinds import SHOWN
 
 WITHOUT_EVENTS = {Cluster, Task, AttachedContainer}
@@ -45,7 +46,7 @@ def missing_parts(kind: Any) -> Iterator[str]:
         yield "manager/store/kinds.py"
     if kind not in WITHOUT_EVENTS and (kind not in SHOWN or (is_generic and SHOWN[kind].codec is None)):
         yield "pyswarm/daemon/wire/kinds.py"
-    if is_generic and not _has_routes(key):
+    if is_generic and not _has_routes(kind):
         yield "pyswarm/daemon/api/routes.py"
 
 
@@ -54,9 +55,9 @@ def _stored_spec(kind: Any) -> set[str]:
     return {each.name for each in fields(kind) if each.name == "spec" and not each.metadata.get("shared")}
 
 
-def _has_routes(key: str) -> bool:
+def _has_routes(kind: Any) -> bool:
     served = {(method, path) for method, path, _ in routes.ROUTES}
-    lists = [path for _, path, handler in routes.ROUTES if handler == f"objects.of.{key}.list_all"]
+    lists = [path for _, path, handler in routes.ROUTES if kind in objects.of and handler == objects.of[kind].list_all]
     return any(
         {("GET", f"{path}/{{ref}}"), ("POST", f"{path}/create"), ("DELETE", f"{path}/{{ref}}")} <= served
         for path in lists
@@ -93,6 +94,6 @@ def test_missing_entry_is_detected(monkeypatch: pytest.MonkeyPatch, table: dict[
 
 
 def test_missing_route_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
-    others = [route for route in routes.ROUTES if route[2] != "objects.of.backup_target.remove"]
+    others = [route for route in routes.ROUTES if route[2] != objects.of[BackupTarget].remove]
     monkeypatch.setattr(routes, "ROUTES", others)
     assert list(missing_parts(BackupTarget)) == ["pyswarm/daemon/api/routes.py"]

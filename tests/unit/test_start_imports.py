@@ -9,10 +9,22 @@ import pytest
 from structlog.testing import capture_logs
 
 from pyswarm.daemon import main as daemon
-from pyswarm.daemon.api.routes import handler_modules
 from tests.packaging.wheel_contents import PACKAGES
 
-DAEMON = "import pyswarm.daemon.main, pyswarm.daemon.api.handlers.joining, pyswarm.daemon.api.handlers.system"
+DAEMON = """
+import asyncio
+from aiohttp.test_utils import make_mocked_request
+from types import SimpleNamespace
+from pyswarm.daemon.main import make_app
+
+async def ping():
+    app = make_app(SimpleNamespace(engine_url="unix:///none"))
+    request = make_mocked_request("GET", "/v1.41/_ping", app=app)
+    response = await (await app.router.resolve(request)).handler(request)
+    assert response.text == "OK"
+
+asyncio.run(ping())
+"""
 LOAD_REMAINING = """
 import asyncio, sys
 from pyswarm.daemon.main import load_remaining_modules
@@ -45,9 +57,9 @@ def test_relay_loads_no_library_of_the_daemon() -> None:
 def test_daemon_loads_all_remaining_modules_later() -> None:
     loaded = subprocess.run([sys.executable, "-c", LOAD_REMAINING], capture_output=True, text=True, check=True)
     imports = grimp.build_graph(*PACKAGES, exclude_type_checking_imports=True, cache_dir=None)
-    used = {"pyswarm.daemon.main", *handler_modules()}
+    used = {"pyswarm.daemon.main"}
     used |= {module for user in used for module in imports.find_upstream_modules(user)}
-    assert "manager.recovery" in used
+    assert {"manager.recovery", "pyswarm.daemon.api.handlers.volumes"} <= used
     assert sorted(used - set(loaded.stdout.split())) == []
 
 

@@ -61,7 +61,7 @@ class EngineCalls:
                     if _shows_container(call, answer):
                         await self._show_container(answer, stream)
                     else:
-                        await _pass_back(answer, stream)
+                        await _send_response(answer, stream)
             elif call.exec_id:
                 await self._run_command(call, path, headers, stream)
             else:
@@ -130,7 +130,7 @@ class EngineCalls:
         headers = [*headers, ("Connection", "Upgrade"), ("Upgrade", "tcp")]
         async with self._engine.ask(call.method, path, version or None, headers, call.body) as answer:
             if answer.status != 101 or answer.connection is None or answer.connection.transport is None:
-                await _pass_back(answer, stream)
+                await _send_response(answer, stream)
                 yield None
                 return
             await stream.send(StreamFrame(answer=_head(answer)))
@@ -209,7 +209,7 @@ def _head(answer: aiohttp.ClientResponse) -> EngineAnswer:
     return EngineAnswer(status=answer.status, reason=answer.reason or "", headers=headers)
 
 
-async def _pass_back(answer: aiohttp.ClientResponse, stream: Stream) -> None:
+async def _send_response(answer: aiohttp.ClientResponse, stream: Stream) -> None:
     await stream.send(StreamFrame(answer=_head(answer)))
     try:
         async for data in answer.content.iter_any():

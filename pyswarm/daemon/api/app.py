@@ -1,14 +1,16 @@
-"""The web application: its routes, and the middlewares around every handler."""
+"""The web application: finds the handler of each request, and turns errors into responses."""
 
 import asyncio
+from collections.abc import Collection
 
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from core.errors import PyswarmError
+from core.late_imports import import_late
 from core.logs import logger
 from pyswarm.common.http import answer
-from pyswarm.daemon.api.routes import CONNECT, DISCOVERY_ROUTES, PASS_ON, add_routes, late
+from pyswarm.daemon.api.start_routes import START_ROUTES, VERSION_ROUTES, router_of
 from pyswarm.daemon.http.errors import ApiError, api_error
 from pyswarm.daemon.http.request import ENGINE, JSON_CACHE, MAX_BODY, NODE
 from pyswarm.daemon.http.response import JsonCache
@@ -18,7 +20,6 @@ from pyswarm.daemon.versions import PYSWARM_VERSION, advertised, check
 from worker.engine_calls.compatibility import UnsupportedCall
 from worker.engine_calls.local_engine import LocalEngine
 
-_PREFIXES = ("", r"/v{version:\d{1,3}\.\d{1,3}}")
 _HEADERS = {
     "Docker-Experimental": "false",
     "Ostype": "linux",
@@ -29,37 +30,57 @@ log = logger("pyswarm.engineapi")
 
 
 def make_app(node: NodeApi) -> web.Application:
-    """Return the application. Each path exists with and without an API version."""
-    app = _without_routes(node)
+    """Return the application of the main socket."""
+    app = _application(node, _Dispatcher(is_discovery=False))
     app[COMMANDS] = Commands()
-    for prefix in _PREFIXES:
-        add_routes(app.router, prefix)
     return app
 
 
 def make_discovery_app(node: NodeApi) -> web.Application:
     """Return the application of the discovery socket, which refuses all calls but DISCOVERY_ROUTES."""
-    app = _without_routes(node)
-    for prefix in _PREFIXES:
-        for method, path, name in DISCOVERY_ROUTES:
-            app.router.add_route(method, prefix + path, late(name))
-    app.router.add_route("*", "/{rest:.*}", _refuse)
-    return app
+    return _application(node, _Dispatcher(is_discovery=True))
 
 
-def _without_routes(node: NodeApi) -> web.Application:
-    app = web.Application(middlewares=[_show_errors, _check_version, _finish_changes], client_max_size=MAX_BODY)
+class _Dispatcher:
+    """Calls the handler of each request. It has a router of its own, because a running application cannot get routes.
+
+    It begins with the routes of `start_routes`, and loads all others at the first request for another path.
+    """
+
+    def __init__(self, is_discovery: bool) -> None:
+        self._is_discovery = is_discovery
+        self._router = router_of(VERSION_ROUTES if is_discovery else START_ROUTES)
+        self._has_all_routes = False
+        self._cancelled_with_client: Collection[Handler] = ()
+
+    async def handle(self, request: web.Request) -> web.StreamResponse:
+        match = await self._router.resolve(request)
+        if match.http_exception is not None and not self._has_all_routes:
+            await self._load_all_routes()
+            match = await self._router.resolve(request)
+        request.match_info.update(match)
+        if "version" in match:
+            check(match["version"])
+        if request.method in ("GET", "HEAD") or match.handler in self._cancelled_with_client:
+            return await match.handler(request)
+        # A change must finish even if the client closes its connection.
+        return await asyncio.shield(asyncio.ensure_future(match.handler(request)))
+
+    async def _load_all_routes(self) -> None:
+        await import_late("pyswarm.daemon.api.routes")
+        from pyswarm.daemon.api import routes
+
+        self._router = routes.DISCOVERY_ROUTER if self._is_discovery else routes.ROUTER
+        self._cancelled_with_client = routes.CANCELLED_WITH_CLIENT
+        self._has_all_routes = True
+
+
+def _application(node: NodeApi, dispatcher: _Dispatcher) -> web.Application:
+    app = web.Application(middlewares=[_show_errors], client_max_size=MAX_BODY)
     app[NODE], app[ENGINE], app[JSON_CACHE] = node, LocalEngine(node.engine_url), JsonCache()
+    app.router.add_route("*", "/{path:(?s:.*)}", dispatcher.handle)
     app.on_response_prepare.append(_add_headers)
     return app
-
-
-async def _refuse(request: web.Request) -> web.StreamResponse:
-    raise ApiError(
-        403,
-        f"pyswarm's discovery socket does not allow {request.method} {request.path}: it only lists and inspects "
-        "services, tasks, networks and nodes. For other calls, use pyswarm's main socket",
-    )
 
 
 async def _add_headers(request: web.Request, response: web.StreamResponse) -> None:
@@ -85,26 +106,6 @@ async def _show_errors(request: web.Request, handler: Handler) -> web.StreamResp
     except Exception:
         log.exception("request failed", method=request.method, path=request.path)
         return answer({"message": "internal error: see the daemon's log"}, 500)
-
-
-@web.middleware
-async def _check_version(request: web.Request, handler: Handler) -> web.StreamResponse:
-    version = request.match_info.get("version")
-    if version is not None:
-        check(version)
-    return await handler(request)
-
-
-@web.middleware
-async def _finish_changes(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Let a change finish even if the client closes its connection.
-
-    A closed connection cancels only GET and HEAD requests, calls that are passed on to the engine, and forwarded
-    connections.
-    """
-    if request.method in ("GET", "HEAD") or request.match_info.handler in (PASS_ON, CONNECT):
-        return await handler(request)
-    return await asyncio.shield(asyncio.ensure_future(handler(request)))
 
 
 def _http_message(request: web.Request, error: web.HTTPException) -> str:

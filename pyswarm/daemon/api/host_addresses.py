@@ -10,7 +10,7 @@ from core.errors import InvalidArgument
 from core.model import PortConfig, ServiceSpec
 
 
-def with_kept_addresses(spec: ServiceSpec, is_stated: Sequence[bool], current: ServiceSpec) -> ServiceSpec:
+def with_host_addresses(spec: ServiceSpec, is_stated: Sequence[bool], current: ServiceSpec) -> ServiceSpec:
     """Return `spec` with the current host address in each port whose request did not state one.
 
     Raises InvalidArgument if such a port is a changed form of a port with a host address.

@@ -21,7 +21,7 @@ _TIMEOUT = 3.0
 """Seconds in which a node must answer."""
 
 
-async def with_evidence(findings: Sequence[Finding], control: ControlApi, streams: Streams) -> list[Finding]:
+async def with_diagnostics(findings: Sequence[Finding], control: ControlApi, streams: Streams) -> list[Finding]:
     """Return the completed findings. If a node does not answer, its findings stay as they are."""
     parts = await asyncio.gather(*(_completed(finding, control, streams) for finding in findings))
     return in_order(finding for part in parts for finding in part)

@@ -33,7 +33,7 @@ from identity.credentials import Credentials
 from proto import attachments_pb2 as pb
 from proto.attachments_pb2_grpc import AttachmentsStub
 from pyswarm.daemon.attachments.containers import EngineContainer, EngineContainers
-from pyswarm.daemon.manager_calls import ask_each
+from pyswarm.daemon.manager_calls import call_any_manager
 from pyswarm.daemon.node_api import Attached, AttachRequest
 from worker.engine_calls.local_engine import LocalEngine
 from worker.executor import TaskError, TemporaryError
@@ -263,7 +263,7 @@ class NodeAttachments:
         def ask(channel: grpc.aio.Channel) -> Awaitable[T]:
             return call(AttachmentsStub(channel))
 
-        return await ask_each(self._credentials, self._managers(), ask, _is_final)
+        return await call_any_manager(self._credentials, self._managers(), ask, _is_final)
 
 
 def _attach(message: pb.AttachRequest, stub: Any) -> Awaitable[Any]:

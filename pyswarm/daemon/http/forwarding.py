@@ -17,12 +17,12 @@ Headers = list[tuple[str, str]]
 log = logger("pyswarm.engineapi")
 
 
-def passed_headers(headers: Iterable[tuple[str, str]]) -> Headers:
+def forwarded_headers(headers: Iterable[tuple[str, str]]) -> Headers:
     """Return the headers to forward. The result is a list, because a header can occur more than once."""
     return [(name, value) for name, value in headers if name.lower() not in _CONNECTION_HEADERS]
 
 
-async def pass_back(
+async def forward_response(
     request: web.Request,
     status: int,
     reason: str | None,
@@ -30,7 +30,7 @@ async def pass_back(
     body: AsyncIterable[bytes],
 ) -> web.StreamResponse:
     """Send an engine's response to the client."""
-    response = web.StreamResponse(status=status, reason=reason, headers=passed_headers(headers))
+    response = web.StreamResponse(status=status, reason=reason, headers=forwarded_headers(headers))
     await response.prepare(request)
     try:
         async for chunk in body:

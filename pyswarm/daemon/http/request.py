@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import re
 import secrets
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
+from pyswarm.common.http import parse_json
 from pyswarm.daemon.http.response import JsonCache
 from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.wire.fields import UINT64_MAX
@@ -38,19 +38,6 @@ def control(request: web.Request) -> ControlApi:
 def new_request_id() -> bytes:
     """Return a random id, by which the leader recognises retries."""
     return secrets.token_bytes(_REQUEST_ID_BYTES)
-
-
-async def read_body(request: web.Request) -> object:
-    """Return the JSON value of the body. Raises InvalidArgument if the body is not valid JSON."""
-    return parse_json(await request.read(), "the request body")
-
-
-def parse_json(data: bytes | str, what: str) -> Any:
-    """Return the JSON value of `data`. `what` names the data in the error message."""
-    try:
-        return json.loads(data, parse_constant=_refuse_constant)
-    except (ValueError, RecursionError) as error:
-        raise InvalidArgument(f"{what} cannot be read as JSON: {error}") from error
 
 
 def flag(request: web.Request, name: str) -> bool:
@@ -96,7 +83,3 @@ def _filter_values(key: str, values: Any) -> list[str]:
     raise InvalidArgument(
         f"invalid filter {key!r}: its values must be a list of strings, or an object whose values are Booleans"
     )
-
-
-def _refuse_constant(name: str) -> NoReturn:
-    raise ValueError(f"{name} is not a JSON number")

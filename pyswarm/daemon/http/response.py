@@ -1,30 +1,22 @@
 """JSON responses, and a cache of the JSON of objects."""
 
 import asyncio
-import json
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any, NamedTuple, TypeVar
 
 from aiohttp import web
 
 from core.logs import logger
+from pyswarm.common.http import JSON, as_json
 from pyswarm.daemon.wire.json_types import Json
 
-JSON = {"Content-Type": "application/json"}
-"""If this had a charset, the docker command would print errors as raw JSON."""
 MAX_CACHE_BYTES = 32 << 20
 _BATCH = 100
 """The number of objects to convert and send before other tasks of the event loop may run."""
 
-_ENCODER = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
-
 T = TypeVar("T")
 
 log = logger("pyswarm.engineapi")
-
-
-def answer(value: Any, status: int = 200) -> web.Response:
-    return web.Response(status=status, body=as_json(value), headers=JSON)
 
 
 async def answer_list(request: web.Request, items: Sequence[T], show: Callable[[T], Any]) -> web.StreamResponse:
@@ -49,13 +41,6 @@ def _join(items: Sequence[T], show: Callable[[T], Any]) -> bytes:
 
 def done(status: int = 200) -> web.Response:
     return web.Response(status=status)
-
-
-def as_json(value: Any) -> bytes:
-    """Return `value` as JSON. Bytes must be JSON already. Invalid Unicode becomes `?`."""
-    if isinstance(value, bytes):
-        return value
-    return _ENCODER.encode(value).encode(errors="replace")
 
 
 def merge(*objects: bytes) -> bytes:

@@ -9,26 +9,14 @@ from contextlib import suppress
 from pathlib import Path
 
 from aiohttp import web
-from aiohttp.http_exceptions import HttpProcessingError
 
 from core.errors import FailedPrecondition
-from worker.engine_calls.local_engine import MAX_HEAD
+from pyswarm.common.http import MAX_HEAD, HideRequests
 
 _MODE = 0o660
 _BACKLOG = 128
 _GRACE = 1.0
 """Seconds in which open requests may finish when the daemon stops."""
-
-
-class HideRequests(logging.Filter):
-    """Removes the text of HTTP errors from the log, because the text may quote secrets."""
-
-    def filter(self, record: logging.LogRecord) -> bool:
-        error = record.exc_info[1] if record.exc_info else None
-        if isinstance(error, HttpProcessingError):
-            record.msg, record.args = "a request is not valid HTTP: %s", (type(error).__name__,)
-            record.exc_info = record.exc_text = None
-        return True
 
 
 _LOG = logging.getLogger("pyswarm.engineapi.http")

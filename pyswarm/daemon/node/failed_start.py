@@ -11,7 +11,7 @@ from core.logs import logger
 from core.model import NodeDescription
 from proto import dispatcher_pb2 as pb
 from proto.dispatcher_pb2_grpc import DispatcherStub
-from pyswarm.daemon.manager_calls import ask_each
+from pyswarm.daemon.manager_calls import call_any_manager
 from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.daemon.node.state import StateDir
 from pyswarm.daemon.versions import PYSWARM_VERSION
@@ -37,7 +37,7 @@ async def report_failed_start(state: StateDir, unlock_key: bytes, reason: str) -
             version=PYSWARM_VERSION,
         )
         managers = [*await _last_managers(state), *membership.managers]
-        await ask_each(credentials, managers, lambda channel: _register(channel, description))
+        await call_any_manager(credentials, managers, lambda channel: _register(channel, description))
     except Exception as error:  # the cause of the failed start can also break this report
         log.debug("the managers do not know why this node cannot start", reason=str(error))
         return False

@@ -16,7 +16,7 @@ from identity.model import PemBundle
 from identity.root import BACKDATE
 from proto import ca_pb2 as pb
 from proto.ca_pb2_grpc import NodeCAStub
-from pyswarm.daemon.manager_calls import ask_each
+from pyswarm.daemon.manager_calls import call_any_manager
 
 log = logger("node.renewal")
 
@@ -53,7 +53,7 @@ def renewal_time(not_before: int, expires_at: int, rng: Random) -> int:
 async def ask_managers(credentials: Credentials, managers: Iterable[str], csr: bytes) -> pb.IssueCertificateResponse:
     """Ask one manager (host:port) after another for a certificate, until a request succeeds. Raises the last error."""
     request = pb.RenewCertificateRequest(csr=csr)
-    return await ask_each(
+    return await call_any_manager(
         credentials, managers, lambda channel: NodeCAStub(channel).RenewCertificate(request, timeout=_ASK_SECONDS)
     )
 

@@ -77,7 +77,9 @@ class StateDir:
     """
 
     def __init__(self, path: Path) -> None:
-        from pyswarm.daemon.node.task_sockets import KeptSockets  # commands import this module, and must start quickly
+        from pyswarm.daemon.node.task_sockets import (
+            SocketHolders,  # commands import this module, and must start quickly
+        )
 
         _check_no_foreign_files(path)
         make_private_folder(path)
@@ -90,7 +92,7 @@ class StateDir:
         self.paused = path / "paused"
         self.restic_cache = path / "restic-cache"
         self.relay_socket = path / "relay.sock"
-        self.sockets = KeptSockets(path / "sockets")
+        self.sockets = SocketHolders(path / "sockets")
         self._node = path / NODE_FILE
         self._interfaces = path / _INTERFACES_FILE
         self._lock = os.open(path / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)

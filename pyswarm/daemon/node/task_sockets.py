@@ -25,7 +25,7 @@ _HOUR = 3600.0
 log = logger("node")
 
 
-class KeptSockets:
+class SocketHolders:
     """Implements `worker.executor.docker.sockets.SocketProvider` in `folder`.
 
     A socket is created when the first task needs it. Its file has a random name, so a container's mount shows whether

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator
 
 from aiohttp import web
 
-from pyswarm.daemon.http.forwarding import pass_back, passed_headers
+from pyswarm.daemon.http.forwarding import forward_response, forwarded_headers
 from pyswarm.daemon.http.hijack import hand_over, upgrade
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.proxy.attaching import create_container
@@ -29,7 +29,7 @@ _BEFORE_PATH = re.compile(r"^(https?://[^/?]*)?(/v\d{1,3}\.\d{1,3}(?=/))?", re.I
 """Matches everything before the path in a request target: the API version, and the host if the target is a full URL."""
 
 
-async def pass_on(request: web.Request) -> web.StreamResponse:
+async def proxy_request(request: web.Request) -> web.StreamResponse:
     """Forward the request to this node's engine, or to another node's engine if the container is there.
 
     Return the engine's response.
@@ -37,7 +37,7 @@ async def pass_on(request: web.Request) -> web.StreamResponse:
     path = await locate(request, _BEFORE_PATH.sub("", request.raw_path, count=1))
     if isinstance(path, Remote):
         return await forward(path)
-    stream, headers = upgrade(request, path), passed_headers(request.headers.items())
+    stream, headers = upgrade(request, path), forwarded_headers(request.headers.items())
     if (volume := removed_volume(request.method, path)) is not None:
         return await remove_volumes(request, path, headers, volume)
     if CREATES_CONTAINER.match(path):
@@ -68,20 +68,22 @@ async def show_containers(request: web.Request) -> web.StreamResponse:
     names = NetworkNames(request.app[NODE].networks())
     path = names.in_filters(found)
     asked = request.match_info.get("version")
-    async with request.app[ENGINE].ask("GET", path, asked, passed_headers(request.headers.items())) as answer:
+    async with request.app[ENGINE].ask("GET", path, asked, forwarded_headers(request.headers.items())) as answer:
         if answer.status != 200 or answer.headers.get("Content-Encoding"):
-            return await pass_back(
+            return await forward_response(
                 request, answer.status, answer.reason, answer.headers.items(), answer.content.iter_any()
             )
         body = names.show_in(await answer.read())
-    kept = [(name, value) for name, value in passed_headers(answer.headers.items()) if name.lower() != "content-length"]
+    kept = [
+        (name, value) for name, value in forwarded_headers(answer.headers.items()) if name.lower() != "content-length"
+    ]
     return web.Response(body=body, headers=kept)
 
 
-async def pass_on_read(request: web.Request, body: bytes) -> web.StreamResponse:
+async def proxy_with_body(request: web.Request, body: bytes) -> web.StreamResponse:
     """Forward a request whose body was read already."""
     return await _exchange(
-        request, _BEFORE_PATH.sub("", request.raw_path, count=1), passed_headers(request.headers.items()), body
+        request, _BEFORE_PATH.sub("", request.raw_path, count=1), forwarded_headers(request.headers.items()), body
     )
 
 
@@ -106,4 +108,6 @@ async def _exchange(
             return await hand_over(request, answer)
         if request.transport is not None:
             request.transport.resume_reading()  # otherwise the server would not notice that the client disconnects
-        return await pass_back(request, answer.status, answer.reason, answer.headers.items(), answer.content.iter_any())
+        return await forward_response(
+            request, answer.status, answer.reason, answer.headers.items(), answer.content.iter_any()
+        )

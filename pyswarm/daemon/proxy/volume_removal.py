@@ -8,7 +8,7 @@ from aiohttp import web
 
 from core.model import Volume
 from pyswarm.daemon.http.errors import ApiError
-from pyswarm.daemon.http.forwarding import Headers, passed_headers
+from pyswarm.daemon.http.forwarding import Headers, forwarded_headers
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.node_api import NodeApi
 from worker.engine_calls.local_engine import EngineGone
@@ -43,7 +43,7 @@ async def _remove(request: web.Request, path: str, headers: Headers, body: bytes
             content = await answer.read()
         except aiohttp.ClientError:
             raise EngineGone(engine.url) from None
-        return web.Response(status=answer.status, body=content, headers=passed_headers(answer.headers.items()))
+        return web.Response(status=answer.status, body=content, headers=forwarded_headers(answer.headers.items()))
 
 
 def _advice(node: NodeApi, name: str) -> str:

@@ -30,7 +30,7 @@ _MAX_SIZE = 1 << 16
 
 
 async def locate(request: web.Request, path: str) -> Remote | str:
-    """Return the call if it is for another node, else the path for this node's engine. May set CHANGED_BODY.
+    """Return a Remote if the container is on another node, else the local request path. May set CHANGED_BODY.
 
     Raises FailedPrecondition if the container is on another node and the call cannot be forwarded.
     """

@@ -9,7 +9,7 @@ from aiohttp import web
 from core.model import Task
 from core.streams import Stream
 from proto.streams_pb2 import EngineCall, Header, StreamRequest
-from pyswarm.daemon.http.forwarding import passed_headers
+from pyswarm.daemon.http.forwarding import forwarded_headers
 from pyswarm.daemon.http.request import NODE
 from pyswarm.daemon.remote.commands import Command
 from worker.engine_calls.allowed import Call
@@ -28,7 +28,7 @@ class Remote:
 
     def open(self, **fields: Any) -> AbstractAsyncContextManager[Stream]:
         """Open a stream to the node, and send the call. `fields` are further fields of EngineCall."""
-        headers = passed_headers(self.request.headers.items())
+        headers = forwarded_headers(self.request.headers.items())
         message = EngineCall(
             task_id=self.task.id,
             exec_id=self.command.id if self.command is not None else "",

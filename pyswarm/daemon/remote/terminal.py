@@ -12,7 +12,7 @@ from core.hijack import take_over, until_closed
 from core.log_frames import STDERR, framed
 from core.streams import MAX_DATA, Stream
 from proto.streams_pb2 import EngineAnswer, Header
-from pyswarm.daemon.http.forwarding import pass_back
+from pyswarm.daemon.http.forwarding import forward_response
 from pyswarm.daemon.http.hijack import RAW_STREAM
 from pyswarm.daemon.remote.commands import LOST, NOT_STARTED, Command
 from pyswarm.daemon.remote.target import Remote
@@ -102,7 +102,7 @@ class Client:
 async def answer_with(request: web.Request, answer: EngineAnswer, stream: Stream) -> web.StreamResponse:
     """Send the answer of the node's engine to the client."""
     headers = [(header.name, header.value) for header in answer.headers]
-    return await pass_back(request, answer.status, answer.reason, headers, stream.data())
+    return await forward_response(request, answer.status, answer.reason, headers, stream.data())
 
 
 async def attach(remote: Remote) -> web.StreamResponse:

@@ -87,7 +87,7 @@ def show_network(network: Network) -> Json:
     }
 
 
-def show_users(
+def show_endpoints(
     network: Network,
     services: Iterable[Service],
     tasks: Iterable[Task],
@@ -115,8 +115,8 @@ def show_users(
     return omit_zero(Services=shown, Peers=_show_nodes({key: addr for key, addr in hosts.items() if key in used}))
 
 
-def show_known_users(network: KnownNetwork) -> Json:
-    """Return the same as `show_users`, but from this node's own data.
+def show_local_endpoints(network: KnownNetwork) -> Json:
+    """Return the same as `show_endpoints`, but from this node's own data.
 
     This data has no names for services in the ingress network, so their ids are shown.
     """

@@ -5,13 +5,13 @@ KiB into several messages. Only the last of these messages ends with a newline. 
 """
 
 import re
-import struct
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from datetime import datetime
 from functools import lru_cache
 from typing import Any, NamedTuple
 
 from core.clock import SECOND
+from core.log_frames import STDERR, SYSTEM, FrameParser
 from core.model import LogOptions
 from worker.executor import TaskError
 
@@ -19,9 +19,6 @@ LONGEST = 64 << 10
 """The limit for a line in bytes. Longer lines are yielded in pieces, because their newline may never come."""
 PART = 16 << 10
 """The length in bytes after which the engine splits a line."""
-_FRAME_HEADER = struct.Struct(">BxxxL")
-_STDERR, _SYSTEM = 2, 3
-"""The engine's numbers for streams. The stream `_SYSTEM` contains the engine's own errors, without a time."""
 _TIME = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9})\d*)?(Z|[+-]\d\d:\d\d) ()")
 """Matches a time in RFC 3339. The groups are the whole seconds, the decimals, the offset, and empty details."""
 _LONGEST_TIME = 48
@@ -83,27 +80,18 @@ async def entries(
 
 
 class _Frames:
-    """Parses the log of a container without a terminal.
-
-    Each message is a frame: one byte for the stream, three of padding, four for the length, then the text.
-    """
+    """Parses the log of a container without a terminal. Each message is a frame."""
 
     def __init__(self, details: bool) -> None:
         self._heading = _TIME_AND_DETAILS if details else _TIME
-        self._buffer = b""
+        self._frames = FrameParser()
 
     def feed(self, chunk: bytes) -> Iterator[Entry]:
-        data, position = self._buffer + chunk, 0
-        while (start := position + _FRAME_HEADER.size) <= len(data):
-            stream, length = _FRAME_HEADER.unpack_from(data, position)
-            if start + length > len(data):
-                break
-            position = start + length
-            heading = None if stream == _SYSTEM else self._heading.match(data, start, position)
+        for stream, data in self._frames.feed(chunk):
+            heading = None if stream == SYSTEM else self._heading.match(data)
             if heading is None:
-                raise _engine_error(data[start:position])
-            yield _entry(heading, stream == _STDERR, data[heading.end() : position])
-        self._buffer = data[position:]
+                raise _engine_error(data)
+            yield _entry(heading, stream == STDERR, data[heading.end() :])
 
     def rest(self) -> bytes:
         """Return nothing, because an incomplete frame cannot be parsed."""
@@ -134,7 +122,7 @@ class _Terminal:
                 self._line = None
 
     def rest(self) -> bytes:
-        """Return the text that `feed` held back because it could be the start of a time."""
+        """Return the text that `feed` held back because it could be a partial timestamp."""
         return b"" if self._line is None else bytes(self._buffer)
 
     def _begin(self) -> bool:
@@ -146,15 +134,15 @@ class _Terminal:
         if heading := self._heading.match(self._buffer):
             self._line = self._line or _entry(heading, False, b"")
             del self._buffer[: heading.end()]
-        elif _TIME.match(self._buffer) or self._may_become_time():
+        elif _TIME.match(self._buffer) or self._may_be_timestamp_prefix():
             return False
         elif self._line is None:
             raise _engine_error(bytes(self._buffer))
         self._missing = PART
         return True
 
-    def _may_become_time(self) -> bool:
-        """Return whether the buffer may be the beginning of a time or of an error of the engine."""
+    def _may_be_timestamp_prefix(self) -> bool:
+        """Return whether the buffer may be the beginning of a timestamp or of an error of the engine."""
         return b"\n" not in self._buffer and (self._line is None or len(self._buffer) < _LONGEST_TIME)
 
 

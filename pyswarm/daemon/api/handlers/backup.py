@@ -21,13 +21,13 @@ log = logger("pyswarm.engineapi")
 
 
 async def backup(request: web.Request) -> web.StreamResponse:
-    """Send the encrypted backup.
+    """Send the encrypted backup of the cluster.
 
-    The first part is read before the response begins. If this fails, the response has the status of the error.
+    The header `X-Pyswarm-Passphrase` holds the passphrase in base64.
     """
     control(request)
     parts = await request.app[NODE].backup(_passphrase(request))
-    part = await asyncio.to_thread(next, parts)
+    part = await asyncio.to_thread(next, parts)  # before the response begins, so that an error gets its status
     response = web.StreamResponse(headers={"Content-Type": "application/octet-stream"})
     await response.prepare(request)
     try:
@@ -41,6 +41,11 @@ async def backup(request: web.Request) -> web.StreamResponse:
 
 
 async def restore(request: web.Request) -> web.Response:
+    """Start a cluster from the backup in the body, and return the node's id.
+
+    The header `X-Pyswarm-Passphrase` holds the passphrase in base64. `listenAddr` and `advertiseAddr` set the node's
+    addresses.
+    """
     wanted = RestoreRequest(
         listen_addr=request.query.get("listenAddr", ""),
         advertise_addr=request.query.get("advertiseAddr", ""),

@@ -37,6 +37,10 @@ class _Writes:
         return done()
 
     async def add_version(self, request: web.Request) -> web.Response:
+        """Add a version of a secret or config, and return its `ID`.
+
+        The body has the `Data` in base64. With `KeepServices`, services keep using the old version.
+        """
         cluster, ref = control(request), request.match_info["ref"]
         data, keep_services = read_new_data(await read_body(request))
         version_id = await ask(
@@ -47,7 +51,7 @@ class _Writes:
         return answer({"ID": version_id}, status=201)
 
     async def compare(self, request: web.Request) -> web.Response:
-        """Return whether the newest version of the secret or config has the data of the request."""
+        """Return in `Same` whether the newest version of a secret or config has the `Data` of the body."""
         cluster = control(request)
         data, _ = read_new_data(await read_body(request))
         is_same = await ask(cluster.has_data(self._kind, request.match_info["ref"], data))

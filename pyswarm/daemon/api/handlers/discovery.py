@@ -7,7 +7,7 @@ from aiohttp import web
 from core.model import Network, Node, Service, Task
 from manager.control import TaskCounts
 from pyswarm.common.http import answer, as_json
-from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.errors import ApiError, ask
 from pyswarm.daemon.http.request import JSON_CACHE, control, filters, flag
 from pyswarm.daemon.http.response import answer_list, merge
 from pyswarm.daemon.wire.discovery import NETWORK, NODE, SERVICE, TASK, only
@@ -58,6 +58,14 @@ async def list_nodes(request: web.Request) -> web.StreamResponse:
 
 async def inspect_node(request: web.Request) -> web.Response:
     return answer(_node(await ask(control(request).get_node(request.match_info["ref"]))))
+
+
+async def refuse(request: web.Request) -> web.StreamResponse:
+    raise ApiError(
+        403,
+        f"pyswarm's discovery socket does not allow {request.method} {request.path}: it only lists and inspects "
+        "services, tasks, networks and nodes. For other calls, use pyswarm's main socket",
+    )
 
 
 def _service(request: web.Request, service: Service) -> bytes:

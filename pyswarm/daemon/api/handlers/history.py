@@ -22,8 +22,11 @@ DEFAULT_AGE = 3600 * SECOND
 
 
 async def service_history(request: web.Request) -> web.Response:
-    """Return what happened to a service since `since`; by default, in the last hour. This also works for a service that
-    has been removed since then."""
+    """Return the `Events` of a service, even if it has been removed.
+
+    `since` is in seconds since 1970; the default is an hour ago. If older events are missing, `CompleteSince` is the
+    time from which the list is complete.
+    """
     cluster, now = control(request), time_ns()
     since = moment(request, "since")
     since = now - DEFAULT_AGE if since is None else since

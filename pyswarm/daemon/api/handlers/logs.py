@@ -27,9 +27,9 @@ async def service_logs(request: web.Request) -> web.StreamResponse:
 
 
 async def logs_of_several_services(request: web.Request) -> web.StreamResponse:
-    """Send the logs of all services that match the filters, sorted by time. Each line has a frame (see log_frames).
+    """Send the logs of all services that match `filters`, sorted by time.
 
-    Docker does not have this call.
+    The other parameters and the format are those of Docker's service logs. Each line has a frame.
     """
     cluster, options = control(request), _read_options(request)
     service_ids = [service.id for service, _ in await ask(cluster.list_services(filters(request)))]

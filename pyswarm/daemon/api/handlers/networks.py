@@ -26,11 +26,11 @@ from pyswarm.daemon.proxy.engine_networks import (
     list_engine_networks,
     local_containers,
 )
-from pyswarm.daemon.proxy.handlers import pass_on, pass_on_read
+from pyswarm.daemon.proxy.handlers import proxy_request, proxy_with_body
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import Json
 from pyswarm.daemon.wire.network_references import NODE_NETWORKS
-from pyswarm.daemon.wire.networks import read_network_spec, show_known_users, show_network, show_users
+from pyswarm.daemon.wire.networks import read_network_spec, show_endpoints, show_local_endpoints, show_network
 from worker.network.engine import LABEL
 
 
@@ -57,7 +57,7 @@ async def inspect(request: web.Request) -> web.StreamResponse:
     ref, scope = request.match_info["ref"], request.query.get("scope", "")
     network = await _find(request, ref) if scope in ("", "swarm") else None
     if network is None:
-        return answer(await _find_for_services(request, ref)) if scope == "swarm" else await pass_on(request)
+        return answer(await _find_for_services(request, ref)) if scope == "swarm" else await proxy_request(request)
     shown = show_network(network)
     if flag(request, "verbose"):
         shown |= await _show_users(request, network)
@@ -77,7 +77,7 @@ async def create(request: web.Request) -> web.StreamResponse:
         existing = await _find(request, name) if name else None
         if existing is not None and existing.spec.name == name:
             raise _name_in_use(name)
-        return await pass_on_read(request, body)
+        return await proxy_with_body(request, body)
     cluster, spec = control(request), read_network_spec(asked)
     if await _is_local(request, name):
         raise _name_in_use(name)
@@ -88,7 +88,7 @@ async def create(request: web.Request) -> web.StreamResponse:
 async def remove(request: web.Request) -> web.StreamResponse:
     network = await _find(request, request.match_info["ref"])
     if network is None:
-        return await pass_on(request)
+        return await proxy_request(request)
     await ask(_remove(request, network.id))
     return done(204)
 
@@ -108,7 +108,7 @@ async def connect(request: web.Request) -> web.StreamResponse:
     """Connect a container to a network, or disconnect it."""
     network = await _find(request, request.match_info["ref"])
     if network is None:
-        response = await pass_on(request)
+        response = await proxy_request(request)
         # An attached container can have gained or lost its way to outside DNS servers.
         if (attachments := request.app[NODE].attachments()) is not None:
             await attachments.refresh()
@@ -197,11 +197,13 @@ async def _show_users(request: web.Request, network: Network) -> Json:
         cluster = control(request)
         services = [service for service, _ in await cluster.list_services({}) if uses(service.spec, network)]
     except Unavailable:
-        return next((show_known_users(known) for known in request.app[NODE].networks() if known.id == network.id), {})
+        return next(
+            (show_local_endpoints(known) for known in request.app[NODE].networks() if known.id == network.id), {}
+        )
     wanted = {"service": [service.id for service in services], "desired-state": ["running"]}
     tasks = await ask(cluster.list_tasks(wanted)) if services else ()
     containers = sorted(await ask(cluster.list_objects(AttachedContainer, {})), key=lambda container: container.name)
-    return show_users(network, services, tasks, containers, await ask(cluster.list_nodes({})))
+    return show_endpoints(network, services, tasks, containers, await ask(cluster.list_nodes({})))
 
 
 async def _find_for_services(request: web.Request, ref: str) -> Json:

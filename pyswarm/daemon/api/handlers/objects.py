@@ -3,12 +3,11 @@
 Only pyswarm's own kinds use `create` and `remove`, so their errors lack Docker's prefix (see `errors`).
 """
 
-from types import SimpleNamespace
 from typing import Any
 
 from aiohttp import web
 
-from manager.store import STORED, Kind
+from manager.store import Kind
 from pyswarm.common.http import answer, read_body
 from pyswarm.daemon.http.errors import ask
 from pyswarm.daemon.http.request import control, filters, new_request_id
@@ -22,21 +21,24 @@ class _Handlers:
         self._codec = codec
 
     async def list_all(self, request: web.Request) -> web.StreamResponse:
+        """Return the objects that match `filters`."""
         items = await ask(control(request).list_objects(self._kind, filters(request)))
         return await answer_list(request, items, self._codec.show)
 
     async def inspect(self, request: web.Request) -> web.Response:
+        """Return the object with this name or id."""
         return answer(self._codec.show(await ask(control(request).get_object(self._kind, request.match_info["ref"]))))
 
     async def create(self, request: web.Request) -> web.Response:
+        """Create an object from the spec in the body, and return its `ID`."""
         cluster = control(request)
         item = self._kind(spec=self._codec.read_spec(await read_body(request)))
         return answer({"ID": await cluster.create_object(item, new_request_id())}, status=201)
 
     async def remove(self, request: web.Request) -> web.Response:
+        """Remove the object with this name or id."""
         await control(request).remove_object(self._kind, request.match_info["ref"])
         return done(204)
 
 
-of = SimpleNamespace(**{STORED[kind].key: _Handlers(kind, shown.codec) for kind, shown in SHOWN.items() if shown.codec})
-"""The handlers by the kinds' keys, such as `of.secret.inspect`."""
+of = {kind: _Handlers(kind, shown.codec) for kind, shown in SHOWN.items() if shown.codec}

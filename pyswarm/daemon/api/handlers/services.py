@@ -16,7 +16,7 @@ from manager.scheduler.unknown_keys import warnings_on
 from manager.volumes import problems
 from pyswarm.common.http import answer, as_json, read_body
 from pyswarm.daemon.api.author import author
-from pyswarm.daemon.api.host_addresses import with_kept_addresses
+from pyswarm.daemon.api.host_addresses import with_host_addresses
 from pyswarm.daemon.api.registry_auth import with_credentials
 from pyswarm.daemon.http.audit import log_change
 from pyswarm.daemon.http.errors import ask
@@ -88,7 +88,7 @@ async def update(request: web.Request) -> web.Response:
         current = await ask(cluster.get_service(ref))
         if not has_dependencies(body):
             spec = replace(spec, depends_on=current.spec.depends_on)
-        spec = with_kept_addresses(spec, stated_host_addresses(body), current.spec)
+        spec = with_host_addresses(spec, stated_host_addresses(body), current.spec)
         spec = with_credentials(spec, request, current)
         await ask(cluster.update_service(current.id, wanted, spec, by=author(request)))
         log_change(request, current.spec.name, "update")
@@ -151,6 +151,7 @@ async def check(request: web.Request) -> web.Response:
 
 
 async def dry_run(request: web.Request) -> web.Response:
+    """Explain where the tasks of a service would run, without creating the service. The body is the service's spec."""
     cluster = control(request)
     spec = read_service_spec(await read_body(request))
     return answer(show_explanation(await ask(cluster.dry_run_service(spec))))

@@ -33,6 +33,7 @@ async def list_volumes(request: web.Request) -> web.StreamResponse:
 
 
 async def inspect(request: web.Request) -> web.Response:
+    """Return a volume with its home, size, copies, snapshots and problems."""
     return await _answer_volume(request, request.match_info["ref"])
 
 
@@ -45,7 +46,10 @@ async def command(request: web.Request) -> web.Response:
 
 
 async def remove(request: web.Request) -> web.Response:
-    """Request the removal of a volume, or of one copy. The nodes delete the data afterwards."""
+    """Request the removal of a volume, or of one copy. The nodes delete the data afterwards.
+
+    The parameters `node`, `copy` and `force` mean the same as the flags of `pyswarm volume rm`.
+    """
     wanted = VolumeCommand(
         VolumeAction.REMOVE,
         request.match_info["ref"],

@@ -102,7 +102,8 @@ async def test_log_is_wiped_only_after_its_manager_has_stopped(role, folder, ide
     await eventually("the failed manager is dropped", lambda: role.manager is None)
     identity.role = Role.WORKER
     role.certificate_changed()
-    await eventually("the manager has stopped", lambda: not folder.open)
+    await eventually("the log is wiped", lambda: folder.wiped)
+    assert folder.wiped == 1
     assert not folder.wiped_while_open
 
 

@@ -10,21 +10,21 @@ import psutil
 import pytest
 
 from core.model import BindOptions, ContainerSpec, Mount, MountType, Task, TaskSpec
-from pyswarm.daemon.node.task_sockets import KeptSockets
+from pyswarm.daemon.node.task_sockets import SocketHolders
 from tests.support.waiting import eventually
 from worker.executor import TaskError
 from worker.executor.docker.sockets import Kind, SocketMounts
 
 
 @pytest.fixture
-async def sockets(tmp_path_factory) -> AsyncIterator[KeptSockets]:
-    kept = KeptSockets(tmp_path_factory.mktemp("kept"))
+async def sockets(tmp_path_factory) -> AsyncIterator[SocketHolders]:
+    kept = SocketHolders(tmp_path_factory.mktemp("kept"))
     yield kept
     await kept.close()
     shutil.rmtree(kept.folder)
 
 
-def holder(sockets: KeptSockets) -> int:
+def holder(sockets: SocketHolders) -> int:
     """Return the id of the holder process, or 0."""
     found = psutil.process_iter(["cmdline"])
     return next((each.pid for each in found if str(sockets.folder) in " ".join(each.info["cmdline"] or ())), 0)
@@ -41,7 +41,7 @@ async def test_killed_holder_is_restarted_and_the_next_daemon_adopts_the_socket(
     await eventually("a new holder", lambda: holder(sockets) not in (0, first))
     await eventually("the new holder listens", lambda: len(psutil.Process(holder(sockets)).net_connections("unix")) > 1)
     await sockets.close()
-    following = KeptSockets(sockets.folder)
+    following = SocketHolders(sockets.folder)
     await following.adopt()
     await following.close()
     assert following.is_open(path)

@@ -10,11 +10,15 @@ import socket
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import partial
+from operator import attrgetter
 from typing import Any, TypeVar
 
 import grpc
 import uvloop
 
+from core.logs import logger
+
+log = logger("core.event_loop")
 T = TypeVar("T")
 
 _GRPC_HANDLER = "PollerCompletionQueue._handle_events"
@@ -32,6 +36,13 @@ class EventLoop(uvloop.Loop):
 
 def run_on_event_loop(main: Coroutine[Any, Any, T]) -> T:
     """Run `main` on a new EventLoop, and return its result."""
+    if not _has_grpc_handler():
+        log.warning(
+            "this version of grpcio is not supported, and a busy leader will be slow; install the version in "
+            "requirements.lock",
+            version=grpc.__version__,
+            missing=_GRPC_HANDLER,
+        )
     return uvloop.run(main, loop_factory=EventLoop)
 
 
@@ -42,6 +53,14 @@ async def catch_up_with_grpc() -> None:
         with suppress(grpc.aio.AioRpcError):
             call: Any = channel.unary_unary("/")
             await call(b"", timeout=0)
+
+
+def _has_grpc_handler() -> bool:
+    """Return whether gRPC still has the private method that `EventLoop` recognizes by its name."""
+    try:
+        return bool(attrgetter(f"_cython.cygrpc.{_GRPC_HANDLER}.__qualname__")(grpc) == _GRPC_HANDLER)
+    except AttributeError:
+        return False
 
 
 def _handle_grpc_events(signals: socket.socket, handle: Callable[[], None]) -> None:

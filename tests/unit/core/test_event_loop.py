@@ -5,7 +5,9 @@ import time
 from contextlib import asynccontextmanager
 
 import grpc
+from structlog.testing import capture_logs
 
+from core import event_loop
 from core.event_loop import catch_up_with_grpc, run_on_event_loop
 
 STREAMS = 1000
@@ -53,6 +55,15 @@ def test_busy_loop_receives_many_messages_in_each_iteration():
             return iterations
 
     assert run_on_event_loop(count_iterations()) < STREAMS / 2
+
+
+def test_warning_is_logged_only_if_the_private_method_of_grpc_is_missing(monkeypatch):
+    with capture_logs() as events:
+        run_on_event_loop(asyncio.sleep(0))
+        assert events == []
+        monkeypatch.setattr(event_loop, "_GRPC_HANDLER", "PollerCompletionQueue._renamed")
+        assert run_on_event_loop(asyncio.sleep(0, "result")) == "result"
+    assert [(event["log_level"], event["version"]) for event in events] == [("warning", grpc.__version__)]
 
 
 async def test_catching_up_handles_the_messages_that_have_arrived():

@@ -4,7 +4,6 @@ Reading the whole table can take 10 ms or more. Each call reads it at most once 
 of a deleted connection count as a new connection. All calls raise OSError if the kernel refuses the request.
 """
 
-import os
 import socket
 import struct
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -12,13 +11,10 @@ from contextlib import contextmanager, suppress
 from ipaddress import ip_address
 from typing import NamedTuple
 
-_NETFILTER = 12
-"""The netlink protocol's number. Python's socket module does not have it."""
+from core.linux import netlink
+
 _GET, _DELETE = 1 << 8 | 1, 1 << 8 | 2
 """The messages IPCTNL_MSG_CT_GET and IPCTNL_MSG_CT_DELETE of the subsystem NFNL_SUBSYS_CTNETLINK."""
-_REQUEST, _ACKNOWLEDGE, _DUMP = 0x1, 0x4, 0x300
-_ERROR, _DONE = 2, 3
-"""The types of the messages that end an answer."""
 _ORIGINAL, _REPLY, _MARK, _ID, _ZONE, _MARK_MASK = 1, 2, 8, 12, 18, 21
 """Attributes of a connection. The first two have the addresses and ports of its packets in each direction."""
 _STATE, _TRANSLATED = 3, 0x30
@@ -30,16 +26,12 @@ _RECEIVER = 2
 """The attribute inside `_ADDRESSES` that holds the receiver's IPv4 address."""
 _TRANSPORT, _PROTOCOL, _PORTS = 2, 1, (2, 3)
 """`_TRANSPORT` is the attribute that holds the protocol of one direction, and the sender's and the receiver's port."""
-_TYPE_MASK = 0x3FFF
-"""The bits of an attribute's type. The others are flags."""
-_HEADER = struct.Struct("=IHHIIBBH")
-_ATTRIBUTE = struct.Struct("=HH")
+_HEADER = struct.Struct("=B3x")
+"""Each message of netfilter begins with the address family."""
 _NUMBER = struct.Struct("!I")
-_STATUS = struct.Struct("=i")
-_NETLINK_HEADER_SIZE = 16
 
-_Connection = Mapping[int, memoryview]
-"""The attributes of a connection by type, each with its header."""
+_Connection = Mapping[int, bytes]
+"""The values of a connection's attributes by type."""
 
 
 class Flow(NamedTuple):
@@ -60,58 +52,58 @@ class Connections:
     """
 
     def __init__(self) -> None:
-        self._netlink: socket.socket | None = None
+        self._socket: socket.socket | None = None
 
     def delete(self, marks: Collection[int]) -> None:
         """Delete all IPv4 connections with one of these marks."""
         if not marks:
             return
-        with self._opened() as netlink:
+        with self._opened() as sock:
             if len(marks) == 1:
-                _delete(netlink, socket.AF_INET, _with_mark(*marks))
+                _delete(sock, socket.AF_INET, _with_mark(*marks))
             else:
-                found = [item for item in _find(netlink, socket.AF_INET) if _mark(item) in marks]
-                _delete_each(netlink, socket.AF_INET, found)
+                found = [item for item in _find(sock, socket.AF_INET) if _mark(item) in marks]
+                _delete_each(sock, socket.AF_INET, found)
 
     def delete_forwarded(self, mark: int, destinations: Collection[str]) -> None:
         """Delete the connections with this mark that are forwarded to one of these IPv4 and IPv6 addresses."""
         addresses = {ip_address(destination).packed for destination in destinations}
         for family, size in ((socket.AF_INET, 4), (socket.AF_INET6, 16)):
             if any(len(address) == size for address in addresses):
-                with self._opened() as netlink:
-                    marked = _find(netlink, family, _with_mark(mark))
-                    _delete_each(netlink, family, [item for item in marked if _sender(item[_REPLY]) in addresses])
+                with self._opened() as sock:
+                    marked = _find(sock, family, _with_mark(mark))
+                    _delete_each(sock, family, [item for item in marked if _sender(item[_REPLY]) in addresses])
 
     def delete_flows(self, ports: Collection[int], is_selected: Callable[[Flow], bool]) -> None:
         """Delete the selected UDP flows over IPv4 from or to one of these ports."""
-        with self._opened() as netlink:
-            flows = ((item, _flow(item, ports)) for item in _find(netlink, socket.AF_INET))
-            _delete_each(netlink, socket.AF_INET, [item for item, flow in flows if flow and is_selected(flow)])
+        with self._opened() as sock:
+            flows = ((item, _flow(item, ports)) for item in _find(sock, socket.AF_INET))
+            _delete_each(sock, socket.AF_INET, [item for item, flow in flows if flow and is_selected(flow)])
 
     def delete_untranslated(self, is_selected: Callable[[bytes, bytes], bool]) -> None:
         """Delete connections whose addresses are not translated. `is_selected` gets the packed addresses of the
         client and the server."""
         for family in (socket.AF_INET, socket.AF_INET6):
-            with self._opened() as netlink:
+            with self._opened() as sock:
                 found = [
                     item
-                    for item in _find(netlink, family)
-                    if not _NUMBER.unpack(_value(item[_STATE]))[0] & _TRANSLATED
+                    for item in _find(sock, family)
+                    if not _NUMBER.unpack(item[_STATE])[0] & _TRANSLATED
                     and is_selected(_sender(item[_ORIGINAL]), _sender(item[_REPLY]))
                 ]
-                _delete_each(netlink, family, found)
+                _delete_each(sock, family, found)
 
     def close(self) -> None:
-        if self._netlink is not None:
-            self._netlink.close()
-            self._netlink = None
+        if self._socket is not None:
+            self._socket.close()
+            self._socket = None
 
     @contextmanager
     def _opened(self) -> Iterator[socket.socket]:
-        if self._netlink is None:
-            self._netlink = _open()
+        if self._socket is None:
+            self._socket = _open()
         try:
-            yield self._netlink
+            yield self._socket
         except BaseException:
             self.close()  # the socket can still contain a part of an answer
             raise
@@ -119,66 +111,47 @@ class Connections:
 
 def check_table() -> None:
     """Raise OSError if this program cannot read the table."""
-    with _open() as netlink:
-        for _ in _find(netlink, socket.AF_INET, _with_mark(0xFFFFFFFF)):
+    with _open() as sock:
+        for _ in _find(sock, socket.AF_INET, _with_mark(0xFFFFFFFF)):
             pass
 
 
 def _open() -> socket.socket:
-    return socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETFILTER)
+    return netlink.open_socket(netlink.NETFILTER)
 
 
-def _find(netlink: socket.socket, family: int, selection: bytes = b"") -> Iterator[_Connection]:
+def _find(sock: socket.socket, family: int, selection: bytes = b"") -> Iterator[_Connection]:
     """Yield the connections that have all attributes in `selection`."""
-    _send(netlink, _GET, _REQUEST | _DUMP, family, selection)
-    while True:
-        answer = memoryview(netlink.recv(1 << 16))
-        while answer:
-            size, kind, *_ = _HEADER.unpack_from(answer)
-            if kind == _ERROR:
-                _check(answer)
-            if kind in (_ERROR, _DONE):
-                return
-            yield _attributes(answer[_HEADER.size : size])
-            answer = answer[_aligned(size) :]
+    for body in netlink.request(sock, _GET, netlink.DUMP, _HEADER.pack(family) + selection):
+        yield _attributes(body[_HEADER.size :])
 
 
-def _attributes(data: memoryview) -> _Connection:
-    found = {}
-    while data:
-        size, kind = _ATTRIBUTE.unpack_from(data)
-        found[kind & _TYPE_MASK] = data[: _aligned(size)]
-        data = data[_aligned(size) :]
-    return found
-
-
-def _value(attribute: memoryview) -> memoryview:
-    size, _ = _ATTRIBUTE.unpack_from(attribute)
-    return attribute[_ATTRIBUTE.size : size]
+def _attributes(data: bytes) -> dict[int, bytes]:
+    return dict(netlink.attributes(data))
 
 
 def _mark(connection: _Connection) -> int:
     """Return the connection's mark. Some kernels leave out the mark 0."""
-    number: int = _NUMBER.unpack(_value(connection[_MARK]))[0] if _MARK in connection else 0
+    number: int = _NUMBER.unpack(connection[_MARK])[0] if _MARK in connection else 0
     return number
 
 
-def _sender(direction: memoryview) -> bytes:
+def _sender(direction: bytes) -> bytes:
     """Return the sender's address in the packets of one direction."""
-    addresses = _attributes(_value(_attributes(_value(direction))[_ADDRESSES]))
-    return next(bytes(_value(addresses[kind])) for kind in _SENDERS if kind in addresses)
+    addresses = _attributes(_attributes(direction)[_ADDRESSES])
+    return next(addresses[kind] for kind in _SENDERS if kind in addresses)
 
 
 def _flow(connection: _Connection, ports: Collection[int]) -> Flow | None:
     """Return None unless the IPv4 connection is a UDP flow from or to one of the ports."""
-    original = _attributes(_value(connection[_ORIGINAL]))
-    transport = _attributes(_value(original[_TRANSPORT]))
-    if _value(transport[_PROTOCOL])[0] != socket.IPPROTO_UDP:
+    original = _attributes(connection[_ORIGINAL])
+    transport = _attributes(original[_TRANSPORT])
+    if transport[_PROTOCOL][0] != socket.IPPROTO_UDP:
         return None
-    source_port, destination_port = (int.from_bytes(_value(transport[kind])) for kind in _PORTS)
+    source_port, destination_port = (int.from_bytes(transport[kind]) for kind in _PORTS)
     if source_port not in ports and destination_port not in ports:
         return None
-    receiver = bytes(_value(_attributes(_value(original[_ADDRESSES]))[_RECEIVER]))
+    receiver = _attributes(original[_ADDRESSES])[_RECEIVER]
     addresses = (_sender(connection[_ORIGINAL]), receiver, _sender(connection[_REPLY]))
     source, destination, responder = map(socket.inet_ntoa, addresses)
     return Flow(source, source_port, destination, destination_port, responder)
@@ -187,34 +160,21 @@ def _flow(connection: _Connection, ports: Collection[int]) -> Flow | None:
 def _with_mark(mark: int) -> bytes:
     """Return the attributes that select connections by their mark."""
     return b"".join(
-        _ATTRIBUTE.pack(_ATTRIBUTE.size + _NUMBER.size, kind) + _NUMBER.pack(value)
-        for kind, value in ((_MARK, mark), (_MARK_MASK, 0xFFFFFFFF))
+        netlink.pack_attribute(kind, _NUMBER.pack(value)) for kind, value in ((_MARK, mark), (_MARK_MASK, 0xFFFFFFFF))
     )
 
 
-def _delete_each(netlink: socket.socket, family: int, connections: Collection[_Connection]) -> None:
+def _delete_each(sock: socket.socket, family: int, connections: Collection[_Connection]) -> None:
     for connection in connections:
-        identity = b"".join(connection[kind] for kind in (_ORIGINAL, _ID, _ZONE) if kind in connection)
+        identity = b"".join(
+            netlink.pack_attribute(kind | flags, connection[kind])
+            for kind, flags in ((_ORIGINAL, netlink.NESTED), (_ID, 0), (_ZONE, 0))
+            if kind in connection
+        )
         with suppress(FileNotFoundError):  # the connection has ended
-            _delete(netlink, family, identity)
+            _delete(sock, family, identity)
 
 
-def _delete(netlink: socket.socket, family: int, selection: bytes) -> None:
-    _send(netlink, _DELETE, _REQUEST | _ACKNOWLEDGE, family, selection)
-    _check(netlink.recv(4096))
-
-
-def _send(netlink: socket.socket, kind: int, flags: int, family: int, attributes: bytes) -> None:
-    header = _HEADER.pack(_HEADER.size + len(attributes), kind, flags, 1, 0, family, 0, 0)
-    netlink.sendto(header + attributes, (0, 0))
-
-
-def _check(answer: bytes | memoryview) -> None:
-    """Raise OSError if the kernel has refused the request."""
-    (error,) = _STATUS.unpack_from(answer, _NETLINK_HEADER_SIZE)
-    if error:
-        raise OSError(-error, os.strerror(-error))
-
-
-def _aligned(size: int) -> int:
-    return (size + 3) & ~3
+def _delete(sock: socket.socket, family: int, selection: bytes) -> None:
+    for _ in netlink.request(sock, _DELETE, netlink.ACKNOWLEDGE, _HEADER.pack(family) + selection):
+        pass

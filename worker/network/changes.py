@@ -5,9 +5,10 @@ import socket
 import struct
 from contextlib import ExitStack, closing, suppress
 
-from core.linux.filter_events import FilterEvents, Subscription, first_name
+from core.linux.filter_events import FilterEvents
 from core.linux.host_changes import HostChanges
 from core.linux.iptables import legacy_sizes
+from core.linux.netlink import ROUTE, Subscription, first_text
 from worker.network.plan import BRIDGE_PREFIX, DEVICE_PREFIX, ROUTE_PROTOCOL
 
 CHECK_PERIOD = 60.0
@@ -34,7 +35,7 @@ class HostEvents:
     def __init__(self) -> None:
         with ExitStack() as stack:
             self._filter = stack.enter_context(closing(FilterEvents()))
-            self._links = stack.enter_context(closing(Subscription(socket.NETLINK_ROUTE, _GROUPS)))
+            self._links = stack.enter_context(closing(Subscription(ROUTE, _GROUPS)))
             self._opened = stack.pop_all()
         self._loop = asyncio.get_running_loop()
         self._legacy = legacy_sizes()
@@ -60,7 +61,7 @@ class HostEvents:
 
     def _read(self) -> HostChanges:
         tables = self._filter.changes()
-        links = [kind for kind, _, body in self._links.messages() if _can_damage(kind, body)]
+        links = [event for event in self._links.messages() if _can_damage(event.kind, event.body)]
         is_incomplete, lost_links = self._filter.has_lost, self._links.has_lost
         self._filter.has_lost = self._links.has_lost = False
         before, self._legacy = self._legacy, legacy_sizes()
@@ -75,7 +76,7 @@ def _can_damage(kind: int, body: bytes) -> bool:
     """Return whether the event can concern the networks. The start or end of a container does not."""
     if kind in (_NEW_LINK, _DELETE_LINK):
         is_up = kind == _NEW_LINK and _LINK.unpack_from(body)[0] & _UP
-        return not is_up and first_name(body[_LINK.size :]).startswith((BRIDGE_PREFIX, DEVICE_PREFIX))
+        return not is_up and first_text(body[_LINK.size :]).startswith((BRIDGE_PREFIX, DEVICE_PREFIX))
     if kind == _DELETE_ADDRESS:
         with suppress(OSError):  # the link is gone, too
             return socket.if_indextoname(*_ADDRESS.unpack_from(body)).startswith(BRIDGE_PREFIX)

@@ -9,11 +9,12 @@ import sys
 from collections.abc import Iterable, Sequence
 from ipaddress import ip_address
 
+from core.linux import netlink
 from worker.network.plan import ROUTE_PROTOCOL
 
 _BATCH = 100
 """The number of changes in one message to the kernel. The socket must have space for all answers."""
-_ACTIONS = {"replace": (0, 0x505), "delete": (1, 0x5)}
+_ACTIONS = {"replace": (0, netlink.CREATE_OR_REPLACE), "delete": (1, 0)}
 """For each action: the number to add to the message type _ADD_ROUTE or _ADD_NEIGHBOUR, and the message's flags."""
 _ADD_ROUTE, _ADD_NEIGHBOUR = 24, 28
 _BRIDGE_FAMILY = 7
@@ -25,12 +26,8 @@ _LOCAL_TABLE, _HOST_SCOPE, _LOCAL_ROUTE = 255, 254, 2
 _DESTINATION, _MAC_ADDRESS, _ROUTE_DEVICE = 1, 2, 4
 """Attributes of entries."""
 
-_HEADER = struct.Struct("=IHHII")
 _NEIGHBOUR = struct.Struct("=BxxxiHBx")
 _ROUTE = struct.Struct("=8BI")
-_ATTRIBUTE = struct.Struct("=HH")
-_ANSWER = struct.Struct("=16xi8xI")
-"""The status of a change (0 if it is done), and the number of the change."""
 
 
 def change_entries(lines: Sequence[str]) -> list[str]:
@@ -39,14 +36,14 @@ def change_entries(lines: Sequence[str]) -> list[str]:
     Return the lines that did not run: those that the kernel has refused, and those that do not change an entry.
     """
     remaining = []
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as netlink:
+    with netlink.open_socket(netlink.ROUTE) as sock:
         for begin in range(0, len(lines), _BATCH):
             batch = lines[begin : begin + _BATCH]
             changes = [change for number, line in enumerate(batch) if (change := _change(line, number))]
             if changes:
-                netlink.sendto(b"".join(changes), (0, 0))
-            answers = [_ANSWER.unpack_from(netlink.recv(4096)) for _ in changes]
-            done = {number for status, number in answers if status == 0}
+                netlink.send(sock, b"".join(changes))
+            responses = [message for _ in changes for message in netlink.receive(sock)]
+            done = {response.sequence for response in responses if not response.error}
             remaining += [line for number, line in enumerate(batch) if number not in done]
     return remaining
 
@@ -89,6 +86,5 @@ def _addresses(address: str | None, mac: str | None) -> Iterable[tuple[int, byte
 
 def _message(kind: int, action: str, number: int, entry: bytes, attributes: Iterable[tuple[int, bytes]]) -> bytes:
     distance, flags = _ACTIONS[action]
-    for attribute, value in attributes:
-        entry += _ATTRIBUTE.pack(_ATTRIBUTE.size + len(value), attribute) + value + bytes(-len(value) % 4)
-    return _HEADER.pack(_HEADER.size + len(entry), kind + distance, flags, number, 0) + entry
+    entry += b"".join(netlink.pack_attribute(*attribute) for attribute in attributes)
+    return netlink.pack_request(kind + distance, flags | netlink.ACKNOWLEDGE, entry, number)

@@ -1,7 +1,8 @@
 """Reports changes of the host's network links and their IPv6 addresses."""
 
 import asyncio
-import socket
+
+from core.linux.netlink import ROUTE, Subscription
 
 _LINK_GROUP, _IPV6_ADDRESS_GROUP = 0x1, 0x100
 """The netlink groups RTMGRP_LINK and RTMGRP_IPV6_IFADDR."""
@@ -11,11 +12,10 @@ class LinkEvents:
     """Waits for links and IPv6 addresses that are added, changed or removed. Must be created on the event loop."""
 
     def __init__(self) -> None:
-        self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
-        self._socket.bind((0, _LINK_GROUP | _IPV6_ADDRESS_GROUP))
+        self._events = Subscription(ROUTE, _LINK_GROUP | _IPV6_ADDRESS_GROUP)
         self._changed = asyncio.Event()
         self._loop = asyncio.get_running_loop()
-        self._loop.add_reader(self._socket, self._read)
+        self._loop.add_reader(self._events.socket, self._read)
 
     async def wait(self) -> None:
         """Return after the next change, or at once if there was one since the last call."""
@@ -23,13 +23,10 @@ class LinkEvents:
         self._changed.clear()
 
     def close(self) -> None:
-        self._loop.remove_reader(self._socket)
-        self._socket.close()
+        self._loop.remove_reader(self._events.socket)
+        self._events.close()
 
     def _read(self) -> None:
         self._changed.set()
-        try:
-            while self._socket.recv(65536):
-                pass
-        except OSError:  # no more events, or too many for the socket's buffer
-            return
+        for _ in self._events.messages():
+            pass

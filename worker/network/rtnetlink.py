@@ -5,7 +5,6 @@ routing table.
 """
 
 import errno
-import os
 import socket
 import struct
 import sys
@@ -13,13 +12,13 @@ from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import NamedTuple
 
+from core.linux import netlink
+from core.linux.netlink import ACKNOWLEDGE, DUMP, attributes, text
+
 IPAddress = IPv4Address | IPv6Address
 IPNetwork = IPv4Network | IPv6Network
 
 _GET_LINK, _GET_ADDRESS, _GET_ROUTE = 18, 22, 26
-_ERROR, _DONE = 2, 3
-_REQUEST, _DUMP = 0x1, 0x300
-_TYPE_MASK = 0x3FFF
 _LINK_NAME, _LINK_MTU, _LINK_INFO, _LINK_PROPERTIES, _LINK_KIND = 3, 4, 18, 52, 1
 _PEER, _LOCAL, _LABEL = 1, 2, 3
 _DESTINATION, _DEVICE, _GATEWAY, _NEXT_HOPS, _VIA = 1, 4, 5, 9, 18
@@ -32,8 +31,6 @@ _ROUTE_TYPES = (1, 6, 7, 8)
 _CACHED = 0x200
 """The flag of an entry that only records the path MTU to one address."""
 
-_HEADER = struct.Struct("=IHHII")
-_ATTRIBUTE = struct.Struct("=HH")
 _LINK = struct.Struct("=4xiI4x")
 _ADDRESS = struct.Struct("=BBBxI")
 _ROUTE = struct.Struct("=BBxxBxxBI")
@@ -71,40 +68,40 @@ class Route(NamedTuple):
 def interface(number: int) -> Interface | None:
     """Return the interface with this number; None if it does not exist."""
     try:
-        message = next(_ask(_GET_LINK, 0, _LINK.pack(number, 0)))
+        (message,) = _request(_GET_LINK, ACKNOWLEDGE, _LINK.pack(number, 0))
     except OSError as error:
         if error.errno == errno.ENODEV:
             return None
         raise
     _, flags = _LINK.unpack_from(message)
-    found = dict(_attributes(message[_LINK.size :]))
-    kind = _text(dict(_attributes(found.get(_LINK_INFO, b""))).get(_LINK_KIND, b""))
-    altnames = tuple(_text(name) for _, name in _attributes(found.get(_LINK_PROPERTIES, b"")))
+    found = dict(attributes(message[_LINK.size :]))
+    kind = text(dict(attributes(found.get(_LINK_INFO, b""))).get(_LINK_KIND, b""))
+    altnames = tuple(text(name) for _, name in attributes(found.get(_LINK_PROPERTIES, b"")))
     carries_packets = not flags & _LOOPBACK and kind != "dummy"
-    return Interface(_text(found[_LINK_NAME]), _number(found[_LINK_MTU]), carries_packets, altnames)
+    return Interface(text(found[_LINK_NAME]), _number(found[_LINK_MTU]), carries_packets, altnames)
 
 
 def addresses() -> Iterator[Address]:
     """Yield the host's IPv4 and IPv6 addresses."""
-    for message in _ask(_GET_ADDRESS, _DUMP, bytes(_ADDRESS.size)):
+    for message in _request(_GET_ADDRESS, DUMP, bytes(_ADDRESS.size)):
         family, length, flags, number = _ADDRESS.unpack_from(message)
         if family in (socket.AF_INET, socket.AF_INET6):
-            found = dict(_attributes(message[_ADDRESS.size :]))
+            found = dict(attributes(message[_ADDRESS.size :]))
             local = found.get(_LOCAL) or found[_PEER]
             subnet = ip_network((found.get(_PEER, local), length), strict=False)
             is_primary = not flags & (_SECONDARY | _DEPRECATED)
-            yield Address(number, ip_address(local), subnet, _text(found.get(_LABEL, b"")), is_primary)
+            yield Address(number, ip_address(local), subnet, text(found.get(_LABEL, b"")), is_primary)
 
 
 def routes(version: int) -> Iterator[Route]:
     """Yield the routes of all tables for this IP version, except those to the host's own addresses."""
     wanted, size = (socket.AF_INET, 4) if version == 4 else (socket.AF_INET6, 16)
-    for message in _ask(_GET_ROUTE, _DUMP, _ROUTE.pack(wanted, 0, 0, 0, 0)):
+    for message in _request(_GET_ROUTE, DUMP, _ROUTE.pack(wanted, 0, 0, 0, 0)):
         family, length, table, kind, flags = _ROUTE.unpack_from(message)
         # A kernel without IPv6 answers with the routes of all other families.
         if family != wanted or table == _LOCAL_TABLE or kind not in _ROUTE_TYPES or flags & _CACHED:
             continue
-        found = dict(_attributes(message[_ROUTE.size :]))
+        found = dict(attributes(message[_ROUTE.size :]))
         hops = list(_next_hops(found[_NEXT_HOPS])) if _NEXT_HOPS in found else [(_number(found.get(_DEVICE)), found)]
         gateways = (hop.get(_GATEWAY) or hop.get(_VIA, b"")[2:] for _, hop in hops)  # _VIA begins with the family
         yield Route(
@@ -119,38 +116,13 @@ def _next_hops(data: bytes) -> Iterator[tuple[int, dict[int, bytes]]]:
     """Yield the interface's number and the attributes of each next hop of a multipath route."""
     while data:
         size, number = _NEXT_HOP.unpack_from(data)
-        yield number, dict(_attributes(data[_NEXT_HOP.size : size]))
+        yield number, dict(attributes(data[_NEXT_HOP.size : size]))
         data = data[size:]
 
 
-def _ask(kind: int, flags: int, request: bytes) -> Iterator[bytes]:
-    """Send a request, and yield the messages of the response without their headers."""
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as netlink:
-        netlink.sendto(_HEADER.pack(_HEADER.size + len(request), kind, _REQUEST | flags, 1, 0) + request, (0, 0))
-        while True:
-            response, offset = netlink.recv(1 << 16), 0
-            while offset < len(response):
-                size, kind, *_ = _HEADER.unpack_from(response, offset)
-                message = response[offset + _HEADER.size : offset + size]
-                if kind == _DONE:
-                    return
-                if kind == _ERROR:
-                    code = -int.from_bytes(message[:4], sys.byteorder, signed=True)
-                    raise OSError(code, os.strerror(code))
-                yield message
-                offset += size + -size % 4
-
-
-def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
-    offset = 0
-    while offset < len(data):
-        size, kind = _ATTRIBUTE.unpack_from(data, offset)
-        yield kind & _TYPE_MASK, data[offset + _ATTRIBUTE.size : offset + size]
-        offset += size + -size % 4
-
-
-def _text(value: bytes) -> str:
-    return value.rstrip(b"\0").decode(errors="replace")
+def _request(kind: int, flags: int, body: bytes) -> Iterator[bytes]:
+    with netlink.open_socket(netlink.ROUTE) as sock:
+        yield from netlink.request(sock, kind, flags, body)
 
 
 def _number(value: bytes | None) -> int:

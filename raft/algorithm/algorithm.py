@@ -29,7 +29,7 @@ from raft.membership import Change
 from raft.messages import REGULAR, Append, AppendReply, Entry, Heartbeat, Install, Message, PreVoteReply
 from raft.storage.state import State
 
-_HAND_OVER_POLL = 0.01
+_TRANSFER_POLL = 0.01
 _LATE = 0.05
 """If a turn begins this many seconds too late, this process was suspended or got no CPU time."""
 _TICK_SLACK = 0.0005
@@ -63,7 +63,7 @@ class Algorithm:
         self._peers = Peers(self._core, state, self._own_id)
         self._guard = Guard(self._own_id, self._peers, timing.lease, timing.election_min, self._now())
         self._elections = Elections(self._core, self._guard, self._peers, self._own_id, timing, rng)
-        self._hand_over = LeadershipTransfer(self._core, timing.hand_over)
+        self._transfer = LeadershipTransfer(self._core, timing.hand_over)
         self._proposing = Proposing(entries, self._peers, self._own_id, self._out)
         self._follower_detector = FollowerFailureDetector(timing.silence, timing.heartbeat)
         self._voter_detector = VoterFailureDetector(timing.answer)
@@ -89,7 +89,7 @@ class Algorithm:
         seconds. After an error, the member must stop.
         """
         self._blocking = block
-        if not self._core._isLeader():
+        if not self._core.is_leader():
             self._before_election()
         if self._state.journal.bytes_held > self._timing.snapshot_bytes:
             self._core.forceLogCompaction()
@@ -121,15 +121,15 @@ class Algorithm:
         self._peers.installing.clear()
         self._caught_up.clear()
         self._proposing.leading()
-        self._hand_over.end()
+        self._transfer.end()
 
     # -- proposals
 
     def write_proposals(self) -> None:
-        leader = self._core._isLeader()
+        leader = self._core.is_leader()
         if not leader:
             self._proposing.refuse()
-        elif self._hand_over.turn(self._now()):
+        elif self._transfer.turn(self._now()):
             self.lease_until = 0  # the member that takes over may become leader before the lease ends
             self._out.send_messages()
         if self._may_write():
@@ -146,7 +146,7 @@ class Algorithm:
         self._state.journal.sync()
 
     def _may_write(self) -> bool:
-        return self._proposing.may_write and not self._hand_over.under_way
+        return self._proposing.may_write and not self._transfer.under_way
 
     def _follow_members(self) -> None:
         for gone in self._peers.follow():
@@ -227,7 +227,7 @@ class Algorithm:
         self._turn_reads()
         self._out.send_messages()
         self.lease_until = self._guard.lease_until()
-        if self._core._isLeader():
+        if self._core.is_leader():
             self._note_caught_up()
 
     def _resume(self) -> None:
@@ -237,7 +237,7 @@ class Algorithm:
         """
         if not self._guard.resume(self._now()):
             return
-        if self._core._isLeader():
+        if self._core.is_leader():
             self._core.restart_quorum_check()
         else:
             self._elections.restart(self._clock())
@@ -292,10 +292,10 @@ class Algorithm:
     def idle_for(self) -> float:
         """Return how long this member may wait for events, in seconds."""
         now = self._clock()
-        if self._core._isLeader():
+        if self._core.is_leader():
             alone = not self._peers.other_voters()
-            if self._hand_over.under_way:
-                return _HAND_OVER_POLL
+            if self._transfer.under_way:
+                return _TRANSFER_POLL
             if self._may_write() or (alone and self._proposing.in_flight):
                 return 0.0
             return max(0.0, self._core.heartbeat_due() - now) + _TICK_SLACK
@@ -319,8 +319,8 @@ class Algorithm:
                 self._caught_up.discard(event.node_id)
             case ev.Confirm():
                 self._reads.want(event.ticket, self._now())
-            case ev.TransferLeadership() if self._core._isLeader() and self._peers.other_voters():
-                self._hand_over.begin(self._now())
+            case ev.TransferLeadership() if self._core.is_leader() and self._peers.other_voters():
+                self._transfer.begin(self._now())
             case ev.SnapshotReady():
                 self._snapshots.ready(event)
             case ev.SnapshotArrived():
@@ -371,7 +371,7 @@ class Algorithm:
 
     def _report(self) -> None:
         self._report_applied()
-        leader = self._core._isLeader()
+        leader = self._core.is_leader()
         known = "" if self._guard.searching and not leader else self._core.leader_id
         ready_at = self._proposing.ready_at if leader else 0
         status = ev.Status(self._peers.term, known, leader, ready_at, self._unresponsive(leader))

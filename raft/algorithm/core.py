@@ -280,7 +280,10 @@ class Core(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         """Restart the time-out after which this leader steps down if no quorum answers."""
         self._SyncObj__lastResponseTime.update(dict.fromkeys(self._SyncObj__lastResponseTime, clock()))
 
-    def hand_over(self) -> bool:
+    def is_leader(self) -> bool:
+        return bool(self._isLeader())
+
+    def transfer_leadership(self) -> bool:
         """Ask an up-to-date member to start an election. Return False if there is no such member."""
         reasons: list[int] = []
         self.transferLeadership(None, lambda _, reason: reasons.append(reason))

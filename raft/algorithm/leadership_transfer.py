@@ -1,10 +1,10 @@
-"""Hands over the leadership to another member. Runs in the Raft thread."""
+"""Transfers the leadership to another member. Runs in the Raft thread."""
 
 from raft.algorithm.core import Core
 
 
 class LeadershipTransfer:
-    """After `timeout` ns, a hand-over fails and this member continues to lead."""
+    """After `timeout` ns, a transfer fails and this member continues to lead."""
 
     def __init__(self, core: Core, timeout: int) -> None:
         self._core = core
@@ -28,7 +28,7 @@ class LeadershipTransfer:
             return False
         if now > self._until:
             self.end()
-        elif not self._asked and self._core.hand_over():
+        elif not self._asked and self._core.transfer_leadership():
             self._asked = True
             return True
         return False

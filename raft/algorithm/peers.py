@@ -27,7 +27,7 @@ class Peers:
 
     @property
     def is_leader(self) -> bool:
-        return bool(self._core._isLeader())
+        return self._core.is_leader()
 
     @property
     def leader(self) -> str:

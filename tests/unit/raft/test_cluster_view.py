@@ -25,16 +25,23 @@ def leading(linked: str, unresponsive: str = "") -> ClusterView:
     return view(Status(5, "a", True, 1, frozenset(unresponsive)), linked, is_leader=True)
 
 
+def is_accepting(member: ClusterView) -> bool:
+    try:
+        member.check_leader()
+    except NoQuorum:
+        return False
+    return True
+
+
 def refusal(of: ClusterView) -> PyswarmError:
     with pytest.raises(PyswarmError) as refused:
         of.check_leader()
     return refused.value
 
 
-def test_leader_with_a_quorum_accepts_proposals() -> None:
-    leading("abcde").check_leader()
-    leading("abc", unresponsive="de").check_leader()
-    leading("a").check_leader()  # a leader loses its quorum if answers are missing, not if streams are closed
+@pytest.mark.parametrize("linked", ["abcde", "abc", "a"])
+def test_leader_accepts_proposals_while_a_quorum_responds_even_if_streams_are_closed(linked: str) -> None:
+    assert [is_accepting(leading(linked, gone)) for gone in ("", "e", "de", "cde")] == [True, True, True, False]
 
 
 def test_leader_without_a_quorum_reports_how_many_managers_can_be_reached() -> None:
@@ -44,7 +51,7 @@ def test_leader_without_a_quorum_reports_how_many_managers_can_be_reached() -> N
     assert "1 of 5" in refusal(leading("acde", unresponsive="cde")).message
 
 
-def test_silent_member_with_an_open_stream_is_unreachable() -> None:
+def test_unresponsive_member_with_an_open_stream_is_unreachable() -> None:
     state = leading("abcde", unresponsive="e")
     assert [state.reachable(node_id) for node_id in "ade"] == [True, True, False]
     assert state.count_reachable() == 4

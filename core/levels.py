@@ -1,7 +1,7 @@
 """Feature levels. A manager's level determines which fields, kinds of objects and enumeration values it can store.
 
-Level 1 is the first release, and each later level is a later release. Raise LEVEL if this version stores a field, kind
-of object or enumeration value that the last release does not have, and mark the addition with the options of
+Version 0.1.0 has level 1, and 0.2.0 has level 4. Raise LEVEL, at most once per release, if this version stores a field,
+kind of object or enumeration value that the last release does not have. Mark the addition with the options of
 proto/level.proto.
 """
 

@@ -71,12 +71,6 @@ def load(folder: Path, unlock_key: bytes = b"") -> NodeKeys | None:
     return keys
 
 
-def load_credentials(folder: Path, unlock_key: bytes = b"") -> Credentials | None:
-    """Return the saved credentials, if any. Raises the errors of `load`."""
-    keys = load(folder, unlock_key)
-    return None if keys is None else Credentials(keys.bundle.key, keys.bundle.certificate, keys.bundle.root)
-
-
 def load_identity(folder: Path) -> NodeIdentity | None:
     """Return the identity in the saved certificate, if any. This needs no unlock key.
 

@@ -134,7 +134,7 @@ def forwarded_udp_ports(targets: Targets) -> frozenset[Binding]:
 def _for_masqueraded_clients(device: str, addresses: Sequence[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the rules that replace the bridge's address with _MASQUERADED, and the rules that restore it.
 
-    TCP needs no such rules, because its answers take the shortcuts, which skip the host's routing.
+    TCP needs no such rules, because its answers take the fast path, which skips the host's routing.
     """
     if not addresses:
         return (), ()

@@ -10,9 +10,9 @@ from collections.abc import Iterator
 import pytest
 
 from core.clock import SECOND
-from identity.files import load_credentials
 from tests.support import jumping_daemon
 from tests.support.lab import PATIENT, SILENCE, Cluster, new_hosts, patiently
+from tests.support.saved_credentials import load_credentials
 from tests.support.standstill import Standstill
 from tests.support.waiting import wait_for
 

@@ -1,4 +1,4 @@
-"""TCP connections between containers on simulated hosts. Some packets take shortcuts past the packet filter."""
+"""TCP connections between containers on simulated hosts. Some packets take the fast path past the packet filter."""
 
 import socket
 from collections.abc import Iterator
@@ -18,7 +18,7 @@ NETWORK, SUBNET, VIRTUAL_IP = "back000000000000", Subnet("10.7.0.0/16", "10.7.0.
 TASKS = {"a": (1, "10.7.0.10"), "b": (2, "10.7.0.11")}
 """The host and the address of each task. Both tasks belong to one service."""
 LOW, HIGH = 80, 50051
-"""Only connections to the lower port have shortcuts."""
+"""Only connections to the lower port take the fast path."""
 
 
 class Mesh:

@@ -13,9 +13,9 @@ import pytest
 
 from core.clock import SECOND
 from identity.certificates import load_certificate, validity_of
-from identity.files import load_credentials
 from identity.root import BACKDATE
 from tests.support.lab import Cluster, new_hosts, patiently
+from tests.support.saved_credentials import load_credentials
 from tests.support.waiting import PATIENCE, wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]

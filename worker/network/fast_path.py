@@ -1,9 +1,9 @@
-"""Plans shortcuts for TCP packets between the containers of two nodes. These packets skip the host's packet filter and
-connection tracking, which take much CPU time.
+"""Plans the fast path for TCP packets between the containers of two nodes. These packets skip the host's packet filter
+and connection tracking, which take much CPU time.
 
-Only the server's node has shortcuts. The client's node needs the packet filter, which translates between a virtual IP
-and the server's address. The port numbers show which packets belong to a server: clients almost always use ports from
-32768 on, and most servers use lower ports. All other connections work without shortcuts.
+Only the server's node has the fast path. The client's node needs the packet filter, which translates between a virtual
+IP and the server's address. The port numbers show which packets belong to a server: clients almost always use ports
+from 32768 on, and most servers use lower ports. All other connections take the normal path.
 """
 
 from collections.abc import Mapping

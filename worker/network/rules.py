@@ -87,7 +87,7 @@ _RULES = {
         *_both(f"ct status dnat ct original $ip daddr @addresses$n ct mark set {MARK}"),
         *_both("ct status dnat $ip saddr . $ip daddr @itself$n masquerade"),
         # If the server's port is in the range of clients' ports, the client's port must be in this range too. With a
-        # lower client port, answers would look like requests, and take the shortcut for requests (see fast_path.py).
+        # lower client port, answers would look like requests, and take the requests' fast path (see fast_path.py).
         # After the kernel has forgotten a connection, its first packet can be the server's. So only a SYN counts.
         f"meta nfproto ipv4 oifname {_BRIDGES} tcp flags & (syn | ack) == syn tcp dport >= {CLIENT_PORTS} "
         f"snat to :{CLIENT_PORTS}-65535",
@@ -111,7 +111,7 @@ _RULES = {
         "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept",
         *_both("iifname . $ip daddr @virtual_ips$n meta l4proto tcp reject with tcp reset"),
         *_both("iifname . $ip daddr @virtual_ips$n reject"),
-        # Only a relay of version 0.2.0 gets DNS queries through this chain (see queries.py).
+        # Only a relay of version 0.2.0 gets DNS queries through this chain (see dns/rules.py).
         f"{QUERY} iifname . ip daddr @own_addresses4 accept",
         "iifname @internal drop",
         *_both("$ip saddr @closed$n drop"),

@@ -14,7 +14,7 @@ import pytest
 from core.clock import WallClock
 from core.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable
 from core.model import ContainerSpec, Role, ServiceSpec, TaskSpec
-from identity.files import NodeKeys, load_credentials, save
+from identity.files import NodeKeys, save
 from identity.keys import new_key_and_csr
 from identity.model import PemBundle
 from identity.root import HOUR, issue
@@ -24,6 +24,7 @@ from pyswarm.daemon.node import recovery as local_recovery
 from pyswarm.daemon.node.state import NODE_FILE, StateDir
 from pyswarm.daemon.node_api import AlreadyInSwarm, InitRequest, JoinRequest, NotManager, RestoreRequest
 from tests.support.local_nodes import LocalNode, local_nodes
+from tests.support.saved_credentials import load_credentials
 from tests.support.waiting import eventually
 
 PASSPHRASE = "correct horse battery staple"

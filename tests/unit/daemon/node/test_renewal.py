@@ -23,7 +23,7 @@ from core.rpc import abort
 from identity.access import Context
 from identity.certificates import root_fingerprint
 from identity.credentials import Credentials
-from identity.files import NodeKeys, load_credentials, save
+from identity.files import NodeKeys, save
 from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity, PemBundle
 from identity.root import BACKDATE, cross_sign, issue
@@ -32,6 +32,7 @@ from proto.ca_pb2_grpc import NodeCAServicer, add_NodeCAServicer_to_server
 from pyswarm.daemon.node.renewal import Renewer, Wanted, ask_managers, renewal_time
 from tests.support.certificates import DAY, HOUR, Issuer
 from tests.support.clock import ManualClock
+from tests.support.saved_credentials import load_credentials
 from tests.support.waiting import eventually
 
 NODE = "n" * 25

@@ -15,11 +15,11 @@ from core.errors import FailedPrecondition, OutOfSequence, PermissionDenied
 from core.model import RootCA
 from identity.certificates import root_fingerprint
 from identity.credentials import Credentials
-from identity.files import load_credentials
 from identity.root import create_root
 from manager.control import Rotations
 from pyswarm.daemon.node_api import JoinRequest
 from tests.support.local_nodes import LocalNode, local_nodes
+from tests.support.saved_credentials import load_credentials
 from tests.support.waiting import eventually
 
 

@@ -75,7 +75,7 @@ def mesh() -> Iterator[Mesh]:
         yield Mesh(stack)
 
 
-def test_server_node_does_not_track_connections_with_shortcuts(mesh: Mesh) -> None:
+def test_server_node_does_not_track_connections_on_the_fast_path(mesh: Mesh) -> None:
     for port, is_tracked in ((LOW, False), (HIGH, True)):
         _, source = mesh.talk("a", TASKS["b"][1], port)
         for task, expected in (("a", True), ("b", is_tracked)):

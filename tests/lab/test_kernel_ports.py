@@ -337,7 +337,7 @@ def test_client_waits_only_for_a_starting_task(mesh: Mesh) -> None:
         mesh.ask(3)
 
 
-def test_answers_return_with_and_without_shortcuts(mesh: Mesh) -> None:
+def test_answers_return_with_and_without_the_fast_path(mesh: Mesh) -> None:
     host = mesh.hosts[TASKS["b"]]
     for removed in ("nft delete table netdev pyswarm_ports", "ip rule delete priority 7077"):
         mesh.publish("b")

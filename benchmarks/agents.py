@@ -15,18 +15,17 @@ from core.event_loop import run_on_event_loop
 from core.interpreter import tune_interpreter
 from core.logs import configure
 from core.model import Role
+from core.timing import AgentTiming, timing
 from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
 from identity.root import issue
-from manager.dispatcher.liveness import heartbeat_period, reconnection_spread
 from tests.support.fake_executor import FakeExecutor
 from worker.agent import Agent
 from worker.connections import Connections
-from worker.database import MemoryDatabase, SessionTimes
+from worker.database import MemoryDatabase
 from worker.link import Connect
 from worker.published import NoPublishedPorts
-from worker.standby import CHECK_SPREADS
 
 _DAY = 24 * 3600 * SECOND
 
@@ -50,7 +49,7 @@ def run_fleet(
     authority: Authority,
     node_ids: Sequence[str],
     nodes: int,
-    standby_spreads: float,
+    first_standby_check: float,
     managers: Sequence[str],
     prepared: Barrier,
 ) -> None:
@@ -62,39 +61,38 @@ def run_fleet(
     held = {node_id: authority.credentials(node_id) for node_id in node_ids}
     prepared.wait()
     with suppress(KeyboardInterrupt):
-        run_on_event_loop(_run_connected(held, managers, nodes, standby_spreads))
+        run_on_event_loop(_run_connected(held, managers, nodes, first_standby_check))
 
 
 async def _run_connected(
-    held: Mapping[str, Credentials], managers: Sequence[str], nodes: int, standby_spreads: float
+    held: Mapping[str, Credentials], managers: Sequence[str], nodes: int, first_standby_check: float
 ) -> None:
     links = {node_id: Connections(credentials.channel).connect for node_id, credentials in held.items()}
-    await run_agents(links, managers, nodes, standby_spreads)
+    await run_agents(links, managers, nodes, first_standby_check)
 
 
 async def run_agents(
     links: Mapping[str, Connect],
     managers: Sequence[str],
     nodes: int,
-    standby_spreads: float = CHECK_SPREADS,
+    first_standby_check: float = 1.0,
 ) -> None:
     """Run an agent for each node id in `links` until this call is cancelled. The cluster has `nodes` nodes.
 
     All agents start at once, as after a power cut. Each agent starts with a stored heartbeat period, as after an
     earlier session.
     """
-    period, spread = heartbeat_period(SECOND, nodes), reconnection_spread(nodes)
-    times = SessionTimes(period / SECOND, spread / SECOND)
+    times = timing(nodes).agent
     async with asyncio.TaskGroup() as group:
         for node_id, connect in links.items():
-            group.create_task(_agent(node_id, connect, managers, times, standby_spreads).run())
+            group.create_task(_agent(node_id, connect, managers, times, first_standby_check).run())
 
 
 def _agent(
-    node_id: str, connect: Connect, managers: Sequence[str], times: SessionTimes, standby_spreads: float
+    node_id: str, connect: Connect, managers: Sequence[str], times: AgentTiming, first_standby_check: float
 ) -> Agent:
     database = MemoryDatabase()
-    database.put_session_times(times)
+    database.put_timing(times)
     return Agent(
         connect=connect,
         managers=managers,
@@ -104,5 +102,5 @@ def _agent(
         clock=SteadyClock(),
         rng=Random(node_id),
         on_info=lambda info: None,
-        standby_spreads=standby_spreads,
+        first_standby_check=first_standby_check,
     )

@@ -42,11 +42,9 @@ from core.model import (
 from manager.ca import new_cluster
 from manager.config import Bootstrap, ManagerConfig
 from manager.dispatcher import DispatcherServicer
-from manager.dispatcher.liveness import reconnection_spread
 from manager.manager import Manager
 from manager.store import Commit
 from tests.support.direct import connect_directly
-from worker.standby import CHECK_SPREADS
 
 PORT = 24377
 IDLE_SECONDS = 20.0
@@ -111,9 +109,7 @@ async def leader(agents: int, spec: ClusterSpec | None = None) -> AsyncIterator[
     authority = Authority(cluster.id, cluster.root_ca.cert, cluster.root_ca.key)
     own = Node(id=new_id(), role=Role.MANAGER, spec=NodeSpec(role=Role.MANAGER))
     with TemporaryDirectory() as folder:
-        config = ManagerConfig(
-            Path(folder), f"127.0.0.1:{PORT}", "127.0.0.1", PORT, is_large=reconnection_spread(agents) > 0
-        )
+        config = ManagerConfig(Path(folder), f"127.0.0.1:{PORT}", "127.0.0.1", PORT)
         manager = Manager(config, authority.credentials(own.id, Role.MANAGER), SteadyClock(), bootstrap=True)
         await manager.start(Bootstrap(cluster, own), ())
         try:
@@ -129,13 +125,13 @@ async def agents_in_processes(
     authority: Authority,
     node_ids: Sequence[str],
     processes: int,
-    standby_spreads: float = CHECK_SPREADS,
+    first_standby_check: float = 1.0,
     managers: Sequence[str] = (f"127.0.0.1:{PORT}",),
 ) -> AsyncIterator[Fleet]:
     """Start the agents in other processes, after all of them have their certificates."""
     spawn = multiprocessing.get_context("spawn")
     prepared = spawn.Barrier(processes + 1)
-    common = (len(node_ids), standby_spreads, managers, prepared)
+    common = (len(node_ids), first_standby_check, managers, prepared)
     shares = [(authority, node_ids[number::processes], *common) for number in range(processes)]
     children = [spawn.Process(target=run_fleet, args=share, daemon=True) for share in shares]
     try:

@@ -196,7 +196,7 @@ def _run(setup: Setup, number: int, is_new: bool, shared: Sequence[Shared]) -> N
 
 async def _manage(setup: Setup, number: int, is_new: bool, shared: Sequence[Shared]) -> None:
     node_id, port, bootstraps = setup.managers[number], PORT + number * _PORTS, is_new and number == 0
-    config = ManagerConfig(setup.folder / node_id, ADDRESSES[number], "127.0.0.1", port, is_large=True)
+    config = ManagerConfig(setup.folder / node_id, ADDRESSES[number], "127.0.0.1", port)
     manager = Manager(config, setup.authority.credentials(node_id, Role.MANAGER), SteadyClock(), bootstrap=bootstraps)
     watch = Watch(manager)
     if bootstraps:

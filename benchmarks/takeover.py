@@ -26,11 +26,11 @@ from core.clock import SECOND
 from core.event_loop import run_on_event_loop
 from core.ids import new_id
 from core.logs import configure
+from core.timing import timing
 from manager.ca import new_cluster
-from manager.dispatcher.liveness import MISSED, heartbeat_period, reconnection_spread
 
-_STANDBY_SPREADS = 15
-"""The agents open their standby sessions within 30 ms for each agent. This is sooner than in a real cluster."""
+_FIRST_STANDBY_CHECK = 0.3
+"""The agents open their standby sessions within this share of the usual time."""
 
 
 class Stopwatch:
@@ -88,7 +88,7 @@ async def lose_leader(managers: Managers, fleet: Fleet, agents: int, freezes: bo
         "managers_cpu_s": round(cpu_seconds(others) - managers_cpu, 2),
         "agents_cpu_s": round(cpu_seconds(fleet) - agents_cpu, 2),
     }
-    await asyncio.sleep(MISSED * heartbeat_period(SECOND, agents) / SECOND)  # missed heartbeats show only now
+    await asyncio.sleep(timing(agents).heartbeat_limit / SECOND)  # missed heartbeats show only now
     after = await managers.until(lambda state: state.leads, first=1)
     return result | {
         "elections": after.term - before.term,
@@ -125,7 +125,7 @@ async def measure(arguments: argparse.Namespace, folder: Path) -> dict[str, Any]
     managers = Managers(setup)
     try:
         await managers.start()
-        async with run_agents(_STANDBY_SPREADS) as fleet:
+        async with run_agents(_FIRST_STANDBY_CHECK) as fleet:
             results["start"] = await start(managers, fleet, setup)
             report_progress(f"start: {results['start']}")
             results["loss_of_leader"] = await lose_leader(managers, fleet, arguments.agents, arguments.freeze)
@@ -145,14 +145,12 @@ async def measure(arguments: argparse.Namespace, folder: Path) -> dict[str, Any]
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--agents", type=int, default=1000, help="at least 300 (default: %(default)s)")
+    parser.add_argument("--agents", type=int, default=1000, help="number of agents (default: %(default)s)")
     parser.add_argument("--tasks", type=int, default=10, help="number of tasks on each agent")
     parser.add_argument("--processes", type=int, default=1, help="number of processes for the agents")
     parser.add_argument("--freeze", action="store_true", help="suspend the leader, so that its connections stay open")
     parser.add_argument("--power-cut", action="store_true", help="also measure a restart of all managers and agents")
     arguments = parser.parse_args()
-    if not reconnection_spread(arguments.agents):
-        parser.error("smaller clusters have no standby sessions: give at least 300 agents")
     configure(level="error")
     with TemporaryDirectory() as folder:
         publish("takeover", run_on_event_loop(measure(arguments, Path(folder))))

@@ -47,8 +47,10 @@ SERVER_OPTIONS: tuple[Option, ...] = (
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", 4 << 20),
     (_HANDSHAKE_TIMEOUT, 30 * _MILLISECONDS),  # thousands of nodes can connect to a new leader at the same time
-    ("grpc.keepalive_time_ms", 5 * _MILLISECONDS),
-    # Nodes of large clusters keep spare connections. Those of lost nodes would stay open without this limit.
+    # Pings to all nodes would cost much CPU time, and even among 10,000 nodes, each sends a heartbeat or a ping within
+    # this time. These pings only free the connections of lost nodes: no recovery may wait for them.
+    ("grpc.keepalive_time_ms", 60 * _MILLISECONDS),
+    # Nodes keep spare connections. Those of lost nodes would stay open without this limit.
     ("grpc.max_connection_idle_ms", 3600 * _MILLISECONDS),
     _max_connections(share=4, most=_MAX_CONNECTIONS, reserved=5000),
     # Calls that a busy manager has not accepted yet: one from each node. By default, gRPC cancels some calls if 1,000
@@ -62,16 +64,6 @@ SERVER_OPTIONS: tuple[Option, ...] = (
     ("grpc.max_receive_message_length", MAX_REQUEST_SIZE),
     ("grpc.max_send_message_length", MAX_RESPONSE_SIZE),
 )
-LARGE_CLUSTER_OPTIONS: tuple[Option, ...] = (
-    # Even in a cluster of 10,000 nodes, a node normally sends a heartbeat or a ping within this time. So the managers
-    # rarely send pings, which would cost much CPU time.
-    ("grpc.keepalive_time_ms", 60 * _MILLISECONDS),
-    # Each connection has a buffer of this size, by default 16 KiB. The smaller buffer saves memory for thousands of
-    # connections. This size minus 100 bytes must exceed gRPC's output buffer of 8 KiB. Otherwise, gRPC
-    # sends uninitialized memory after a write that exactly fills a TLS record, and the connection breaks.
-    ("grpc.tsi.max_frame_size", (8 << 10) + 256),
-)
-"""Additional options for the managers of a large cluster. They take precedence over SERVER_OPTIONS."""
 BOOTSTRAP_SERVER_OPTIONS: tuple[Option, ...] = (
     (_HANDSHAKE_TIMEOUT, 10 * _MILLISECONDS),
     _max_connections(share=16, most=1 << 12),

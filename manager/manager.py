@@ -16,7 +16,7 @@ from core.model import Cluster
 from core.ports import JOINING_OFFSET
 from core.progress import describe_log
 from identity.access import AccessInterceptor
-from identity.channels import LARGE_CLUSTER_OPTIONS, SERVER_OPTIONS, listen, with_longer_timeouts
+from identity.channels import SERVER_OPTIONS, listen, with_longer_timeouts
 from identity.credentials import Credentials
 from identity.model import NodeIdentity
 from manager.attachments import AttachmentsServicer
@@ -184,6 +184,7 @@ class Manager:
         await self._raft.stop()
         await self.control.close()
         self._local_control.close()
+        self._dispatcher.close()
         for server in self._servers:
             await server.stop(grace=_STOP_GRACE)
 
@@ -194,10 +195,9 @@ class Manager:
         clock = WallClock()
         interceptor = AccessInterceptor(self._authorize, clock, self._only_root)
         self._watch_cluster(interceptor.end_outdated_streams)
-        options = dict(SERVER_OPTIONS) | dict(LARGE_CLUSTER_OPTIONS if config.is_large else ())
         server = grpc.aio.server(
-            interceptors=[SessionAdmission(self.store), interceptor],
-            options=with_longer_timeouts(options.items(), self._credentials.timeout_factor),
+            interceptors=[SessionAdmission(), interceptor],
+            options=with_longer_timeouts(SERVER_OPTIONS, self._credentials.timeout_factor),
         )
         add_RaftServicer_to_server(self._raft.servicer, server)
         add_NodeCAServicer_to_server(NodeCAService(self.authority), server)

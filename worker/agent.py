@@ -9,7 +9,7 @@ from dataclasses import replace
 from random import Random
 
 from core import codec
-from core.clock import SECOND, Clock
+from core.clock import Clock
 from core.errors import FailedPrecondition
 from core.model import (
     IngressAck,
@@ -26,13 +26,14 @@ from core.model import (
     VolumeOrders,
 )
 from core.port_table import PortTable
+from core.timing import AgentTiming, Timeouts
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
-from worker.connections import session_timeouts
-from worker.database import Database, SessionTimes
+from worker.connections import TOLERANCE
+from worker.database import Database
 from worker.dependencies import Dependencies
 from worker.executor import Controller, Executor
-from worker.keeper import CONNECT_TIMEOUT, SessionKeeper
+from worker.keeper import SessionKeeper
 from worker.link import Connect
 from worker.managers import ManagerList
 from worker.network import Networks, NoNetworks
@@ -40,26 +41,24 @@ from worker.network_updates import NetworksFollower
 from worker.node_watch import NodeWatch
 from worker.published import PortsFollower
 from worker.reporter import Reporter
-from worker.session import DEFAULT_HEARTBEAT, Session
-from worker.standby import CHECK_SPREADS, Standbys
+from worker.session import Session
+from worker.standby import Standbys
 from worker.streams import StreamServer
 from worker.task_manager import TaskManager
 from worker.volumes import Volumes
 from worker.worker import Worker
 
-_OUTDATED_PING_TIME = 4
-"""If the heartbeat period grows to this many times the session's ping time, the agent opens a new session. With the old
-ping time, pings would cost the leader more CPU time than heartbeats."""
 _RENEWAL_TIME = 100.0
-"""If the cluster has grown, its agents open their new sessions within this time (in seconds)."""
+"""If the cluster has grown, its agents open new sessions with longer ping times within this time (in seconds). With
+the old times, pings would cost the leader more CPU time than heartbeats."""
 
 
 class Agent:
     """`addr` is the node's address. If it is empty, managers use the source address of the node's connection.
 
     `data_path_addr` is the node's address for VXLAN packets, or empty if there is no separate address.
-    `errors` returns NodeDescription.daemon_errors. `on_info` is called on the event loop. `standby_spreads` sets how
-    soon the first standby sessions are opened (see `worker.standby.CHECK_SPREADS`).
+    `errors` returns NodeDescription.daemon_errors. `on_info` is called on the event loop. `first_standby_check`
+    multiplies the time until the first standby sessions are opened.
     """
 
     def __init__(
@@ -83,7 +82,7 @@ class Agent:
         errors: Callable[[], tuple[str, ...]] = tuple,
         version: str = "",
         timeout_factor: int = 1,
-        standby_spreads: float = CHECK_SPREADS,
+        first_standby_check: float = 1.0,
     ) -> None:
         self.addr = addr
         self.data_path_addr = data_path_addr
@@ -104,13 +103,12 @@ class Agent:
         self._version = version
         self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors)
         self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor)
-        self._standbys = Standbys(connect, self._registration, self._keeper.switch_to, rng, standby_spreads)
+        self._standbys = Standbys(connect, self._registration, self._keeper.switch_to, rng, first_standby_check)
         self._keeping: asyncio.Task[None] | None = None
         self._session: Session | None = None
         self._connected = False
-        self._times = database.session_times()
-        self._keeper.spread = self._times.reconnection_spread
-        self._timeouts = session_timeouts(CONNECT_TIMEOUT, 0, 0)
+        self._keeper.timing = database.timing()
+        self._timeouts = self._keeper.timing.timeouts()
         """The time-outs of the last session."""
         self._rng = rng
         self._welcomed = asyncio.Event()
@@ -194,7 +192,7 @@ class Agent:
             self._session.send_certificate(self._held())
 
     def set_managers(self, addrs: Sequence[str]) -> None:
-        if self._managers.replace(addrs, in_order=self._times.reconnection_spread > 0):
+        if self._managers.replace(addrs):
             self._database.put_managers(self._managers.addrs)
 
     async def leave(self) -> None:
@@ -212,13 +210,12 @@ class Agent:
             group.create_task(self._standbys.run())
             group.create_task(self._keeper.run())
 
-    async def _hold_session(self, addr: str, connect_timeout: float) -> None:
-        spread = self._times.reconnection_spread
-        self._timeouts = session_timeouts(connect_timeout, self._times.heartbeat_period, spread, self._keeper.patience)
-        async with self._standbys.connect(addr, self._timeouts) as dispatcher:
-            self._session = Session(dispatcher, self, self._reporter)
+    async def _hold_session(self, addr: str, timeouts: Timeouts) -> None:
+        self._timeouts = timeouts
+        async with self._standbys.connect(addr, timeouts) as dispatcher:
+            self._session = Session(dispatcher, self, self._reporter, self._keeper.timing)
             try:
-                await self._session.run(self._registration(), connect_timeout, spread)
+                await self._session.run(self._registration(), timeouts.connection)
             finally:
                 self._session = None
                 self._connected = False
@@ -248,19 +245,15 @@ class Agent:
         self._welcomed.set()
         self._keeper.welcomed()
 
-    def on_info(self, info: pb.SessionInfo) -> None:
-        times = SessionTimes(info.heartbeat_period / SECOND or DEFAULT_HEARTBEAT, info.reconnection_spread / SECOND)
-        if times != self._times:
-            self._times = times
-            self._database.put_session_times(times)
-        became_large = times.reconnection_spread > 0 and not self._timeouts.is_patient
-        pings_often = times.heartbeat_period >= _OUTDATED_PING_TIME * self._timeouts.ping
-        if self._session is not None and (became_large or pings_often):
+    def on_info(self, info: pb.SessionInfo, timing: AgentTiming) -> None:
+        if timing != self._keeper.timing:
+            self._keeper.timing = timing
+            self._database.put_timing(timing)
+        if self._session is not None and timing.timeouts().ping_answer > TOLERANCE * self._timeouts.ping_answer:
             self._session.end_within(self._rng.uniform(0, _RENEWAL_TIME))
-        self._keeper.spread = times.reconnection_spread
         managers = [manager.addr for manager in info.managers if manager.addr]
         self.set_managers(managers)
-        self._standbys.follow(managers, times)
+        self._standbys.follow(managers, timing)
         self._on_info(info)
 
     def on_dependencies(self, complete: bool, items: list[SecretOrConfig], removed: list[SecretOrConfigKey]) -> None:

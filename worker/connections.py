@@ -8,39 +8,17 @@ from typing import Any
 import grpc
 
 from core.errors import DeadlineExceeded, NotLeader, Unavailable
+from core.timing import Timeouts
 from proto import dispatcher_pb2 as pb
 from proto.dispatcher_pb2_grpc import DispatcherStub
-from worker.link import Dispatcher, OpenChannel, Stream, Timeouts
+from worker.link import Dispatcher, OpenChannel, Stream
 
-OPENING_TIME = 30.0
-"""Seconds for opening a connection in a large cluster. A busy manager may need this long for the TLS handshake."""
 _READY = grpc.ChannelConnectivity.READY
 _OPENING = (grpc.ChannelConnectivity.IDLE, grpc.ChannelConnectivity.CONNECTING)
-_TOLERANCE = 3
-"""A session uses a spare connection if its time-outs differ from the wanted ones at most by this factor."""
-_SHORTEST_PING_TIME = 2.0
-"""In seconds. A new leader marks a node as down after three heartbeat periods and 1 s. Until then, the node must notice
-that the old leader does not answer, and connect to the new one."""
-_LARGE_CLUSTER_PINGS = 2
-"""In large clusters, the ping time is this multiple of the usual time, or of `SessionTimes.reconnection_spread` if that
-is longer. There, a new leader waits longer for its nodes, and a ping costs it almost as much as a heartbeat."""
-_ANSWER_SPREADS = 3
-"""In large clusters, managers may answer pings after this multiple of `SessionTimes.reconnection_spread`: 60 s in a
-cluster of 10,000 nodes. A new leader cannot answer earlier, and new connections would cost it even more time. The loss
-of a manager's host is noticed earlier, because its kernel does not acknowledge the ping."""
+TOLERANCE = 2.5
+"""A connection stays in use while its timeouts differ from the wanted ones at most by this factor."""
 _UNUSED_LIMIT = 1800
 """Seconds after which gRPC closes a connection without a session."""
-
-
-def session_timeouts(connection: float, heartbeat_period: float, spread: float, patience: int = 1) -> Timeouts:
-    """Return the time-outs of a session. All times are in seconds.
-
-    `spread` is `SessionTimes.reconnection_spread`, which is 0 in small clusters. `patience` multiplies the ping time.
-    """
-    usual = max(_SHORTEST_PING_TIME, heartbeat_period)
-    ping = _LARGE_CLUSTER_PINGS * max(usual, spread) if spread else usual
-    answer = max(usual * patience, _ANSWER_SPREADS * spread)
-    return Timeouts(connection, ping * patience, answer, is_patient=spread > 0)
 
 
 def are_similar(timeouts: Timeouts, wanted: Timeouts, tolerance: float) -> bool:
@@ -50,10 +28,7 @@ def are_similar(timeouts: Timeouts, wanted: Timeouts, tolerance: float) -> bool:
 
 
 class Connections:
-    """Opens a connection for each session, and closes it with the session.
-
-    In large clusters, it keeps connections for later sessions, because TLS handshakes cost a busy manager much time.
-    """
+    """Opens connections, and keeps them for later sessions, because TLS handshakes cost a busy manager much time."""
 
     def __init__(self, channel: OpenChannel) -> None:
         self._channel = channel
@@ -76,20 +51,18 @@ class Connections:
         connection = await self._take(addr, timeouts)
         keep = False
         try:
-            if timeouts.is_patient:
-                # A stream that waits for its connection and then gives up costs a busy manager time.
-                state = await connection.open(timeouts.connection)
-                if connection.round != self._round:
-                    await connection.close()
-                    connection = _Connection(self._channel, addr, timeouts, self._round)
-                elif state in _OPENING:
-                    limit = f"{timeouts.connection:g} s"
-                    raise DeadlineExceeded(f"the connection to the manager was not open within {limit}")
+            # A stream that waits for its connection and then gives up costs a busy manager time.
+            state = await connection.open(timeouts.connection)
+            if connection.round != self._round:
+                await connection.close()
+                connection = _Connection(self._channel, addr, timeouts, self._round)
+            elif state in _OPENING:
+                raise DeadlineExceeded(f"the manager did not answer within {timeouts.connection:g} s")
             yield connection
-            keep = timeouts.is_patient
+            keep = True
         except (NotLeader, Unavailable, DeadlineExceeded):
             # The manager may be busy, or be elected soon. A new connection would cost it even more time.
-            keep = timeouts.is_patient
+            keep = True
             raise
         finally:
             await self._give_back(connection, keep)
@@ -120,14 +93,13 @@ class _Connection:
         self.round = opened_in
         self._open_channel = channel
         self._timeouts = timeouts
-        attempt = OPENING_TIME if timeouts.is_patient else timeouts.connection + 1
         options = (
-            # gRPC gives up a connection attempt after this time. The session's own time-out must end earlier.
-            ("grpc.min_reconnect_backoff_ms", int(1000 * attempt)),
+            # gRPC also gives up a connection attempt after this time.
+            ("grpc.min_reconnect_backoff_ms", int(1000 * timeouts.attempt)),
             ("grpc.keepalive_time_ms", int(1000 * timeouts.ping)),
             ("grpc.http2.ping_timeout_ms", int(1000 * timeouts.ping_answer)),
             # Spare connections need pings too. Otherwise, a firewall could forget them.
-            ("grpc.keepalive_permit_without_calls", int(timeouts.is_patient)),
+            ("grpc.keepalive_permit_without_calls", 1),
             # These probes are pings too, and may take longer than the time-out on a slow network.
             ("grpc.http2.bdp_probe", 0),
             # Without this limit, gRPC would try forever to open a spare connection to a removed manager.
@@ -160,7 +132,7 @@ class _Connection:
         Agents double the times when a session breaks early. One broken session is no reason to give up all spare
         connections.
         """
-        return are_similar(self._timeouts, wanted, _TOLERANCE) and not self.has_failed
+        return are_similar(self._timeouts, wanted, TOLERANCE) and not self.has_failed
 
     async def open(self, limit: float) -> grpc.ChannelConnectivity:
         """Open the connection if it is not open yet. Return its state when this is done, or after `limit` seconds."""

@@ -9,12 +9,13 @@ import os
 import sqlite3
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 from core import codec
 from core.errors import InvalidArgument, Unavailable
 from core.logs import logger
 from core.model import Task, TaskStatus
+from core.timing import AgentTiming
 from proto import model_pb2
 
 _SCHEMA = """
@@ -26,23 +27,11 @@ CREATE TABLE IF NOT EXISTS session_time (id TEXT PRIMARY KEY, data BLOB NOT NULL
 """
 _TABLES = ("task", "status", "record", "session_time")
 """The tables whose rows have a key and data."""
+_TIMING_KEYS = ("heartbeat_period", "reconnection_spread")
+"""The keys in the table `session_time`, in the order of the fields of `AgentTiming`."""
 _RETRY_DELAY = 1.0
 
 log = logger("worker.database")
-
-
-class SessionTimes(NamedTuple):
-    """The heartbeat period, and the time over which nodes spread their connections to a new leader.
-
-    Both are in seconds. The managers send them, and choose longer times for larger clusters.
-    """
-
-    heartbeat_period: float
-    reconnection_spread: float
-
-
-_FIRST_TIMES = SessionTimes(heartbeat_period=1.0, reconnection_spread=0.0)
-"""The times before the first session."""
 
 
 class Database(Protocol):
@@ -54,7 +43,7 @@ class Database(Protocol):
 
     def managers(self) -> list[str]: ...
 
-    def session_times(self) -> SessionTimes: ...
+    def timing(self) -> AgentTiming: ...
 
     def records(self) -> dict[str, bytes]:
         """Return the stored records (see `worker.network.storage`) by key. Call this before the first write."""
@@ -68,7 +57,7 @@ class Database(Protocol):
 
     def put_managers(self, addrs: Sequence[str]) -> None: ...
 
-    def put_session_times(self, times: SessionTimes) -> None: ...
+    def put_timing(self, timing: AgentTiming) -> None: ...
 
     def put_record(self, key: str, data: bytes | None) -> None:
         """Store `data` under `key`, or delete the record if `data` is None."""
@@ -116,9 +105,10 @@ class SqliteDatabase:
     def managers(self) -> list[str]:
         return [addr for (addr,) in self._connection.execute("SELECT addr FROM manager ORDER BY position")]
 
-    def session_times(self) -> SessionTimes:
-        stored = self._connection.execute("SELECT id, data FROM session_time")
-        return _FIRST_TIMES._replace(**{name: float(seconds) for name, seconds in stored})
+    def timing(self) -> AgentTiming:
+        stored = dict(self._connection.execute("SELECT id, data FROM session_time").fetchall())
+        defaults = zip(_TIMING_KEYS, AgentTiming(), strict=True)
+        return AgentTiming(*(float(stored.get(key, default)) for key, default in defaults))
 
     def records(self) -> dict[str, bytes]:
         return dict(self._connection.execute("SELECT id, data FROM record").fetchall())
@@ -137,9 +127,9 @@ class SqliteDatabase:
         self._managers = addrs
         self._start_writer()
 
-    def put_session_times(self, times: SessionTimes) -> None:
-        for name, seconds in times._asdict().items():
-            self._put("session_time", name, str(seconds).encode())
+    def put_timing(self, timing: AgentTiming) -> None:
+        for key, seconds in zip(_TIMING_KEYS, timing, strict=True):
+            self._put("session_time", key, str(seconds).encode())
 
     def put_record(self, key: str, data: bytes | None) -> None:
         self._put("record", key, data)
@@ -192,7 +182,7 @@ class MemoryDatabase:
         self._tasks: dict[str, Task] = {}
         self._statuses: dict[str, TaskStatus] = {}
         self._managers: Sequence[str] = ()
-        self._session_times = _FIRST_TIMES
+        self._timing = AgentTiming()
         self._records: dict[str, bytes] = {}
 
     def tasks(self) -> list[tuple[Task, TaskStatus]]:
@@ -201,8 +191,8 @@ class MemoryDatabase:
     def managers(self) -> list[str]:
         return list(self._managers)
 
-    def session_times(self) -> SessionTimes:
-        return self._session_times
+    def timing(self) -> AgentTiming:
+        return self._timing
 
     def records(self) -> dict[str, bytes]:
         return dict(self._records)
@@ -220,8 +210,8 @@ class MemoryDatabase:
     def put_managers(self, addrs: Sequence[str]) -> None:
         self._managers = addrs
 
-    def put_session_times(self, times: SessionTimes) -> None:
-        self._session_times = times
+    def put_timing(self, timing: AgentTiming) -> None:
+        self._timing = timing
 
     def put_record(self, key: str, data: bytes | None) -> None:
         if data is None:

@@ -17,13 +17,10 @@ from core.errors import (
     Untrusted,
 )
 from core.logs import logger
+from core.timing import AgentTiming, Timeouts
 from core.units import format_duration
 from worker.managers import ManagerList
 from worker.session import is_cancelled
-
-CONNECT_TIMEOUT = 2.0
-"""Seconds for opening a connection. The time is short, to give up quickly on a manager whose host is off. In large
-clusters, `SessionKeeper.spread` is added, because the managers may be busy."""
 
 LONGEST_PAUSE = 2.0
 """Longest pause in seconds between two attempts. It is short, because a new leader marks missing nodes as down after
@@ -31,14 +28,12 @@ three heartbeat periods plus 1 s."""
 
 SHORT_SESSION = 60.0
 """Seconds. If a session breaks earlier, the manager may be overloaded."""
-_MAX_PATIENCE = 16
-USUAL_GAP = 10.0
-"""Seconds. A longer time without a session is reported to the user. A change of the leader takes less."""
 
 log = logger("worker.session")
 
-Hold = Callable[[str, float], Awaitable[None]]
-"""Runs one session. The arguments are the manager's address, and the time-out in seconds for opening the connection.
+Hold = Callable[[str, Timeouts], Awaitable[None]]
+"""Runs one session with the manager at the given address.
+
 Returns if this node ended the session. Otherwise, raises a PyswarmError."""
 
 
@@ -50,11 +45,11 @@ class SessionKeeper:
         self._rng = rng
         self._backoff = Backoff(rng, limit=LONGEST_PAUSE)
         self._hold = hold
-        self._connect_timeout = CONNECT_TIMEOUT * timeout_factor
-        self._patience = 1
-        self.spread = 0.0
-        """The limit (seconds) of a random pause after a session has broken. Managers set it only in large clusters, so
-        that the nodes do not overload a new leader."""
+        self._timeout_factor = timeout_factor
+        self.timing = AgentTiming()
+        self._backoff_factor = 1
+        """Multiplies the ping times. It doubles after each short session that breaks, so that the nodes of an
+        overloaded manager do not overload it even more by connecting again and again."""
         self._addr = ""
         self.removal = ""
         """The managers' message that this node was removed; empty if the node was not removed. Only a new session
@@ -86,7 +81,7 @@ class SessionKeeper:
     def outage(self) -> str:
         """A warning if this node has had no session since its start, or none for an unusually long time; else empty."""
         seconds = 0.0 if self._lost_at is None else asyncio.get_running_loop().time() - self._lost_at
-        if self._has_connected and seconds < USUAL_GAP + self.spread:
+        if self._has_connected and seconds < self.timing.usual_outage:
             return ""
         since = f"for {format_duration(int(seconds) * SECOND)}" if self._has_connected else "since its daemon started"
         reasons = "".join(f"\n  {addr}: {reason}" for addr, reason in sorted(self._failures.items()))
@@ -102,15 +97,6 @@ class SessionKeeper:
         self._failures, self._lost_at = {}, None
         self._managers.leads(self._addr)
         self._backoff.reset()
-
-    @property
-    def patience(self) -> int:
-        """The factor for the session's time-outs.
-
-        In large clusters, the factor doubles after each short session that breaks, so that the nodes of an
-        overloaded manager do not overload it even more by connecting again and again.
-        """
-        return self._patience if self.spread else 1
 
     def switch_to(self, addr: str) -> None:
         """End the present session, attempt or pause, and open a session with the new leader at `addr`."""
@@ -137,19 +123,19 @@ class SessionKeeper:
             return
         if not at_once:
             await asyncio.sleep(max(0.0, self._backoff.next() - self._failed_after))
-        if self._broken and self.spread:
-            await asyncio.sleep(self._rng.uniform(0, self.spread))
+        if self._broken:
+            await asyncio.sleep(self._rng.uniform(0, self.timing.jitter))
 
     async def _try(self) -> bool:
         """Run one session. Return whether to open the next session without a pause."""
         now = asyncio.get_running_loop().time
         started_at, self._welcomed, self._failed_after = now(), False, 0.0
         try:
-            await self._hold(self._addr, self._connect_timeout + self.spread)
+            await self._hold(self._addr, self.timing.timeouts(self._timeout_factor, self._backoff_factor))
         except NotLeader as error:
             self._broken = self._welcomed
             if self._welcomed and now() - started_at >= SHORT_SESSION:
-                self._patience = 1
+                self._backoff_factor = 1
             log.debug("not the leader", addr=self._addr, leader=error.leader)
             self._note_failure(f"the leader is {error.leader}" if error.leader else "this manager knows no leader")
             self._redirected = self._managers.not_leader(self._addr, error.leader) and not self._redirected
@@ -164,7 +150,8 @@ class SessionKeeper:
                 self.removal = error.message
             duration = now() - started_at
             if self._welcomed:
-                self._patience = min(2 * self._patience, _MAX_PATIENCE) if duration < SHORT_SESSION else 1
+                doubled = min(2 * self._backoff_factor, self.timing.max_backoff_factor)
+                self._backoff_factor = doubled if duration < SHORT_SESSION else 1
             elif isinstance(error, Unavailable | DeadlineExceeded):
                 self._failed_after = duration
         except Exception as error:

@@ -2,10 +2,11 @@
 
 from collections.abc import AsyncIterable, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol
 
 import grpc
 
+from core.timing import Timeouts
 from proto import dispatcher_pb2 as pb
 
 
@@ -36,20 +37,6 @@ class Dispatcher(Protocol):
 
 class OpenChannel(Protocol):
     def __call__(self, addr: str, *, options: Sequence[tuple[str, int | str]] = ()) -> grpc.aio.Channel: ...
-
-
-class Timeouts(NamedTuple):
-    """The times are in seconds."""
-
-    connection: float
-    """How long it may take to open the connection."""
-    ping: float
-    """After this time without data, gRPC sends a ping."""
-    ping_answer: float
-    """gRPC closes the connection if a ping is not answered within this time."""
-    is_patient: bool = False
-    """Whether later sessions reuse the connection, even if the manager was too busy for the last session. Set in
-    large clusters."""
 
 
 Connect = Callable[[str, Timeouts], AbstractAsyncContextManager[Dispatcher]]

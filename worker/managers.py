@@ -49,19 +49,14 @@ class ManagerList:
             self._addrs.remove(addr)
         self._addrs.insert(0, addr)
 
-    def replace(self, addrs: Sequence[str], in_order: bool = False) -> bool:
+    def replace(self, addrs: Sequence[str]) -> bool:
         """Replace the addresses, and return whether this changes the list. An empty list is ignored.
 
-        Known addresses keep their order. New addresses follow at the end. If `in_order` is true, only the first address
-        keeps its place. The others follow in the order of `addrs`, and then those that have failed. The leader lists
-        the managers in the order in which they usually start elections.
+        The first address keeps its place. The others follow in the order of `addrs`, and then those that have failed.
+        The leader lists the managers in the order in which they usually start elections.
         """
-        if in_order:
-            first = self.next()
-            new = sorted(dict.fromkeys(addrs), key=lambda addr: (addr != first, addr in self._lost))
-        else:
-            new = [addr for addr in self._addrs if addr in addrs]
-            new += [addr for addr in dict.fromkeys(addrs) if addr not in new]
+        first = self.next()
+        new = sorted(dict.fromkeys(addrs), key=lambda addr: (addr != first, addr in self._lost))
         if not new or new == self._addrs:
             return False
         self._addrs = new

@@ -26,6 +26,7 @@ from core.model import (
     VolumeOrders,
 )
 from core.rpc import error_of
+from core.timing import AgentTiming
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
 from worker.executor import Controller
@@ -34,23 +35,6 @@ from worker.logs import LogPublisher
 from worker.network_updates import joined
 from worker.reporter import Reporter, do_nothing
 
-REPORT_TIMEOUT = 5.0
-"""Seconds after which an unacknowledged status report is sent again, unless the heartbeat period is long."""
-_REPORT_PERIODS = 3
-_LONGEST_REPORT_TIMEOUT = 30.0
-"""With a long heartbeat period, a report is sent again after _REPORT_PERIODS periods, but at most after this number of
-seconds. Managers of large clusters set long periods, and may need longer to store a report."""
-_MOST_REPORT_PATIENCE = 4
-"""In large clusters, the time-out doubles after each repetition, up to this factor. Otherwise, repeated reports would
-take the time that a busy manager needs to store the first ones."""
-DEFAULT_HEARTBEAT = 1.0
-"""Seconds between two heartbeats, unless the manager sends another period."""
-REGISTRATION_TIMEOUT = 30.0
-"""Seconds within which a manager must store the registration after the connection is open. A busy manager needs several
-seconds, and would need even more time if its nodes gave up and registered again."""
-_REGISTRATION_SPREADS = 4
-"""In large clusters, the registration may take longer, by this multiple of `SessionTimes.reconnection_spread`."""
-
 log = logger("worker.session")
 
 
@@ -58,7 +42,7 @@ class Handler(Protocol):
     """The `on_` methods must not block the event loop."""
 
     def on_welcome(self, term: int) -> None: ...
-    def on_info(self, info: pb.SessionInfo) -> None: ...
+    def on_info(self, info: pb.SessionInfo, timing: AgentTiming) -> None: ...
     def on_dependencies(self, complete: bool, items: list[SecretOrConfig], removed: list[SecretOrConfigKey]) -> None:
         """Secrets and configs arrive before the tasks that use them.
 
@@ -94,7 +78,7 @@ class Handler(Protocol):
 
 
 class Session:
-    def __init__(self, dispatcher: Dispatcher, handler: Handler, reporter: Reporter) -> None:
+    def __init__(self, dispatcher: Dispatcher, handler: Handler, reporter: Reporter, timing: AgentTiming) -> None:
         self._dispatcher = dispatcher
         self._handler = handler
         self._reporter = reporter
@@ -105,28 +89,27 @@ class Session:
         self._accepts_following = False
         self._wake = asyncio.Event()
         self._heartbeat_due = False
-        self._period = DEFAULT_HEARTBEAT
+        self._timing = timing
         self._ack: IngressAck | None = None
         self._network_ack: NetworkAck | None = None
         self._certificate: pb.HeldCertificate | None = None
         self._volumes: NodeVolumes | None = None
         self._sent_volumes: NodeVolumes | None = None
         self._report_age = 0.0
-        self._report_patience = 1
-        self._most_report_patience = 1
+        self._report_repetitions = 0
         self._parts: list[pb.Assignments] = []
         self._network_parts: list[NetworkUpdate] = []
         self._applied: int | None = None
         """The sequence number of the last `Assignments` that were applied; None before the first."""
 
-    async def run(self, registration: pb.Register, connect_timeout: float, spread: float = 0.0) -> None:
-        """Handle messages until `end` is called. `spread` is `SessionTimes.reconnection_spread`.
+    async def run(self, registration: pb.Register, connect_timeout: float) -> None:
+        """Handle messages until `end` is called.
 
         Raises DeadlineExceeded if the connection is not open within `connect_timeout` seconds, or the manager does not
         store the registration in time. Raises another error of core.errors if the session breaks.
         """
         writer: asyncio.Task[None] | None = None
-        registration_timeout = REGISTRATION_TIMEOUT + _REGISTRATION_SPREADS * spread
+        registration_timeout = self._timing.registration_timeout
         limit = registration_timeout if self._dispatcher.is_open else connect_timeout
         self._reporter.on_pending = self._wake.set
         try:
@@ -211,7 +194,7 @@ class Session:
             case "assignments":
                 self._assign(message.assignments)
             case "status_ack":
-                self._report_patience = 1
+                self._report_repetitions = 0
                 self._reporter.acked(message.status_ack.sequence)
             case "ingress":
                 self._handler.on_ingress(codec.decode(IngressState, message.ingress))
@@ -230,10 +213,9 @@ class Session:
                 log.warning("message of an unknown type ignored", body=other)
 
     def _handle_info(self, info: pb.SessionInfo) -> None:
-        if info.heartbeat_period > 0:
-            self._period = info.heartbeat_period / SECOND
-        self._most_report_patience = _MOST_REPORT_PATIENCE if info.reconnection_spread else 1
-        self._handler.on_info(info)
+        period = info.heartbeat_period / SECOND if info.heartbeat_period > 0 else self._timing.heartbeat_period
+        self._timing = AgentTiming(period, info.reconnection_spread / SECOND)
+        self._handler.on_info(info, self._timing)
 
     def _assign(self, assignments: pb.Assignments) -> None:
         """Apply assignments when their last part has arrived. Earlier parts have only secrets and configs."""
@@ -268,7 +250,7 @@ class Session:
 
         After the registration, only this method may write: grpc.aio hangs if two asyncio tasks write at the same time.
         """
-        self._timer = asyncio.get_running_loop().call_later(self._period, self._tick)
+        self._timer = asyncio.get_running_loop().call_later(self._timing.heartbeat_period, self._tick)
         try:
             while True:
                 await self._wake.wait()
@@ -287,7 +269,7 @@ class Session:
     def _next_messages(self) -> Iterator[pb.AgentMessage]:
         if self._heartbeat_due:
             self._heartbeat_due = False
-            self._timer = asyncio.get_running_loop().call_later(self._period, self._tick)
+            self._timer = asyncio.get_running_loop().call_later(self._timing.heartbeat_period, self._tick)
             yield pb.AgentMessage(heartbeat=pb.Heartbeat())
         if self._ack is not None:
             ack, self._ack = self._ack, None
@@ -307,10 +289,9 @@ class Session:
 
     def _tick(self) -> None:
         self._heartbeat_due = True
-        self._report_age += self._period
-        timeout = max(REPORT_TIMEOUT, min(_REPORT_PERIODS * self._period, _LONGEST_REPORT_TIMEOUT))
-        if self._reporter.awaits_ack and self._report_age >= timeout * self._report_patience:
-            self._report_patience = min(2 * self._report_patience, self._most_report_patience)
+        self._report_age += self._timing.heartbeat_period
+        if self._reporter.awaits_ack and self._report_age >= self._timing.report_timeout(self._report_repetitions):
+            self._report_repetitions += 1
             self._reporter.retry()
         self._wake.set()
 

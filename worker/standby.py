@@ -1,4 +1,4 @@
-"""Standby sessions: in a large cluster, the agent also registers with the managers that do not lead.
+"""Standby sessions: the agent also registers with the managers that do not lead.
 
 Such a manager answers when it becomes the leader. So the agent need not search for the new leader, and the new leader
 need not accept thousands of connections and check their certificates.
@@ -14,14 +14,11 @@ import grpc
 
 from core.errors import PyswarmError, Unavailable
 from core.logs import logger
+from core.timing import AgentTiming, Timeouts
 from proto import dispatcher_pb2 as pb
-from worker.connections import OPENING_TIME, are_similar, session_timeouts
-from worker.database import SessionTimes
-from worker.link import Connect, Dispatcher, Timeouts
+from worker.connections import are_similar
+from worker.link import Connect, Dispatcher
 
-CHECK_SPREADS = 50.0
-"""The longest time between two checks of the standby sessions, in multiples of `SessionTimes.reconnection_spread`:
-100 s for 1,000 nodes. The time grows with the cluster, so that a manager gets about 15 new connections in a second."""
 _TOLERANCE = 1.25
 """Standby sessions whose time-outs differ by more than this factor are replaced, because the cluster has grown."""
 
@@ -32,7 +29,8 @@ class Standbys:
     """Keeps a standby session with each manager but the leader.
 
     `registration` returns the node's present registration. `on_leader` gets the address of a manager that has become
-    the leader and has accepted the node. The agent must then call `connect` with this address.
+    the leader and has accepted the node. The agent must then call `connect` with this address. `first_check`
+    multiplies the time until the first standby sessions are opened.
     """
 
     def __init__(
@@ -41,7 +39,7 @@ class Standbys:
         registration: Callable[[], pb.Register],
         on_leader: Callable[[str], None],
         rng: Random,
-        first_check_spreads: float = CHECK_SPREADS,
+        first_check: float = 1.0,
     ) -> None:
         self.term = 0
         """The Raft term of the newest leader that has accepted this node. 0 for an older version of pyswarm, which
@@ -50,19 +48,19 @@ class Standbys:
         self._registration = registration
         self._on_leader = on_leader
         self._rng = rng
-        self._first_check_spreads = first_check_spreads
+        self._first_check = first_check
         self._managers: tuple[str, ...] = ()
-        self._times = SessionTimes(0, 0)
+        self._timing = AgentTiming()
         self._are_wanted = asyncio.Event()
         self._used = ""
         """The address of the last call of `connect`."""
         self._standbys: dict[str, _Standby] = {}
 
-    def follow(self, managers: Iterable[str], times: SessionTimes) -> None:
+    def follow(self, managers: Iterable[str], timing: AgentTiming) -> None:
         """Set the addresses of all managers, and the times that the leader has sent."""
-        are_wanted = times.reconnection_spread > 0 and self.term > 0
+        are_wanted = self.term > 0
         self._managers = tuple(managers) if are_wanted else ()
-        self._times = times
+        self._timing = timing
         if are_wanted:
             self._are_wanted.set()
         else:
@@ -76,11 +74,11 @@ class Standbys:
 
     async def run(self) -> None:
         """Open missing standby sessions, and replace outdated ones, until cancelled."""
-        spreads = self._first_check_spreads
+        share = self._first_check
         async with asyncio.TaskGroup() as group:
             while True:
                 await self._are_wanted.wait()
-                longest, spreads = spreads * self._times.reconnection_spread, CHECK_SPREADS
+                longest, share = share * self._timing.standby_interval, 1.0
                 await asyncio.sleep(self._rng.uniform(longest / 3, longest))
                 self._check(group)
 
@@ -111,7 +109,8 @@ class Standbys:
         No variable may keep a failed session. While its call exists, gRPC connects again every two seconds, even after
         the channel was closed.
         """
-        timeouts = session_timeouts(OPENING_TIME, *self._times)
+        timeouts = self._timing.timeouts()
+        timeouts = timeouts._replace(connection=timeouts.attempt)  # no other manager is tried after this one
         for addr, standby in list(self._standbys.items()):
             if addr not in self._managers or not are_similar(standby.timeouts, timeouts, _TOLERANCE):
                 self._close(addr)

@@ -95,6 +95,10 @@ class Dispatcher:
                 session.close(self._not_leader())
             self._sessions.clear()
 
+    def close(self) -> None:
+        """End the standby sessions, so that the server need not wait for them when it stops."""
+        self._standbys.release()
+
     async def stand_by(
         self, node_id: str, description: NodeDescription, addr: str, asked: "asyncio.Future[Any]"
     ) -> None:

@@ -6,14 +6,13 @@ registrations, and would put all new tasks on the first nodes.
 
 import asyncio
 from collections.abc import Mapping
+from contextlib import suppress
 
 from core.clock import SECOND, Clock
 from core.logs import logger
 from manager.dispatcher.liveness import Liveness
 from manager.dispatcher.session import AgentSession
 
-_LIMIT_SPREADS = 20
-"""Assignments wait for at most this multiple of the result of `reconnection_spread`."""
 _CHECK = SECOND // 5
 """The time between two checks whether nodes are still connecting."""
 
@@ -30,12 +29,9 @@ class AssignmentHold:
         self._sessions = sessions
         self._held: set[str] = set()
 
-    def begin(self, spread: int, nodes: int, standbys: int) -> None:
-        """Hold back assignments if fewer than half of the nodes have standby sessions, unless `spread` is 0.
-
-        `spread` is the result of `reconnection_spread`, which is 0 in small clusters.
-        """
-        self.is_active = spread > 0 and 2 * standbys < nodes
+    def begin(self, nodes: int, standbys: int) -> None:
+        """Hold back assignments if fewer than half of the nodes have standby sessions."""
+        self.is_active = 2 * standbys < nodes
 
     def add(self, node_id: str) -> None:
         """Send the node's assignments when the hold ends."""
@@ -43,11 +39,13 @@ class AssignmentHold:
             log.info("assignments wait until the other nodes have connected")
         self._held.add(node_id)
 
-    async def release_later(self, spread: int) -> None:
-        """End the hold when no more nodes connect. `spread` is the result of `reconnection_spread`."""
+    async def release_later(self) -> None:
+        """End the hold when no more nodes connect, or at its time limit."""
         begin = self._clock.now()
         if self.is_active:
-            await self._wait_for_nodes(begin + _LIMIT_SPREADS * spread)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self._liveness.timing.hold_limit / SECOND):
+                    await self._wait_for_nodes()
         self.is_active = False
         held, self._held = self._held, set()
         if held:
@@ -55,10 +53,10 @@ class AssignmentHold:
         for node_id in held & self._sessions.keys():
             self._sessions[node_id].send_assignments()
 
-    async def _wait_for_nodes(self, end: int) -> None:
-        """Wait until all nodes have connected, none has connected for a heartbeat period, or the time `end` (ns)."""
+    async def _wait_for_nodes(self) -> None:
+        """Wait until all nodes have connected, or none has connected for a heartbeat period."""
         quiet = 0
-        while (missing := self._liveness.missing) and quiet < self._liveness.period and self._clock.now() < end:
+        while (missing := self._liveness.missing) and quiet < self._liveness.timing.heartbeat_period:
             await asyncio.sleep(_CHECK / SECOND)
             # Count checks instead of time: while the event loop is blocked, no node can connect.
             quiet = quiet + _CHECK if self._held and self._liveness.missing == missing else 0

@@ -5,9 +5,9 @@ from dataclasses import dataclass, replace
 
 from core.codec import encode
 from core.model import ClusterSpec, Meta, Node, NodeStatus
+from core.timing import ClusterTiming, timing
 from identity.certificates import root_fingerprint
 from manager.ca.rotation import signing
-from manager.dispatcher.liveness import heartbeat_period, reconnection_spread
 from manager.store import View
 from proto import dispatcher_pb2 as pb
 from raft import Member
@@ -25,23 +25,27 @@ class ClusterInfo:
     """The fingerprint of the root that signs new certificates."""
     heartbeat_period: int
     """In ns."""
-    reconnection_spread: int
-    """The time (ns) over which the nodes spread their connections to a new leader."""
+    jitter: int
+    """In ns."""
     node_cert_expiry: int
     """In ns."""
 
 
-def cluster_info(view: View, members: Iterable[Member], timeout_factor: int) -> ClusterInfo:
+def cluster_timing(view: View, timeout_factor: int) -> ClusterTiming:
+    spec = view.cluster.spec if view.cluster is not None else ClusterSpec()
+    return timing(*view.size(), timeout_factor, spec.heartbeat_period)
+
+
+def cluster_info(view: View, members: Iterable[Member], times: ClusterTiming) -> ClusterInfo:
     cluster = view.cluster
     spec = cluster.spec if cluster is not None else ClusterSpec()
     root = signing(cluster.root_ca) if cluster is not None else None
-    nodes, _ = view.size()
     return ClusterInfo(
         managers=tuple((member.node_id, member.addr) for member in members),
         root_ca=root.trusted if root is not None else b"",
         certificate_issuer=root_fingerprint(root.cert) if root is not None else "",
-        heartbeat_period=heartbeat_period(timeout_factor * spec.heartbeat_period, nodes),
-        reconnection_spread=reconnection_spread(nodes),
+        heartbeat_period=times.heartbeat_period,
+        jitter=times.jitter,
         node_cert_expiry=spec.node_cert_expiry,
     )
 
@@ -56,7 +60,7 @@ def session_info(cluster: ClusterInfo, node: Node) -> pb.SessionInfo:
         managers=[pb.ManagerPeer(node_id=node_id, addr=addr) for node_id, addr in cluster.managers],
         root_ca=cluster.root_ca,
         heartbeat_period=cluster.heartbeat_period,
-        reconnection_spread=cluster.reconnection_spread,
+        reconnection_spread=cluster.jitter,
         node_cert_expiry=cluster.node_cert_expiry,
         certificate_issuer=cluster.certificate_issuer if node.certificate_due else "",
     )

@@ -27,7 +27,7 @@ from core.volumes import HOMES, SINCE
 from identity.model import NodeIdentity
 from manager.dispatcher import nodes
 from manager.dispatcher.hold import AssignmentHold
-from manager.dispatcher.info import cluster_info, session_info
+from manager.dispatcher.info import cluster_info, cluster_timing, session_info
 from manager.dispatcher.liveness import CatchUp, Liveness, LivenessMonitor
 from manager.dispatcher.nodes import RegistrationLimit
 from manager.dispatcher.reports import read_report
@@ -89,8 +89,8 @@ class LeaderTerm:
         self._network_errors = NodeWriter(store, self._writes)
         self._volumes = NodeWriter(store, self._writes)
         self._states = NodeWriter(store, self._writes)
-        self._cluster = cluster_info(store, members(), timeout_factor)
-        self.liveness = Liveness(self._cluster.heartbeat_period)
+        self.liveness = Liveness(cluster_timing(store, timeout_factor))
+        self._cluster = cluster_info(store, members(), self.liveness.timing)
         self._registrations = RegistrationLimit()
         self._ingress = IngressTable(store, store.index)
         self._wake_queue = WakeQueue()
@@ -131,7 +131,7 @@ class LeaderTerm:
         now = self._clock.now()
         if not self._registrations.admit(node_id, now):
             raise Unavailable(f"node {node_id} opens too many sessions: try again in a few seconds")
-        self.liveness.registering(node_id, now, self._cluster.reconnection_spread)
+        self.liveness.registering(node_id, now)
         size = OBJECT_SIZE + encode(description).ByteSize()
         decide = partial(nodes.register, node_id=node_id, description=description, addr=addr)
         try:
@@ -140,10 +140,10 @@ class LeaderTerm:
             if isinstance(error, PyswarmError):
                 self._registrations.undo_last(node_id)
             has_session = node_id in self._sessions
-            self.liveness.not_registered(node_id, self._clock.now(), self._cluster.reconnection_spread, has_session)
+            self.liveness.not_registered(node_id, self._clock.now(), has_session)
             self._on_suspicion()
             raise
-        self.liveness.registered(node_id, self._clock.now(), self._cluster.reconnection_spread)
+        self.liveness.registered(node_id, self._clock.now())
         if self._ended:
             raise Unavailable("this manager is no longer the leader")
         node = self._store.node(node_id)
@@ -164,7 +164,7 @@ class LeaderTerm:
         session.close()
         if self._sessions.get(session.node_id) is session:
             del self._sessions[session.node_id]
-            self.liveness.disconnected(session.node_id, self._cluster.reconnection_spread)
+            self.liveness.disconnected(session.node_id)
             self._on_suspicion()
             self._node_left(session.node_id)
 
@@ -247,10 +247,9 @@ class LeaderTerm:
         stopping = [task.id for task in self._store.tasks() if _is_stopping(task)]
         self._drain.begin(self._ingress.version, stopping, alive)
         self.networks.adopt(alive)
-        spread = self._cluster.reconnection_spread
-        self._hold.begin(spread, nodes=len(alive), standbys=len(standbys))
+        self._hold.begin(nodes=len(alive), standbys=len(standbys))
         await self._monitor.expect(alive, standbys)
-        await self._hold.release_later(spread)
+        await self._hold.release_later()
 
     def _heartbeats_missed(self, node_id: str) -> None:
         self._close(node_id, Unavailable("the node's heartbeats did not arrive in time"))
@@ -308,14 +307,14 @@ class LeaderTerm:
         """The store has no event for a change of the Raft members, so check them periodically."""
         while True:
             self._refresh_cluster()
-            await asyncio.sleep(self.liveness.period / SECOND)
+            await asyncio.sleep(self._cluster.heartbeat_period / SECOND)
 
     def _refresh_cluster(self) -> None:
-        cluster = cluster_info(self._store, self._members(), self._timeout_factor)
+        self.liveness.timing = cluster_timing(self._store, self._timeout_factor)
+        cluster = cluster_info(self._store, self._members(), self.liveness.timing)
         if cluster == self._cluster:
             return
         self._cluster = cluster
-        self.liveness.period = cluster.heartbeat_period
         for node_id, session in self._sessions.items():
             node = self._store.node(node_id)
             if node is not None:

@@ -8,40 +8,12 @@ from functools import partial
 from core.clock import SECOND, Clock
 from core.logs import logger
 from core.model import NodeState
+from core.timing import ClusterTiming
 from manager.dispatcher import nodes
 from manager.dispatcher.writes import WriteQueue
-from manager.distribution.change_log import LARGE_CLUSTER
 
-MISSED = 3
-"""The number of missed heartbeats after which a node counts as down."""
-TAKEOVER_GRACE = SECOND
-"""Additional time for nodes to connect to a new leader."""
-TAKEOVER_GRACE_PER_STEP = 2 * SECOND
-"""Additional time in large clusters, for each 100 nodes. Busy managers may need 20 ms to register a node."""
-REGISTRATION_LIMIT = 30 * SECOND
-"""A registering node counts as alive for this time, because a busy manager may store the registration late."""
-_REGISTRATION_SPREADS = 5
-"""In large clusters, this multiple of the result of `reconnection_spread` is added. Agents give up earlier."""
 _FEW_SHARE = 10
 """If at most 1/10 of the nodes have not connected to a new leader, these nodes have probably failed."""
-_STEP = SECOND // 10
-_NODES_PER_STEP = 100
-
-
-def heartbeat_period(configured: int, nodes: int) -> int:
-    """Return the heartbeat period (ns): `configured`, but at least 1 s for every 1,000 nodes.
-
-    Each new period is sent to all nodes, so the period grows in steps of 0.1 s instead of with each new node.
-    """
-    return max(configured, -(-nodes // _NODES_PER_STEP) * _STEP)
-
-
-def reconnection_spread(nodes: int) -> int:
-    """Return the time (ns) over which the nodes spread their connections to a new leader: 2 ms for each node.
-
-    In small clusters, the time is 0. Like the heartbeat period, the time grows in steps.
-    """
-    return 2 * (nodes // _NODES_PER_STEP) * _STEP if nodes >= LARGE_CLUSTER else 0
 
 
 class Liveness:
@@ -51,8 +23,8 @@ class Liveness:
     or is marked as down.
     """
 
-    def __init__(self, period: int) -> None:
-        self.period = period
+    def __init__(self, timing: ClusterTiming) -> None:
+        self.timing = timing
         self._deadlines: dict[str, int] = {}
         self._suspects: set[str] = set()
         self._expected: set[str] = set()
@@ -67,53 +39,46 @@ class Liveness:
     def expect(self, node_ids: Iterable[str], now: int, has_standbys: bool = False) -> None:
         """Set a deadline for the nodes that have not connected to this new leader yet.
 
-        In a large cluster, the deadline is late while many nodes are missing, because the managers or the network may
-        be too busy. Each new connection can extend the deadline, because the other nodes may be waiting for their turn.
+        The deadline is late while many nodes are missing, because the managers or the network may be too busy.
+        Each new connection can extend the deadline, because the other nodes may be waiting for their turn.
 
         Nodes with standby sessions connect at once. If there are such nodes, the others still get the time to notice
         that the old leader hangs.
         """
         self._expected = {node_id for node_id in node_ids if node_id not in self._deadlines}
-        limit = MISSED * self.period + TAKEOVER_GRACE
-        additional = len(self._expected) // _NODES_PER_STEP * TAKEOVER_GRACE_PER_STEP
-        self._earliest = now + limit + (additional // 2 if has_standbys else 0)
-        self._expected_until = now + limit + additional
-        self._extension = min(limit, additional)
+        limit, grace = self.timing.takeover_limit, self.timing.takeover_grace
+        self._earliest = now + limit + (grace // 2 if has_standbys else 0)
+        self._expected_until = now + limit + grace
+        self._extension = min(limit, grace)
         self._few = len(self._expected) // _FEW_SHARE
 
     def heartbeat(self, node_id: str, now: int) -> None:
         self._connected(node_id, now)
-        self._deadlines[node_id] = now + MISSED * self.period
+        self._deadlines[node_id] = now + self.timing.heartbeat_limit
 
-    def registering(self, node_id: str, now: int, spread: int) -> None:
-        """Count the node as alive while its registration is stored. Then call `registered` or `not_registered`.
-
-        `spread` is the result of `reconnection_spread`.
-        """
+    def registering(self, node_id: str, now: int) -> None:
+        """Count the node as alive while its registration is stored. Then call `registered` or `not_registered`."""
         self._connected(node_id, now)
-        self._deadlines[node_id] = now + REGISTRATION_LIMIT + _REGISTRATION_SPREADS * spread
+        self._deadlines[node_id] = now + self.timing.registration_limit
 
-    def registered(self, node_id: str, now: int, spread: int) -> None:
+    def registered(self, node_id: str, now: int) -> None:
         """Set the deadline of the first heartbeat, which may come late if many nodes register together."""
-        self._deadlines[node_id] = now + spread + MISSED * self.period
+        self._deadlines[node_id] = now + self.timing.jitter + self.timing.heartbeat_limit
 
-    def not_registered(self, node_id: str, now: int, spread: int, has_session: bool) -> None:
-        """Set the deadline of the node's next attempt. A node without an open session becomes suspect.
-
-        In a large cluster, the node has as much time as for a registration. It first tries the other managers, and
-        overload is the likely reason for the failure.
-        """
-        (self.registering if spread else self.registered)(node_id, now, spread)
+    def not_registered(self, node_id: str, now: int, has_session: bool) -> None:
+        """Set the deadline of the node's next attempt. A node without an open session becomes suspect."""
+        self._connected(node_id, now)
+        self._deadlines[node_id] = now + self.timing.retry_limit
         if not has_session:  # the node may still be stored as ready, but must get no tasks
             self._suspects.add(node_id)
 
     def reconnected(self, node_id: str) -> None:
         self._suspects.discard(node_id)
 
-    def disconnected(self, node_id: str, spread: int) -> None:
-        """Make the node suspect. Extend its deadline by `spread`, the longest pause before the node connects again."""
+    def disconnected(self, node_id: str) -> None:
+        """Make the node suspect. Extend its deadline by the longest pause before the node connects again."""
         if node_id in self._deadlines:
-            self._deadlines[node_id] += spread
+            self._deadlines[node_id] += self.timing.jitter
             self._suspects.add(node_id)
 
     def forget(self, node_id: str) -> None:
@@ -197,7 +162,8 @@ class LivenessMonitor:
         async with asyncio.TaskGroup() as writing:
             while True:
                 now, deadline = self._clock.now(), self._liveness.next_deadline()
-                pause = self._liveness.period if deadline is None else min(self._liveness.period, deadline - now)
+                period = self._liveness.timing.heartbeat_period
+                pause = period if deadline is None else min(period, deadline - now)
                 with self._extending_deadlines(max(0, pause)):
                     if pause > 0:
                         await asyncio.sleep(pause / SECOND)
@@ -214,7 +180,7 @@ class LivenessMonitor:
         begin = time()
         yield
         late = int((time() - begin) * SECOND) - expected
-        if late > self._liveness.period // 2:
+        if late > self._liveness.timing.heartbeat_period // 2:
             log.warning("this manager was busy or suspended: extending heartbeat deadlines", seconds=late / SECOND)
             self._liveness.extend_deadlines(late)
 

@@ -172,7 +172,7 @@ class AgentSession:
             self._assignments_due = False
             for assignments in source.next_assignments(self):
                 yield pb.DispatcherMessage(assignments=assignments)
-                self._ports_due = True  # in a large cluster, a node's first published task requires the list of nodes
+                self._ports_due = True  # a node's first published task requires the list of nodes
         if self._ports_due:
             self._ports_due = False
             ports = source.next_ports(self)

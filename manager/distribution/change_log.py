@@ -5,8 +5,6 @@ from typing import Generic, TypeVar
 MIN_REMOVALS = 100
 """A log with at most this number of removals keeps them all."""
 
-LARGE_CLUSTER = 300
-
 T = TypeVar("T")
 
 

@@ -6,10 +6,11 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from core.errors import PyswarmError, Unavailable
+from core.timing import Timeouts
 from identity.credentials import Credentials
 from manager.dispatcher import DispatcherServicer
 from proto import dispatcher_pb2 as pb
-from worker.link import Connect, Timeouts
+from worker.link import Connect
 
 Message = pb.AgentMessage | pb.DispatcherMessage
 Start = Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]

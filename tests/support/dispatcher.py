@@ -8,8 +8,8 @@ from typing import Any
 from core import codec
 from core.errors import Unavailable
 from core.model import NetworkUpdate, Task, TaskStatus
+from core.timing import Timeouts
 from proto import dispatcher_pb2 as pb
-from worker.link import Timeouts
 
 _END = object()
 
@@ -46,11 +46,11 @@ class FakeSession:
         self._put(pb.DispatcherMessage(**body))
 
     def welcome(
-        self, managers: Collection[str] = (), heartbeat_period: int = 10**9, spread: int = 0, term: int = 0
+        self, managers: Collection[str] = (), heartbeat_period: int = 10**9, jitter: int = 0, term: int = 0
     ) -> None:
         """Accept the session, and send the managers' addresses and the session's times."""
         peers = [pb.ManagerPeer(node_id=addr, addr=addr) for addr in managers]
-        info = pb.SessionInfo(managers=peers, heartbeat_period=heartbeat_period, reconnection_spread=spread)
+        info = pb.SessionInfo(managers=peers, heartbeat_period=heartbeat_period, reconnection_spread=jitter)
         self.send(welcome=pb.Welcome(session_id="session", info=info, term=term))
 
     def complete(self, *tasks: Task, running: Collection[pb.RunningTask] = ()) -> None:

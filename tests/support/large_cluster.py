@@ -13,6 +13,7 @@ from random import Random
 from core.clock import SECOND
 from core.ids import new_id
 from core.model import ContainerSpec, Node, NodeState, Role, Service, ServiceSpec, TaskSpec, TaskState
+from core.timing import Timeouts
 from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
 from identity.root import issue
@@ -30,7 +31,6 @@ from tests.support.one_manager import LoneConsensus
 from tests.support.programs import Program, ProgramLoop
 from worker.agent import Agent
 from worker.database import MemoryDatabase
-from worker.link import Timeouts
 from worker.published import NoPublishedPorts
 
 ADDRESSES = ("m1:2377", "m2:2377", "m3:2377")

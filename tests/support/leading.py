@@ -178,6 +178,12 @@ class FakeAgent:
         self.session_id = welcome.session_id
         return welcome.info
 
+    async def until_assigned(self) -> None:
+        """Wait for the first assignments, which a new leader holds back briefly. `next` still returns all messages."""
+        async with asyncio.timeout(30):
+            while not any(message.HasField("assignments") for message in self.seen):
+                assert await self._read()
+
     async def end(self) -> Exception | None:
         """Wait for the end of the session, and return its error."""
         async with asyncio.timeout(30):

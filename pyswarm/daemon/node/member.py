@@ -322,7 +322,6 @@ class Member:
             self._listen.host,
             self._listen.port,
             self.keychain.log_keys,
-            is_large=self._database.session_times().reconnection_spread > 0,
         )
         return Manager(config, self._credentials, self._clock, bootstrap=bootstrap)
 

@@ -14,14 +14,12 @@ from dataclasses import astuple
 import pytest
 import structlog
 
-from core.clock import SECOND
 from core.errors import Unavailable
 from core.model import Node, NodeState, Task, TaskState
-from manager.dispatcher.liveness import reconnection_spread
+from core.timing import timing
 from manager.store import Commit, EventKind
 from tests.support.large_cluster import ADDRESSES, Costs, LargeCluster
 from tests.support.programs import ProgramLoop
-from worker.standby import CHECK_SPREADS
 
 NODES = int(os.environ.get("SIM_NODES", "500"))
 SLOW = Costs(connection=2 / NODES, registration=8 / NODES, message=0.4 / NODES, entry=0.008, byte=8e-7)
@@ -60,20 +58,20 @@ async def settle(cluster: LargeCluster, disturbances: Disturbances) -> None:
     assert disturbances.found[:10] == []
 
 
-async def lose_leader_and_all_daemons() -> None:
-    cluster = LargeCluster(NODES, SLOW)
+async def lose_leader_and_all_daemons(nodes: int) -> None:
+    cluster = LargeCluster(nodes, SLOW)
     await cluster.bootstrap()
     disturbances = Disturbances(cluster)
     cluster.elect(ADDRESSES[0])
     cluster.start_agents()
-    await cluster.create_service("first", NODES)
+    await cluster.create_service("first", nodes)
     await settle(cluster, disturbances)
     disturbances.services_complete = True
 
     cluster.elect(ADDRESSES[1])
     await settle(cluster, disturbances)
 
-    await asyncio.sleep(CHECK_SPREADS * reconnection_spread(NODES) / SECOND + 10)  # all standby sessions are opened
+    await asyncio.sleep(timing(nodes).agent.standby_interval + 10)  # all standby sessions are opened
     index = cluster.store.index
     cluster.managers[ADDRESSES[1]].program.compute(LIMIT)  # the leader hangs, and its connections stay open
     cluster.elect(ADDRESSES[0])
@@ -88,27 +86,27 @@ async def lose_leader_and_all_daemons() -> None:
     await settle(cluster, disturbances)
 
     disturbances.services_complete = False
-    await cluster.create_service("second", NODES)
+    await cluster.create_service("second", nodes)
     await settle(cluster, disturbances)
     # The first service was created while nodes were still connecting, so only the second one must be on all nodes.
     assert {task.node_id for task in cluster.store.tasks() if task.service_id == "second"} == set(cluster.node_ids)
     await cluster.stop_agents()
 
 
-async def lose_all_containers() -> int:
+async def lose_all_containers(nodes: int, interval: float) -> int:
     """Simulate a power cut, and wait until all tasks run again. Return the number of sessions at the first failure."""
-    cluster = LargeCluster(NODES, Costs(*(cost / 2 for cost in astuple(SLOW))))
+    cluster = LargeCluster(nodes, Costs(*(cost / 2 for cost in astuple(SLOW))))
     await cluster.bootstrap()
     cluster.elect(ADDRESSES[0])
     cluster.start_agents()
     await settle(cluster, Disturbances(cluster))
-    await cluster.create_service("first", NODES)
+    await cluster.create_service("first", nodes)
     await settle(cluster, Disturbances(cluster))
     cluster.elect("")
     await cluster.stop_agents()
     cluster.remove_containers()
     cluster.elect(ADDRESSES[1])
-    cluster.start_agents(interval=6 / NODES)
+    cluster.start_agents(interval)
     sessions_at_failures = []
 
     def observe(commit: Commit) -> None:
@@ -149,16 +147,18 @@ def no_logs() -> Iterator[None]:
 
 @pytest.mark.timeout(900)
 @pytest.mark.usefixtures("no_logs")
-def test_no_node_is_down_and_no_task_moves_when_the_leader_changes_and_when_all_daemons_restart() -> None:
+@pytest.mark.parametrize("nodes", [5, NODES])
+def test_no_node_is_down_and_no_task_moves_when_the_leader_changes_and_when_all_daemons_restart(nodes: int) -> None:
     with asyncio.Runner(loop_factory=ProgramLoop) as runner:
-        runner.run(lose_leader_and_all_daemons())
+        runner.run(lose_leader_and_all_daemons(nodes))
 
 
 @pytest.mark.timeout(900)
 @pytest.mark.usefixtures("no_logs")
-def test_nodes_connect_before_lost_tasks_are_replaced_after_a_power_cut() -> None:
+@pytest.mark.parametrize(("nodes", "interval"), [(5, 0.025), (NODES, 6 / NODES)])
+def test_nodes_connect_before_lost_tasks_are_replaced_after_a_power_cut(nodes: int, interval: float) -> None:
     with asyncio.Runner(loop_factory=ProgramLoop) as runner:
-        assert runner.run(lose_all_containers()) == NODES
+        assert runner.run(lose_all_containers(nodes, interval)) == nodes
 
 
 @pytest.mark.timeout(900)

@@ -12,14 +12,14 @@ import pytest
 
 from core.errors import NotLeader, Unavailable
 from core.model import TaskState
+from core.timing import AgentTiming
 from proto import dispatcher_pb2 as pb
 from proto import model_pb2
 from tests.support.fake_executor import FakeExecutor, Script
 from tests.support.tasks import make_task
-from worker.database import MemoryDatabase, SessionTimes
-from worker.keeper import CONNECT_TIMEOUT, LONGEST_PAUSE
+from worker.database import MemoryDatabase
+from worker.keeper import LONGEST_PAUSE
 from worker.node_watch import ENGINE_GRACE, PERIOD
-from worker.session import REGISTRATION_TIMEOUT
 
 S = TaskState
 
@@ -156,15 +156,13 @@ async def test_AGT_06_new_session_starts_with_a_report_of_the_statuses_that_the_
     assert {update.task_id for update in session.reports()[0].updates} == {"a", "b"}
 
 
-@pytest.mark.parametrize(("spread", "intervals"), [(0, [5] * 11), (2, [5, 10, 20, 20])])
-async def test_only_agents_of_large_clusters_repeat_reports_at_growing_intervals(
-    cluster, start_agent, spread, intervals
-):
+@pytest.mark.parametrize(("jitter", "intervals"), [(0, [5] * 11), (2, [5, 10, 20, 20])])
+async def test_reports_are_repeated_with_a_backoff_that_grows_with_the_cluster(cluster, start_agent, jitter, intervals):
     database = MemoryDatabase()
-    database.put_session_times(SessionTimes(1, spread))
+    database.put_timing(AgentTiming(1, jitter))
     start_agent(database=database)
     session = await cluster.managers["m1:2377"].session()
-    session.welcome(spread=spread * 10**9)
+    session.welcome(jitter=jitter * 10**9)
     session.complete(make_task("a"))
     await asyncio.sleep(sum(intervals) + 0.5)
     assert len(session.reports()) == 1 + len(intervals)
@@ -240,13 +238,13 @@ async def test_AGT_08_next_manager_is_tried_after_a_timeout(cluster, start_agent
     begin = asyncio.get_running_loop().time()
     await cluster.managers["m1:2377"].session()
     await open_session(cluster, "m2:2377")
-    assert asyncio.get_running_loop().time() - begin == pytest.approx(CONNECT_TIMEOUT, abs=0.2)
+    assert asyncio.get_running_loop().time() - begin == pytest.approx(2, abs=0.2)
 
 
 async def test_agent_waits_for_a_busy_manager_after_the_connection_is_open(cluster, start_agent):
     start_agent(managers=["m1:2377", "m2:2377"])
     (await cluster.managers["m1:2377"].session()).connect()
-    await asyncio.sleep(REGISTRATION_TIMEOUT - 1)
+    await asyncio.sleep(AgentTiming().registration_timeout - 1)
     assert cluster.dialled == ["m1:2377"]
     await open_session(cluster, "m2:2377")
 
@@ -343,13 +341,15 @@ async def test_agent_opens_one_new_session_with_fewer_pings_after_the_cluster_ha
     assert cluster.ping_times == [2, 10]
 
 
-async def test_agent_opens_a_new_session_after_its_cluster_has_become_large(cluster, start_agent):
+@pytest.mark.parametrize(("jitter", "ping_times"), [(1, [2]), (2, [2, 4])])
+async def test_agent_opens_a_new_session_only_if_its_timeouts_are_much_too_short(
+    cluster, start_agent, jitter, ping_times
+):
     start_agent()
     first = await open_session(cluster)
-    first.send(info=pb.SessionInfo(heartbeat_period=10**9, reconnection_spread=10**9))
-    await open_session(cluster)
-    assert first.cancelled
-    assert cluster.ping_times == [2, 4]
+    first.send(info=pb.SessionInfo(heartbeat_period=10**9, reconnection_spread=jitter * 10**9))
+    await asyncio.sleep(101)
+    assert cluster.ping_times[:2] == ping_times
 
 
 async def test_restarted_agent_of_a_large_cluster_begins_with_few_pings(cluster, start_agent):
@@ -364,12 +364,14 @@ async def test_restarted_agent_of_a_large_cluster_begins_with_few_pings(cluster,
     assert cluster.ping_times == [2, 20]
 
 
-@pytest.mark.parametrize(("spread", "ping_times"), [(0, [2, 2, 2, 2, 2]), (1, [2, 8, 16, 4, 8])])
-async def test_agent_of_a_large_cluster_is_more_patient_after_short_sessions(cluster, start_agent, spread, ping_times):
+@pytest.mark.parametrize(("jitter", "ping_times"), [(0, [2, 2, 2, 2, 2]), (1, [2, 4, 8, 2, 4])])
+async def test_ping_time_doubles_after_short_sessions_up_to_the_limit_for_the_size(
+    cluster, start_agent, jitter, ping_times
+):
     start_agent()
     for lifetime in (1, 1, 61, 1):
         session = await open_session(cluster)
-        session.send(info=pb.SessionInfo(heartbeat_period=10**9, reconnection_spread=spread * 10**9))
+        session.send(info=pb.SessionInfo(heartbeat_period=10**9, reconnection_spread=jitter * 10**9))
         await asyncio.sleep(lifetime)
         session.fail(Unavailable("ping timeout"))
     await open_session(cluster)

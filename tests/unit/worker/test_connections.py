@@ -8,14 +8,13 @@ import grpc
 import pytest
 
 from core.errors import DeadlineExceeded, NotLeader, PermissionDenied, PyswarmError, Unavailable
+from core.timing import Timeouts
 from identity.channels import CHANNEL_OPTIONS
 from tests.support.ports import free_port
-from worker.connections import Connections, session_timeouts
-from worker.link import Timeouts
+from worker.connections import Connections
 
 LOOP = asyncio.SelectorEventLoop
-TIMEOUTS = Timeouts(connection=5, ping=5, ping_answer=5)
-PATIENT = TIMEOUTS._replace(is_patient=True)
+TIMEOUTS = Timeouts(connection=5, attempt=30, ping=5, ping_answer=5)
 
 
 class Channels:
@@ -53,53 +52,45 @@ async def hold_session(opened, addr, timeouts=TIMEOUTS, error=None):
 
 
 @pytest.mark.parametrize(
-    ("timeouts", "error", "channels"),
+    ("error", "channels"),
     [
-        (TIMEOUTS, Unavailable("broken"), 2),
-        (PATIENT, Unavailable("broken"), 1),
-        (PATIENT, NotLeader("m2:2377"), 1),
-        (PATIENT, PermissionDenied("the certificate has expired"), 2),
-        (PATIENT, None, 1),
+        (Unavailable("broken"), 1),
+        (NotLeader("m2:2377"), 1),
+        (PermissionDenied("the certificate has expired"), 2),
+        (None, 1),
     ],
 )
-async def test_connection_is_used_again_only_in_large_clusters_and_unless_the_manager_refuses_the_node(
-    managers, timeouts, error, channels
-):
+async def test_connection_is_used_again_unless_the_manager_refuses_the_node(managers, error, channels):
     factory = Channels()
     opened = Connections(factory)
     for _ in range(2):
-        await hold_session(opened, managers[0], timeouts, error)
+        await hold_session(opened, managers[0], error=error)
     assert len(factory.opened[managers[0]]) == channels
 
 
 async def test_old_connection_is_not_used_with_a_new_certificate_or_other_time_outs(managers):
     factory = Channels()
     opened = Connections(factory)
-    await hold_session(opened, managers[0], PATIENT)
+    await hold_session(opened, managers[0])
     opened.renew()
-    await hold_session(opened, managers[0], PATIENT)
+    await hold_session(opened, managers[0])
     assert len(factory.opened[managers[0]]) == 2
-    await hold_session(opened, managers[0], PATIENT._replace(ping=16))
+    await hold_session(opened, managers[0], TIMEOUTS._replace(ping=16))
     assert len(factory.opened[managers[0]]) == 3
-    await hold_session(opened, managers[0], PATIENT)
+    await hold_session(opened, managers[0])
     assert len(factory.opened[managers[0]]) == 4
 
 
-async def test_busy_manager_of_a_large_cluster_gets_no_session_before_the_connection_is_open():
+async def test_busy_manager_gets_no_session_before_the_connection_is_open():
     factory = Channels()
     opened = Connections(factory)
     with socket.create_server(("127.0.0.1", 0)) as busy:
         addr = f"127.0.0.1:{busy.getsockname()[1]}"
         for _ in range(2):
-            with pytest.raises(DeadlineExceeded, match=r"was not open within 0\.1 s"):
-                async with opened.connect(addr, PATIENT._replace(connection=0.1)):
+            with pytest.raises(DeadlineExceeded, match=r"did not answer within 0\.1 s"):
+                async with opened.connect(addr, TIMEOUTS._replace(connection=0.1)):
                     raise AssertionError("the connection is not open")
     assert len(factory.opened[addr]) == 1
-
-
-def test_time_outs_grow_with_the_cluster():
-    assert session_timeouts(2, heartbeat_period=1, spread=0) == Timeouts(2, ping=2, ping_answer=2)
-    assert session_timeouts(22, heartbeat_period=10, spread=20) == Timeouts(22, 40, 60, is_patient=True)
 
 
 async def test_certificate_that_changes_while_a_connection_is_opened_gets_another_connection():
@@ -108,14 +99,14 @@ async def test_certificate_that_changes_while_a_connection_is_opened_gets_anothe
     with socket.create_server(("127.0.0.1", 0)) as busy:
         addr = f"127.0.0.1:{busy.getsockname()[1]}"
         asyncio.get_running_loop().call_soon(opened.renew)
-        async with opened.connect(addr, PATIENT._replace(connection=0.1)):
+        async with opened.connect(addr, TIMEOUTS._replace(connection=0.1)):
             assert len(factory.opened[addr]) == 2
 
 
 async def test_spare_connections_are_closed_at_the_end(managers):
     factory = Channels()
     opened = Connections(factory)
-    await hold_session(opened, managers[0], PATIENT)
+    await hold_session(opened, managers[0])
     (spare,) = factory.opened[managers[0]]
     assert spare.get_state() is grpc.ChannelConnectivity.READY
     await opened.close()

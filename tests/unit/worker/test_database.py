@@ -11,9 +11,10 @@ from structlog.testing import capture_logs
 
 from core.errors import Unavailable
 from core.model import ContainerStatus, TaskState, TaskStatus
+from core.timing import AgentTiming
 from tests.support.tasks import make_task
 from tests.support.waiting import eventually
-from worker.database import SessionTimes, SqliteDatabase
+from worker.database import SqliteDatabase
 
 LOOP = asyncio.SelectorEventLoop
 STATUS = TaskStatus(
@@ -54,13 +55,23 @@ async def test_AGT_06_tasks_statuses_and_managers_are_read_after_a_restart(path)
     await again.close()
 
 
+async def test_times_stored_by_earlier_versions_are_read(path):
+    await SqliteDatabase(path).close()
+    with closing(sqlite3.connect(path)) as old, old:
+        rows = [("reconnection_spread", b"20.0"), ("heartbeat_period", b"10.1")]
+        old.executemany("INSERT INTO session_time VALUES (?, ?)", rows)
+    database = SqliteDatabase(path)
+    assert database.timing() == AgentTiming(heartbeat_period=10.1, jitter=20)
+    await database.close()
+
+
 async def test_times_of_sessions_are_read_after_a_restart(path):
     database = SqliteDatabase(path)
-    assert database.session_times() == SessionTimes(heartbeat_period=1, reconnection_spread=0)
-    database.put_session_times(SessionTimes(heartbeat_period=10, reconnection_spread=2.5))
+    assert database.timing() == AgentTiming(heartbeat_period=1, jitter=0)
+    database.put_timing(AgentTiming(heartbeat_period=10, jitter=2.5))
     await database.close()
     again = SqliteDatabase(path)
-    assert again.session_times() == SessionTimes(heartbeat_period=10, reconnection_spread=2.5)
+    assert again.timing() == AgentTiming(heartbeat_period=10, jitter=2.5)
     await again.close()
 
 

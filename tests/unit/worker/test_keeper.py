@@ -10,6 +10,7 @@ from random import Random
 from structlog.testing import capture_logs
 
 from core.errors import NotLeader, PyswarmError, Removed, Unavailable
+from core.timing import Timeouts, timing
 from worker.keeper import LONGEST_PAUSE, SessionKeeper
 from worker.managers import ManagerList
 
@@ -18,7 +19,7 @@ async def test_cancelled_search_ends_even_if_grpc_raises_another_error() -> None
     tried: list[str] = []
     started = asyncio.Event()
 
-    async def hold(addr: str, timeout: float) -> None:
+    async def hold(addr: str, timeouts: Timeouts) -> None:
         tried.append(addr)
         started.set()
         try:
@@ -39,7 +40,7 @@ async def test_removal_error_is_kept_until_a_manager_accepts_the_node() -> None:
     refusals: list[str] = []
     done = asyncio.Event()
 
-    async def hold(addr: str, timeout: float) -> None:
+    async def hold(addr: str, timeouts: Timeouts) -> None:
         refusals.append(keeper.refusal)
         if not answers:
             keeper.welcomed()
@@ -62,7 +63,7 @@ async def test_node_without_a_leader_warns_and_logs_each_reason_once() -> None:
     is_reachable = asyncio.Event()
     ended = asyncio.Event()
 
-    async def hold(addr: str, timeout: float) -> None:
+    async def hold(addr: str, timeouts: Timeouts) -> None:
         if is_reachable.is_set():
             keeper.welcomed()
             await ended.wait()
@@ -100,7 +101,7 @@ async def test_AGT_08_slow_failure_shortens_the_next_pause() -> None:
     now = asyncio.get_running_loop().time
     attempts: list[float] = []
 
-    async def hold(addr: str, timeout: float) -> None:
+    async def hold(addr: str, timeouts: Timeouts) -> None:
         if addr == "follower:2377":
             attempts.append(now())
             raise NotLeader("")
@@ -117,12 +118,12 @@ async def test_AGT_08_slow_failure_shortens_the_next_pause() -> None:
     assert max(rounds) <= 4 + LONGEST_PAUSE
 
 
-async def test_nodes_of_a_large_cluster_spread_their_connections_to_a_new_leader() -> None:
+async def test_pause_after_a_broken_session_is_random_up_to_the_jitter() -> None:
     now = asyncio.get_running_loop().time
     ends: list[float] = []
     pauses: list[float] = []
 
-    async def hold(addr: str, timeout: float) -> None:
+    async def hold(addr: str, timeouts: Timeouts) -> None:
         if ends:
             pauses.append(now() - ends[-1])
         keeper.welcomed()
@@ -131,7 +132,7 @@ async def test_nodes_of_a_large_cluster_spread_their_connections_to_a_new_leader
         raise NotLeader("two:2377")
 
     keeper = SessionKeeper(ManagerList(["one:2377", "two:2377"]), Random(1), hold)
-    keeper.spread = 20.0
+    keeper.timing = timing(10_000).agent
     keeping = asyncio.create_task(keeper.run())
     await asyncio.sleep(10_000)
     keeping.cancel()
@@ -145,7 +146,7 @@ async def test_nodes_reconnect_after_random_pauses() -> None:
     ends: list[float] = []
     pauses: list[float] = []
 
-    async def hold(addr: str, timeout: float) -> None:
+    async def hold(addr: str, timeouts: Timeouts) -> None:
         if ends:
             pauses.append(now() - ends[-1])
         keeper.welcomed()

@@ -38,31 +38,26 @@ def test_follower_that_names_no_leader_moves_to_the_end():
     assert managers.next() == "b"
 
 
-def test_replaced_list_keeps_the_order_of_known_managers():
-    managers = ManagerList(["a", "b", "c"])
-    assert managers.replace(["d", "c", "b"])
-    assert managers.addrs == ("b", "c", "d")
-    assert not managers.replace(["b", "d", "c"])
-    assert not managers.replace([])
-
-
-def test_replaced_list_in_order_begins_with_the_leader():
+def test_replaced_list_begins_with_the_leader():
     managers = ManagerList(["b", "a", "c"])
-    assert managers.replace(["a", "b", "d", "c"], in_order=True)
+    assert managers.replace(["a", "b", "d", "c"])
     assert managers.addrs == ("b", "a", "d", "c")
-    assert not managers.replace(["a", "b", "d", "c"], in_order=True)
+    assert not managers.replace(["a", "b", "d", "c"])
+    assert not managers.replace([])
+    assert managers.replace(["e", "c"])
+    assert managers.addrs == ("e", "c")
 
 
-def test_failed_managers_stay_at_the_end_of_a_list_in_order_until_they_lead():
+def test_failed_managers_stay_at_the_end_of_a_replaced_list_until_they_lead():
     managers = ManagerList(["a", "b", "c", "d"])
     managers.failed("a")
     managers.failed("b")
     managers.leads("c")
-    managers.replace(["a", "b", "c", "d"], in_order=True)
+    managers.replace(["a", "b", "c", "d"])
     assert managers.addrs == ("c", "d", "a", "b")
     managers.leads("a")
     managers.leads("c")
-    managers.replace(["a", "b", "c", "d"], in_order=True)
+    managers.replace(["a", "b", "c", "d"])
     assert managers.addrs == ("c", "a", "d", "b")
 
 

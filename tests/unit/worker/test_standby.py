@@ -9,20 +9,21 @@ import pytest
 from core.clock import SECOND
 from core.errors import NotLeader, Unavailable
 from core.model import TaskState
+from core.timing import AgentTiming
 from proto import dispatcher_pb2 as pb
 from tests.support.dispatcher import FakeManager
 from tests.support.tasks import make_task
-from worker.database import MemoryDatabase, SessionTimes
-from worker.standby import CHECK_SPREADS
+from worker.database import MemoryDatabase
 
 M1, M2, M3 = MANAGERS = ("m1:2377", "m2:2377", "m3:2377")
-SPREAD = 2
-CHECK = CHECK_SPREADS * SPREAD + 1
+JITTER = 2
+TIMING = AgentTiming(JITTER / 2, JITTER)
+CHECK = TIMING.standby_interval + 1
 """Within this number of seconds, the agent checks its standby sessions."""
 
 
-def welcome(session, term, managers=MANAGERS, spread=SPREAD):
-    session.welcome(managers, spread * SECOND // 2 or SECOND, spread * SECOND, term)
+def welcome(session, term, managers=MANAGERS, jitter=JITTER):
+    session.welcome(managers, jitter * SECOND // 2 or SECOND, jitter * SECOND, term)
 
 
 async def standby_at(cluster, addr):
@@ -37,7 +38,7 @@ async def standby_at(cluster, addr):
 async def sessions(cluster, start_agent):
     """Return the agent, its session with the leader m1 of term 5, and its standby sessions with m2 and m3."""
     database = MemoryDatabase()
-    database.put_session_times(SessionTimes(SPREAD / 2, SPREAD))
+    database.put_timing(TIMING)
     agent = start_agent(database=database)
     first = await cluster.managers[M1].session()
     welcome(first, term=5)
@@ -46,11 +47,12 @@ async def sessions(cluster, start_agent):
     return agent, first, second, third
 
 
-async def test_agent_of_a_small_cluster_has_no_standby_sessions(cluster, start_agent):
+async def test_agent_has_standby_sessions_without_any_jitter(cluster, start_agent):
+    """Leaders of few nodes send no jitter, in this version and in 0.2.0."""
     start_agent()
-    welcome(await cluster.managers[M1].session(), term=1, spread=0)
-    await asyncio.sleep(3600)
-    assert cluster.dialled == [M1]
+    welcome(await cluster.managers[M1].session(), term=1, jitter=0)
+    await asyncio.sleep(AgentTiming().standby_interval)
+    assert cluster.dialled == [M1, M2, M3]
 
 
 async def test_standby_sessions_send_no_heartbeats_and_are_opened_once(cluster, sessions):
@@ -62,10 +64,10 @@ async def test_standby_sessions_send_no_heartbeats_and_are_opened_once(cluster, 
 
 async def test_only_the_first_check_can_be_made_earlier(cluster, start_agent):
     database = MemoryDatabase()
-    database.put_session_times(SessionTimes(SPREAD / 2, SPREAD))
-    start_agent(database=database, standby_spreads=1)
+    database.put_timing(TIMING)
+    start_agent(database=database, first_standby_check=0.02)
     welcome(await cluster.managers[M1].session(), term=5)
-    await asyncio.sleep(SPREAD)
+    await asyncio.sleep(JITTER)
     assert cluster.dialled == [M1, M2, M3]
     (await standby_at(cluster, M2)).fail(NotLeader(M1))
     await asyncio.sleep(CHECK / 4)
@@ -194,7 +196,7 @@ async def test_standby_sessions_end_when_the_registration_changes(sessions, chan
 
 async def test_standby_session_with_a_former_manager_ends(sessions):
     _, first, second, third = sessions
-    first.send(info={"managers": [{"addr": M1}, {"addr": M3}], "reconnection_spread": SPREAD * SECOND})
+    first.send(info={"managers": [{"addr": M1}, {"addr": M3}], "reconnection_spread": JITTER * SECOND})
     await asyncio.sleep(CHECK)
     assert (second.cancelled, third.cancelled) == (True, False)
 

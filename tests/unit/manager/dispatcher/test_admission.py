@@ -1,4 +1,4 @@
-"""In a large cluster, new sessions start in batches."""
+"""New sessions start in batches."""
 
 import asyncio
 from types import SimpleNamespace
@@ -6,25 +6,14 @@ from types import SimpleNamespace
 import pytest
 
 from benchmarks import fleet
-from core.model import Node
 from manager.dispatcher.admission import SessionAdmission
-from manager.distribution.change_log import LARGE_CLUSTER
 from proto import dispatcher_pb2 as pb
 from proto.dispatcher_pb2_grpc import DispatcherStub
-from tests.support.clock import ManualClock
-from tests.support.one_manager import OneManager
 from tests.support.ports import free_port
 
 FAKE_CHANNEL = SimpleNamespace(**dict.fromkeys(("stream_stream", "stream_unary"), lambda method, **_: method))
 """Each method of a stub on this channel is only the method's gRPC name."""
 METHODS = DispatcherStub(FAKE_CHANNEL)
-
-
-async def admission_with(nodes: int) -> SessionAdmission:
-    manager = OneManager(ManualClock(1000))
-    missing = nodes - manager.store.size()[0]
-    await manager.replicator.update(lambda tx: [tx.create(Node(id=f"n{number}")) for number in range(missing)])
-    return SessionAdmission(manager.store)
 
 
 async def call(admission: SessionAdmission, method: str) -> asyncio.Task:
@@ -38,9 +27,10 @@ async def call(admission: SessionAdmission, method: str) -> asyncio.Task:
     return task
 
 
-async def test_sessions_of_a_large_cluster_start_together(monkeypatch: pytest.MonkeyPatch) -> None:
-    admission, timers = await admission_with(LARGE_CLUSTER), []
+async def test_first_session_starts_at_once_and_later_ones_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    admission, timers = SessionAdmission(), []
     monkeypatch.setattr(asyncio.get_running_loop(), "call_later", lambda _, callback: timers.append(callback))
+    assert (await call(admission, METHODS.Session)).done()
     for _ in range(2):
         cancelled, *others = [await call(admission, METHODS.Session) for _ in range(4)]
         cancelled.cancel()
@@ -48,25 +38,18 @@ async def test_sessions_of_a_large_cluster_start_together(monkeypatch: pytest.Mo
         assert not any(task.done() for task in others)
         timers.pop()()
         assert await asyncio.gather(*others) == [METHODS.Session] * 3
-        assert not timers
+    timers.pop()()
+    assert not timers
+    assert (await call(admission, METHODS.Session)).done()
 
 
-async def test_session_starts_if_no_other_session_follows() -> None:
-    task = await call(await admission_with(LARGE_CLUSTER), METHODS.Session)
-    assert await task == METHODS.Session
+async def test_other_calls_do_not_wait() -> None:
+    admission = SessionAdmission()
+    await call(admission, METHODS.Session)
+    assert (await call(admission, METHODS.PublishLogs)).done()
 
 
-@pytest.mark.parametrize(
-    ("nodes", "method"),
-    [(LARGE_CLUSTER - 1, METHODS.Session), (LARGE_CLUSTER, METHODS.PublishLogs)],
-    ids=["small cluster", "other method"],
-)
-async def test_other_calls_do_not_wait(nodes: int, method: str) -> None:
-    task = await call(await admission_with(nodes), method)
-    assert task.result() == method
-
-
-async def test_manager_answers_sessions_that_have_waited_for_their_batch(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_manager_passes_sessions_through_the_admission(monkeypatch: pytest.MonkeyPatch) -> None:
     admitted = []
     intercept = SessionAdmission.intercept_service
 
@@ -77,7 +60,7 @@ async def test_manager_answers_sessions_that_have_waited_for_their_batch(monkeyp
     monkeypatch.setattr(SessionAdmission, "intercept_service", record)
     monkeypatch.setattr(fleet, "PORT", free_port())
     async with (
-        fleet.leader(LARGE_CLUSTER) as (_, authority, node_ids),
+        fleet.leader(1) as (_, authority, node_ids),
         authority.credentials(node_ids[0]).channel(f"127.0.0.1:{fleet.PORT}") as channel,
     ):
         session = DispatcherStub(channel).Session()

@@ -8,43 +8,27 @@ import asyncio
 import pytest
 
 from core.clock import SECOND
+from core.timing import timing
 from manager.config import TIMING
-from manager.dispatcher.info import cluster_info
-from manager.dispatcher.liveness import Liveness, LivenessMonitor, heartbeat_period, reconnection_spread
+from manager.dispatcher.info import cluster_timing
+from manager.dispatcher.liveness import Liveness, LivenessMonitor
 from manager.dispatcher.nodes import RegistrationLimit
 from manager.dispatcher.writes import WriteQueue
 from manager.store import Store
 from tests.support.clock import ManualClock
 from tests.support.one_manager import OneManager
 from tests.support.waiting import eventually
-from worker.connections import session_timeouts
 
 T0 = 1_000 * SECOND
 
 
-@pytest.mark.parametrize(
-    ("nodes", "seconds"), [(0, 1.0), (1_000, 1.0), (1_001, 1.1), (5_000, 5.0), (5_001, 5.1), (10_000, 10.0)]
-)
-def test_heartbeat_period_grows_with_the_number_of_nodes(nodes: int, seconds: float) -> None:
-    assert heartbeat_period(SECOND, nodes) == round(seconds * SECOND)
-
-
-@pytest.mark.parametrize(("nodes", "seconds"), [(5, 0), (299, 0), (300, 0.6), (1_000, 2), (10_000, 20)])
-def test_reconnections_are_spread_only_in_large_clusters(nodes: int, seconds: float) -> None:
-    assert reconnection_spread(nodes) == round(seconds * SECOND)
-
-
-def test_heartbeat_period_is_at_least_the_configured_period() -> None:
-    assert heartbeat_period(5 * SECOND, 4_000) == 5 * SECOND
-
-
 def test_timeout_factor_multiplies_the_heartbeat_period_but_not_the_lease() -> None:
-    assert cluster_info(Store(), (), 3).heartbeat_period == 3 * SECOND
+    assert cluster_timing(Store(), 3).heartbeat_period == 3 * SECOND
     assert TIMING.with_longer_timeouts(3).lease == TIMING.lease
 
 
 def test_DSP_03_node_is_overdue_after_three_missed_heartbeats() -> None:
-    liveness = Liveness(SECOND)
+    liveness = Liveness(timing(5))
     liveness.heartbeat("n1", T0)
     liveness.heartbeat("n2", T0 + 1)
     assert liveness.next_deadline() == T0 + 3 * SECOND
@@ -56,45 +40,39 @@ def test_DSP_03_node_is_overdue_after_three_missed_heartbeats() -> None:
 
 
 def test_registering_node_is_overdue_after_30_seconds() -> None:
-    liveness = Liveness(SECOND)
+    liveness = Liveness(timing(5))
     liveness.heartbeat("n1", T0)
-    liveness.registering("n1", T0 + SECOND, spread=0)
+    liveness.registering("n1", T0 + SECOND)
     assert liveness.take_overdue(T0 + 31 * SECOND - 1) == []
     assert liveness.take_overdue(T0 + 31 * SECOND) == ["n1"]
 
 
-def test_registration_may_take_longer_in_a_large_cluster() -> None:
-    liveness = Liveness(10 * SECOND)
-    liveness.registering("n1", T0, reconnection_spread(10_000))
-    assert liveness.next_deadline() == T0 + 130 * SECOND
-
-
-def test_first_heartbeat_may_come_later_in_a_large_cluster() -> None:
-    liveness = Liveness(SECOND)
-    liveness.registering("n1", T0, spread=0)
-    liveness.registered("n1", T0, spread=2 * SECOND)
+def test_first_heartbeat_may_come_later_by_the_jitter() -> None:
+    liveness = Liveness(timing(1_000))
+    liveness.registering("n1", T0)
+    liveness.registered("n1", T0)
     assert liveness.next_deadline() == T0 + 5 * SECOND
     liveness.heartbeat("n1", T0 + SECOND)
     assert liveness.next_deadline() == T0 + 4 * SECOND
 
 
-@pytest.mark.parametrize(("spread", "seconds"), [(0, 3), (2, 40)])
-def test_node_of_a_large_cluster_has_more_time_after_a_failed_registration(spread: int, seconds: int) -> None:
-    liveness = Liveness(SECOND)
-    liveness.registering("n1", T0, spread * SECOND)
-    liveness.not_registered("n1", T0, spread * SECOND, has_session=False)
+@pytest.mark.parametrize(("nodes", "seconds"), [(5, 3), (100, 7), (1_000, 40)])
+def test_time_after_a_failed_registration_grows_with_the_cluster(nodes: int, seconds: int) -> None:
+    liveness = Liveness(timing(nodes))
+    liveness.registering("n1", T0)
+    liveness.not_registered("n1", T0, has_session=False)
     assert liveness.next_deadline() == T0 + seconds * SECOND
 
 
 @pytest.mark.parametrize("has_session", [False, True])
 def test_failed_registration_makes_only_a_node_without_a_session_suspect(has_session: bool) -> None:
-    liveness = Liveness(SECOND)
-    liveness.not_registered("n1", T0, spread=0, has_session=has_session)
+    liveness = Liveness(timing(5))
+    liveness.not_registered("n1", T0, has_session=has_session)
     assert liveness.is_suspect("n1") is not has_session
 
 
 def test_DSP_04_new_leader_gives_unconnected_nodes_one_more_second() -> None:
-    liveness = Liveness(SECOND)
+    liveness = Liveness(timing(5))
     liveness.heartbeat("n1", T0)
     liveness.expect(["n1", "n2"], T0)
     assert liveness.take_overdue(T0 + 3 * SECOND) == ["n1"]
@@ -103,45 +81,43 @@ def test_DSP_04_new_leader_gives_unconnected_nodes_one_more_second() -> None:
 
 
 def test_new_leader_of_a_large_cluster_waits_for_the_last_nodes_while_some_connect() -> None:
-    liveness = Liveness(2 * SECOND)
+    liveness = Liveness(timing(2_000))
     nodes = [f"n{number}" for number in range(2_000)]
     liveness.expect(nodes, T0)
     for node_id in nodes[:1_800]:
-        liveness.registering(node_id, T0, spread=0)
+        liveness.registering(node_id, T0)
     for second, node_id in enumerate(nodes[1_800:1_820]):
-        liveness.registering(node_id, T0 + second * SECOND, spread=0)
+        liveness.registering(node_id, T0 + second * SECOND)
     assert liveness.take_overdue(T0 + 26 * SECOND - 1) == []
     assert set(liveness.take_overdue(T0 + 26 * SECOND)) == set(nodes[1_820:])
 
 
 def test_new_leader_of_a_large_cluster_waits_longer_if_many_nodes_are_missing() -> None:
-    liveness = Liveness(2 * SECOND)
+    liveness = Liveness(timing(2_000))
     nodes = [f"n{number}" for number in range(2_000)]
     liveness.expect(nodes, T0)
     for node_id in nodes[:1_799]:
-        liveness.registering(node_id, T0 + 20 * SECOND, spread=0)
+        liveness.registering(node_id, T0 + 20 * SECOND)
     assert liveness.take_overdue(T0 + 47 * SECOND - 1) == []
     assert set(liveness.take_overdue(T0 + 47 * SECOND)) == set(nodes[1_799:])
 
 
 @pytest.mark.parametrize(("count", "configured", "seconds"), [(1_000, 1, 14), (10_000, 1, 131), (300, 5, 19)])
 def test_nodes_without_standby_sessions_get_the_time_to_leave_a_hanging_leader(count, configured, seconds) -> None:
-    period, spread = heartbeat_period(configured * SECOND, count), reconnection_spread(count)
-    timeouts = session_timeouts(0, period / SECOND, spread / SECOND)
-    liveness = Liveness(period)
+    liveness = Liveness(timing(count, heartbeat_period=configured * SECOND))
     nodes = [f"n{number}" for number in range(count)]
     liveness.expect(nodes, T0, has_standbys=True)
     for node_id in nodes[1:]:
-        liveness.registering(node_id, T0 + 2 * SECOND, spread)
-    assert liveness.take_overdue(T0 + int((timeouts.ping + timeouts.ping_answer) * SECOND) + spread) == []
+        liveness.registering(node_id, T0 + 2 * SECOND)
+    assert liveness.take_overdue(T0 + seconds * SECOND - 1) == []
     assert liveness.take_overdue(T0 + seconds * SECOND) == ["n0"]
 
 
 def test_disconnected_node_is_suspect_until_it_reconnects_or_is_forgotten() -> None:
-    liveness = Liveness(SECOND)
+    liveness = Liveness(timing(5))
     liveness.heartbeat("n1", T0)
-    liveness.disconnected("n1", spread=0)
-    liveness.disconnected("unknown", spread=0)
+    liveness.disconnected("n1")
+    liveness.disconnected("unknown")
     assert liveness.is_suspect("n1")
     assert not liveness.is_suspect("unknown")
     liveness.reconnected("n1")
@@ -153,7 +129,7 @@ def test_disconnected_node_is_suspect_until_it_reconnects_or_is_forgotten() -> N
 
 
 def test_deadlines_are_extended_after_the_manager_was_suspended() -> None:
-    liveness = Liveness(SECOND)
+    liveness = Liveness(timing(5))
     liveness.heartbeat("n1", T0)
     liveness.extend_deadlines(5 * SECOND)
     assert liveness.take_overdue(T0 + 8 * SECOND - 1) == []
@@ -173,7 +149,7 @@ def test_DSP_02_fourth_registration_within_eight_seconds_is_refused() -> None:
 
 
 async def test_busy_manager_reads_waiting_heartbeats_before_it_marks_nodes_as_down() -> None:
-    clock, liveness, overdue = ManualClock(T0), Liveness(SECOND), []
+    clock, liveness, overdue = ManualClock(T0), Liveness(timing(5)), []
     liveness.heartbeat("alive", T0)
     liveness.heartbeat("lost", T0)
     clock.advance(3 * SECOND)

@@ -135,6 +135,7 @@ async def test_task_may_stop_when_all_nodes_have_stopped_sending_connections_to_
         for agent in (one, two):
             peers = (await acked_update(agent)).changes[0].peers
             assert {peer.task_id for peer in peers if peer.serving} == {"a", "b"}
+        await one.until_assigned()
         await leader.put(in_back("a", "n1", TaskState.RUNNING, TaskState.SHUTDOWN))
         updates = [await update_of(agent, "a") for agent in (one, two)]
         assert [[peer.serving for peer in update.changes[0].peers] for update in updates] == [[False], [False]]

@@ -28,6 +28,7 @@ async def test_backend_is_released_after_all_nodes_acknowledge_the_new_routes() 
                 state = decode(IngressState, await agent.next("ingress"))
                 assert [backend.task_id for backend in state.ports[0].backends] == ["a"]
                 assert state.nodes == ("n1", "n2")
+            await one.until_assigned()
             await leader.put(make_task("a", "n1", TaskState.RUNNING, TaskState.SHUTDOWN, ports=WEB))
             stop = await one.next("assignments")
             while not stop.tasks.tasks or stop.kind == pb.Assignments.COMPLETE:

@@ -25,13 +25,12 @@ from core.model import (
     Task,
     TaskState,
 )
-from manager.dispatcher import info
+from core.timing import AgentTiming
 from manager.distribution import acks
 from manager.distribution.ingress_state import IngressTable
 from tests.support.fake_executor import FakeExecutor
 from tests.support.leading import WEB, Leader, leading, make_service, make_task
 from tests.support.waiting import eventually
-from worker import agent as agent_module
 from worker.agent import Agent
 from worker.connections import Connections
 from worker.database import MemoryDatabase
@@ -66,7 +65,6 @@ async def real_agent(
         rng=Random(1),
         on_info=lambda _: None,
         networks=networks,
-        standby_spreads=1,
     )
     running = asyncio.create_task(agent.run())
     try:
@@ -154,8 +152,7 @@ async def test_LOG_01_tail_returns_the_last_lines_of_a_task() -> None:
 
 
 async def test_agent_follows_a_new_leader_although_the_old_one_keeps_its_session(monkeypatch) -> None:
-    monkeypatch.setattr(info, "reconnection_spread", lambda nodes: SECOND // 10)
-    monkeypatch.setattr(agent_module, "_RENEWAL_TIME", 0)
+    monkeypatch.setattr(AgentTiming, "standby_interval", 0.3)
     executor = FakeExecutor("vm1")
     async with leading() as old, leading(peer=old) as new:
         await new.resign()

@@ -237,7 +237,7 @@ async def test_DSP_09_reports_are_acknowledged_after_their_commit() -> None:
     async with leading() as leader:
         await leader.put(make_task("a", "n1"))
         async with leader.agent("n1") as agent:
-            await agent.welcomed()
+            await agent.next("assignments")
             await agent.report(7, a=TaskState.RUNNING)
             assert (await agent.next("status_ack")).sequence == 7
             assert leader.store.task("a").status.state is TaskState.RUNNING

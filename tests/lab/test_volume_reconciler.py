@@ -73,13 +73,13 @@ async def result_of(node, job, *homes):
 
 def count_checks(node):
     """Return a counter of the requests for each volume's containers, which a waiting task repeats."""
-    checks, users = Counter(), node.storage.engine.users
+    checks, containers = Counter(), node.storage.engine.containers
 
     async def counted(name):
         checks[name] += 1
-        return await users(name)
+        return await containers(name)
 
-    node.storage.engine.users = counted
+    node.storage.engine.containers = counted
     return checks
 
 

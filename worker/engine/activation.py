@@ -9,6 +9,8 @@ import os
 import time
 from pathlib import Path
 
+from worker.engine.client import socket_path
+
 _LISTENING = 0x10000
 """The flag of a listening socket in /proc/net/unix."""
 _ACTIVATOR = "systemd"
@@ -17,10 +19,10 @@ _SCAN_PERIOD = 30.0
 
 
 class EngineSocket:
-    """The socket `path` of an engine on this host."""
+    """The socket of the engine at `url`."""
 
-    def __init__(self, path: str) -> None:
-        self._path = path
+    def __init__(self, url: str) -> None:
+        self._path = socket_path(url)
         self._server: tuple[str, str] | None = None
         """The link `/proc/PID/fd/NUMBER` of the process that serves the socket, and the link's target."""
         self._others: set[str] = set()
@@ -30,19 +32,19 @@ class EngineSocket:
 
     async def is_served(self) -> bool:
         """Return False only if a connection would make systemd start the engine."""
-        if self._still_served():
+        if self._path is None or self._still_served():
             return True
         async with self._scanning:
-            return self._still_served() or await asyncio.to_thread(self._scan)
+            return self._still_served() or await asyncio.to_thread(self._scan, self._path)
 
     def _still_served(self) -> bool:
         return self._server is not None and _target(self._server[0]) == self._server[1]
 
-    def _scan(self) -> bool:
+    def _scan(self, path: str) -> bool:
         if self._server is not None:
             self._server = None
             self._others.clear()
-        sockets = _listening(self._path)
+        sockets = _listening(path)
         is_activated = False
         for process in self._processes() if sockets else ():
             server = next(((link, target) for link, target in _files(process) if target in sockets), None)

@@ -1,31 +1,24 @@
-"""A client for the Docker Engine's API, based on aiodocker.
-
-aiodocker's readers of events and logs do not detect a broken connection, so this module reads these streams itself.
-"""
+"""The calls that a worker makes to the Docker Engine for its containers, images, volumes and networks."""
 
 import asyncio
 import json
+import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from http import HTTPStatus
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 import aiohttp
-from aiodocker import Docker, DockerError
 
 from worker.engine.activation import EngineSocket
+from worker.engine.client import DEFAULT_URL, EngineClient, Headers, json_lines
 from worker.executor import TaskError, TemporaryError
-from worker.executor.docker.describe import container_root
 
-DEFAULT_URL = "unix:///var/run/docker.sock"
-_UNIX = "unix://"
-_NO_CONNECTION = 900
-"""aiodocker's status for an engine that cannot be reached."""
 _INFO_TIMEOUT = 5.0
-_NEGOTIATE = "auto"
-"""Makes aiodocker use the engine's API version."""
 
-Events = AsyncIterator[Mapping[str, Any]]
+Object = Mapping[str, Any]
+Events = AsyncIterator[Object]
 
 
 class EngineGone(TemporaryError):
@@ -33,41 +26,33 @@ class EngineGone(TemporaryError):
 
 
 class EngineError(TaskError):
+    """The engine has refused a call. The message is the engine's."""
+
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
         self.status = status
 
 
 class Engine:
-    """Must be created on the event loop. Every call may raise EngineGone or EngineError."""
+    """Uses the engine's newest API version. Create it on the event loop. Calls may raise EngineGone or EngineError."""
 
     def __init__(self, url: str = DEFAULT_URL) -> None:
         self.url = url
-        # There is no limit for connections, because each call of `stop` or `logs` can occupy one for a long time.
-        self._connector: aiohttp.BaseConnector
-        self._socket: EngineSocket | None = None
-        if url.startswith(_UNIX):
-            self._socket = EngineSocket(url.removeprefix(_UNIX))
-            self._connector = aiohttp.UnixConnector(url.removeprefix(_UNIX), limit=0)
-            url = _UNIX + "localhost"
-        else:
-            self._connector = aiohttp.TCPConnector(limit=0)
+        self._client = EngineClient(url, before_connect=self._refuse_activation)
+        self._socket = EngineSocket(url)
         self._has_answered = False
+        self._version: str | None = None
         self._container_root: tuple[int, int] | None = None
-        watch = aiohttp.TraceConfig()
-        watch.on_connection_create_start.append(self._before_connection)
-        self._session = aiohttp.ClientSession(connector=self._connector, trace_configs=[watch])
-        self._docker = Docker(url, connector=self._connector, session=self._session)
 
     async def close(self) -> None:
-        await self._docker.close()
-        await self._session.close()
-        await self._connector.close()
+        await self._client.close()
 
-    async def info(self) -> Mapping[str, Any]:
-        async with self._translated_errors(), asyncio.timeout(_INFO_TIMEOUT):
-            info: Mapping[str, Any] = await self._docker.system.info()
-            return info
+    async def info(self) -> Object:
+        try:
+            async with asyncio.timeout(_INFO_TIMEOUT):
+                return await self._object("/info")
+        except TimeoutError as error:
+            raise self._no_response(error) from error
 
     async def container_root(self) -> tuple[int, int]:
         """Return the user id and group id on the host to which a container's root user is mapped."""
@@ -77,90 +62,113 @@ class Engine:
 
     async def api_version(self) -> tuple[int, int]:
         """Return (major, minor)."""
-        async with self._translated_errors():
-            await self._docker._check_version()
-            major, minor = self._docker.api_version.removeprefix("v").split(".")
-            return int(major), int(minor)
+        major, minor = (await self._negotiated()).split(".")
+        return int(major), int(minor)
 
-    async def create(self, name: str, config: Mapping[str, Any]) -> tuple[str, Sequence[str]]:
+    # Containers
+
+    async def create(self, name: str, config: Object) -> tuple[str, Sequence[str]]:
         """Return the container's id and the engine's warnings."""
-        async with self._translated_errors():
-            created = await self._docker._query_json(
-                "containers/create", method="POST", params={"name": name}, data=json.dumps(config)
-            )
-            return created["Id"], created.get("Warnings") or ()
-
-    async def connect(self, network: str, container_id: str, endpoint: Mapping[str, Any]) -> None:
-        async with self._translated_errors():
-            body = {"Container": container_id, "EndpointConfig": endpoint}
-            await self._docker._query_json(f"networks/{network}/connect", method="POST", data=json.dumps(body))
+        created = await self._call("POST", "/containers/create", {"name": name}, config)
+        return created["Id"], created.get("Warnings") or ()
 
     async def start(self, container_id: str) -> None:
         """Start the container, unless it is running."""
-        async with self._translated_errors():
-            await self._docker.containers.container(container_id).start()
+        await self._call("POST", f"/containers/{_quoted(container_id)}/start")
 
     async def stop(self, container_id: str) -> None:
         """Stop the container with its own stop signal and grace period. Return when the container has stopped."""
-        async with self._translated_errors():
-            await self._docker.containers.container(container_id).stop()
+        await self._call("POST", f"/containers/{_quoted(container_id)}/stop")
 
     async def remove(self, container_id: str, force: bool = True) -> None:
         """Remove the container and its unnamed volumes; with `force`, even if it runs."""
-        async with self._translated_errors():
-            await self._docker.containers.container(container_id).delete(force=force, v=True)
+        await self._call("DELETE", f"/containers/{_quoted(container_id)}", {"force": force, "v": True})
 
-    async def inspect(self, container: str) -> Mapping[str, Any]:
+    async def inspect(self, container: str) -> Object:
         """`container` is an id or a name."""
-        async with self._translated_errors():
-            return await self._docker.containers.container(container).show()
+        return await self._object(f"/containers/{_quoted(container)}/json")
 
-    async def list(self, labels: Mapping[str, str]) -> Sequence[Mapping[str, Any]]:
+    async def list(self, labels: Mapping[str, str]) -> Sequence[Object]:
         """Return the containers with these labels, including stopped containers."""
-        return await self._containers(_filters(label=_pairs(labels)))
+        return await self._containers(label=_pairs(labels))
 
-    async def containers_of_volume(self, name: str) -> Sequence[Mapping[str, Any]]:
+    async def containers_of_volume(self, name: str) -> Sequence[Object]:
         """Return the containers that mount the volume, including stopped containers."""
-        return await self._containers(_filters(volume=[name]))
+        return await self._containers(volume=[name])
 
-    async def volumes(self) -> Sequence[Mapping[str, Any]]:
-        async with self._translated_errors():
-            return (await self._docker._query_json("volumes"))["Volumes"] or ()
+    async def paused_containers(self) -> Sequence[Object]:
+        """Return all paused containers. Unlike `inspect`, this call cannot hang during a pause."""
+        return await self._containers(status=["paused"])
 
-    async def volume(self, name: str) -> Mapping[str, Any]:
-        async with self._translated_errors():
-            found: Mapping[str, Any] = await self._docker._query_json(f"volumes/{quote(name, safe='')}")
-            return found
+    @asynccontextmanager
+    async def logs(self, container_id: str, query: Object) -> AsyncIterator[AsyncIterator[bytes]]:
+        async with self._stream("GET", f"/containers/{_quoted(container_id)}/logs", query) as response:
+            yield response.content.iter_any()
 
-    async def create_volume(self, name: str, labels: Mapping[str, str]) -> None:
-        async with self._translated_errors():
-            body = {"Name": name, "Driver": "local", "Labels": dict(labels)}
-            await self._docker._query_json("volumes/create", method="POST", data=json.dumps(body))
+    async def create_exec(self, container: str, command: Sequence[str]) -> str:
+        """Return the id of a new exec instance, which has no terminal and no input."""
+        config = {"Cmd": command, "AttachStdout": True, "AttachStderr": True}
+        return str((await self._call("POST", f"/containers/{_quoted(container)}/exec", body=config))["Id"])
 
-    async def remove_volume(self, name: str) -> None:
-        async with self._translated_errors(), self._docker._query(f"volumes/{quote(name, safe='')}", "DELETE"):
-            pass
+    @asynccontextmanager
+    async def start_exec(self, exec_id: str) -> AsyncIterator[AsyncIterator[bytes]]:
+        """Start the command, and yield its output, which has the frames of a log."""
+        async with self._stream("POST", f"/exec/{_quoted(exec_id)}/start", body={}) as response:
+            yield response.content.iter_any()
 
-    async def inspect_image(self, image: str) -> Mapping[str, Any]:
-        async with self._translated_errors():
-            return await self._docker.images.inspect(image)
+    async def inspect_exec(self, exec_id: str) -> Object:
+        return await self._object(f"/exec/{_quoted(exec_id)}/json")
+
+    # Images
+
+    async def inspect_image(self, image: str) -> Object:
+        return await self._object(f"/images/{quote(image, safe='/:@')}/json")
 
     async def pull(self, image: str, registry_auth: str) -> None:
         """The default tag is `latest`. `registry_auth` is the value of the header X-Registry-Auth, or empty."""
-        params = {"fromImage": image}
+        query = {"fromImage": image}
         if "@" not in image and ":" not in image.rpartition("/")[2]:
-            params["tag"] = "latest"
-        headers = {"X-Registry-Auth": registry_auth} if registry_auth else {}
-        async with (
-            self._translated_errors(),
-            self._docker._query("images/create", "POST", params=params, headers=headers, timeout=None) as response,
-        ):
-            try:
-                async for progress in _json_lines(response):
-                    if "error" in progress:
-                        raise EngineError(response.status, progress["error"])
-            finally:
-                response.close()
+            query["tag"] = "latest"
+        headers = [("X-Registry-Auth", registry_auth)] if registry_auth else []
+        async with self._stream("POST", "/images/create", query, headers=headers) as response:
+            async for progress in json_lines(response):
+                if "error" in progress:
+                    raise EngineError(response.status, progress["error"])
+
+    # Volumes
+
+    async def volumes(self) -> Sequence[Object]:
+        return (await self._object("/volumes"))["Volumes"] or ()
+
+    async def volume(self, name: str) -> Object:
+        return await self._object(f"/volumes/{_quoted(name)}")
+
+    async def create_volume(self, name: str, labels: Mapping[str, str]) -> None:
+        await self._call("POST", "/volumes/create", body={"Name": name, "Driver": "local", "Labels": dict(labels)})
+
+    async def remove_volume(self, name: str) -> None:
+        await self._call("DELETE", f"/volumes/{_quoted(name)}")
+
+    # Networks
+
+    async def networks(self, label: str) -> Sequence[Object]:
+        """Return the networks that have the label, with any value."""
+        return await self._call("GET", "/networks", {"filters": _filters(label=[label])}) or ()
+
+    async def network(self, name: str) -> Object:
+        return await self._object(f"/networks/{_quoted(name)}")
+
+    async def create_network(self, config: Object) -> None:
+        await self._call("POST", "/networks/create", body=config)
+
+    async def remove_network(self, name: str) -> None:
+        await self._call("DELETE", f"/networks/{_quoted(name)}")
+
+    async def connect(self, network: str, container_id: str, endpoint: Object) -> None:
+        body = {"Container": container_id, "EndpointConfig": endpoint}
+        await self._call("POST", f"/networks/{_quoted(network)}/connect", body=body)
+
+    # Events
 
     def events(self, labels: Mapping[str, str], since: int) -> AbstractAsyncContextManager[Events]:
         """Yield the events of the containers with these labels. See `_events`."""
@@ -178,60 +186,98 @@ class Engine:
         No event is missed once the context manager is entered. This call also resets the cached API version and
         `container_root`, because the engine may have been upgraded since the last call.
         """
-        self._docker.api_version = _NEGOTIATE
-        self._container_root = None
-        async with (
-            self._translated_errors(),
-            self._docker._query("events", params={"since": since, "filters": filters}) as response,
-        ):
+        self._version = self._container_root = None
+        async with self._stream("GET", "/events", {"since": since, "filters": filters}) as response:
             self._has_answered = True
-            try:
-                yield _json_lines(response)
-            finally:
-                response.close()
+            yield json_lines(response)
+
+    # Requests
+
+    async def _containers(self, **filters: Sequence[str]) -> Sequence[Object]:
+        return await self._call("GET", "/containers/json", {"all": True, "filters": _filters(**filters)}) or ()
+
+    async def _object(self, path: str) -> Object:
+        found: Object = await self._call("GET", path)
+        return found
+
+    async def _call(self, method: str, path: str, query: Object | None = None, body: Object | None = None) -> Any:
+        """Return the JSON value of the response, or None if it has no body."""
+        async with self._stream(method, path, query, body) as response:
+            return await response.json() if await response.read() else None
 
     @asynccontextmanager
-    async def logs(self, container_id: str, params: Mapping[str, Any]) -> AsyncIterator[AsyncIterator[bytes]]:
-        async with (
-            self._translated_errors(),
-            self._docker._query(f"containers/{container_id}/logs", params=params) as response,
-        ):
-            try:
-                yield response.content.iter_any()
-            finally:
-                response.close()
+    async def _stream(
+        self, method: str, path: str, query: Object | None = None, body: Object | None = None, headers: Headers = ()
+    ) -> AsyncIterator[aiohttp.ClientResponse]:
+        """Yield the response to a call in the engine's API version. Its body is not read yet."""
+        path = f"/v{await self._negotiated()}{path}"
+        if query:
+            path += "?" + urlencode({key: int(item) if isinstance(item, bool) else item for key, item in query.items()})
+        async with self._request(method, path, body, headers) as response:
+            yield response
 
-    async def _containers(self, filters: str) -> Sequence[Mapping[str, Any]]:
-        async with self._translated_errors():
-            params = {"all": "true", "filters": filters}
-            found: Sequence[Mapping[str, Any]] = await self._docker._query_json("containers/json", params=params)
-            return found
+    async def _negotiated(self) -> str:
+        if self._version is not None:
+            return self._version
+        try:
+            async with self._request("GET", "/version") as response:
+                version = self._version = str((await response.json())["ApiVersion"])
+        except (ValueError, KeyError) as error:  # the URL is malformed, or the server is no engine
+            raise self._no_response(error) from error
+        return version
 
-    async def _before_connection(self, *_: object) -> None:
-        """Refuse the connection if it would start a stopped engine again (see the module `activation`)."""
-        if self._has_answered and self._socket is not None and not await self._socket.is_served():
+    @asynccontextmanager
+    async def _request(
+        self, method: str, path: str, body: Object | None = None, headers: Headers = ()
+    ) -> AsyncIterator[aiohttp.ClientResponse]:
+        """Yield a successful response. Convert all failures, also those while the block reads the body."""
+        data = None if body is None else json.dumps(body).encode()
+        if data is not None:
+            headers = [*headers, ("Content-Type", "application/json")]
+        response = None
+        try:
+            async with await self._client.request(method, path, headers, data) as response:
+                # The engine says "not modified" if a container is already started or stopped.
+                if response.status >= HTTPStatus.MULTIPLE_CHOICES and response.status != HTTPStatus.NOT_MODIFIED:
+                    raise EngineError(response.status, await _message(response))
+                yield response
+        except (aiohttp.ClientError, OSError) as error:  # TimeoutError is an OSError
+            if response is None and isinstance(error, aiohttp.ClientConnectionError):
+                raise EngineGone(f"cannot connect to the Docker Engine at {self.url}: is it running?") from error
+            raise self._no_response(error) from error
+
+    def _no_response(self, error: Exception) -> EngineGone:
+        return EngineGone(f"the Docker Engine at {self.url} does not answer: {str(error) or type(error).__name__}")
+
+    async def _refuse_activation(self) -> None:
+        """Refuse a connection that would start a stopped engine again (see the module `activation`)."""
+        if self._has_answered and not await self._socket.is_served():
             raise aiohttp.ClientConnectionError("the engine has been stopped")
 
-    @asynccontextmanager
-    async def _translated_errors(self) -> AsyncIterator[None]:
-        try:
-            yield
-        except DockerError as error:
-            if error.status == _NO_CONNECTION:
-                raise EngineGone(f"cannot connect to the Docker Engine at {self.url}: is it running?") from error
-            raise EngineError(error.status, error.message) from error
-        except (aiohttp.ClientError, OSError) as error:  # TimeoutError is an OSError
-            reason = str(error) or type(error).__name__
-            raise EngineGone(f"the Docker Engine at {self.url} does not answer: {reason}") from error
+
+def container_root(info: Object) -> tuple[int, int]:
+    """Return the user id and group id that root in a container has on the host.
+
+    Both are 0 unless the engine runs with `userns-remap`. With this option, the engine's data folder is named `UID.GID`
+    after these ids.
+    """
+    folder = re.search(r"/(\d+)\.(\d+)$", info["DockerRootDir"])
+    if "name=userns" not in (info.get("SecurityOptions") or ()) or folder is None:
+        return 0, 0
+    return int(folder[1]), int(folder[2])
 
 
-async def _json_lines(response: aiohttp.ClientResponse) -> AsyncIterator[Mapping[str, Any]]:
-    rest = b""
-    async for chunk in response.content.iter_any():
-        *lines, rest = (rest + chunk).split(b"\n")
-        for line in lines:
-            if line.strip():
-                yield json.loads(line)
+async def _message(response: aiohttp.ClientResponse) -> str:
+    """Return the engine's message in the response to a failed call."""
+    text = (await response.read()).decode(errors="replace")
+    try:
+        return str(json.loads(text)["message"])
+    except (ValueError, LookupError, TypeError):
+        return text or f"the Docker Engine responds with status {response.status}"
+
+
+def _quoted(name: str) -> str:
+    return quote(name, safe="")
 
 
 def _filters(**filters: Sequence[str]) -> str:

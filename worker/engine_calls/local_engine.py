@@ -1,33 +1,25 @@
-"""An HTTP client for the node's Docker Engine."""
+"""Forwards calls to the node's Docker Engine, in the API version of the client that made them."""
 
 import asyncio
-import json
 import re
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 import aiohttp
-from yarl import URL
 
 from core.errors import Unavailable
 from worker.engine.activation import EngineSocket
+from worker.engine.client import Body, EngineClient, Headers, json_lines
 from worker.engine_calls.compatibility import API_VERSION, adapt, number, refuse_ignored_limits
 
-MAX_HEAD = 1 << 20
-"""The maximum size of a request's or response's first line, and of each header, in bytes. Docker has the same limit."""
 _CONNECT_SECONDS = 3.0
 _VERSION_SECONDS = 3.0
 """Time-out of the ping that finds the version to advertise, in seconds."""
 _PING_SECONDS = 30.0
 """Time-out of the ping before each call, in seconds."""
-_NO_LIMIT = aiohttp.ClientTimeout(total=None, sock_connect=_CONNECT_SECONDS)
-"""Calls have no time-out: clients may follow logs and events without end."""
-_NOT_ADDED = ("Accept", "Accept-Encoding", "Content-Type", "User-Agent")
-"""Headers that aiohttp must not add, because they could change the response."""
 CREATES_CONTAINER = re.compile(r"/containers/create(\?|$)")
 """Matches the path of a call that creates a container. The body of this call is checked before it is sent."""
-_VERSION = re.compile(r"\d{1,3}\.\d{1,3}", re.ASCII)
 
 
 class EngineGone(Unavailable):
@@ -46,19 +38,11 @@ class LocalEngine:
         self.url = url
         self.api_version = API_VERSION
         """The API version to advertise: the newest that pyswarm and the engine both supported at the last call."""
-        scheme, _, self._place = url.partition("://")
-        self._is_unix = scheme == "unix"
-        self._socket = EngineSocket(self._place) if self._is_unix else None
-        self._base = "http://engine" if self._is_unix else f"http://{self._place}"
+        self._socket = EngineSocket(url)
 
     @asynccontextmanager
     async def ask(
-        self,
-        method: str,
-        path: str,
-        version: str | None,
-        headers: Sequence[tuple[str, str]] = (),
-        body: AsyncIterator[bytes] | bytes | None = None,
+        self, method: str, path: str, version: str | None, headers: Headers = (), body: Body = None
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Send a request and yield the engine's response, whose body is not read yet.
 
@@ -74,14 +58,7 @@ class LocalEngine:
                 path = adapt(method, path, version or engine_version, engine_version, agent)
                 if isinstance(body, bytes) and CREATES_CONTAINER.match(path):
                     refuse_ignored_limits(body, engine_version)
-                answer = await client.request(
-                    method,
-                    self._target(f"/v{engine_version}{path}"),
-                    headers=headers,
-                    data=body,
-                    allow_redirects=False,
-                    skip_auto_headers=_NOT_ADDED,
-                )
+                answer = await client.request(method, f"/v{engine_version}{path}", headers, body)
             except (aiohttp.ClientError, OSError, TimeoutError, ValueError):
                 raise EngineGone(self.url) from None
             async with answer:
@@ -93,14 +70,9 @@ class LocalEngine:
         Stop without an error if the connection is lost. Raise EngineGone if the engine does not answer.
         """
         async with self.ask("GET", path, version) as answer:
-            rest = b""
-            try:
-                async for chunk in answer.content.iter_any():
-                    *whole, rest = (rest + chunk).split(b"\n")
-                    for line in whole:
-                        yield json.loads(line)
-            except aiohttp.ClientError:
-                return
+            with suppress(aiohttp.ClientError):
+                async for line in json_lines(answer):
+                    yield line
 
     async def is_served(self) -> bool:
         """Return whether the engine seems to run, without connecting to it.
@@ -108,7 +80,7 @@ class LocalEngine:
         Check this before calls that no user requested: if systemd listens on the engine's socket, a connection would
         start a stopped engine.
         """
-        return self._socket is None or await self._socket.is_served()
+        return await self._socket.is_served()
 
     async def find_api_version(self) -> str:
         """Return the API version to advertise. If the engine does not answer, return the last known version."""
@@ -119,34 +91,20 @@ class LocalEngine:
                 await self._supported_version(client, API_VERSION)
         return self.api_version
 
-    async def _supported_version(self, client: aiohttp.ClientSession, version: str) -> str:
+    async def _supported_version(self, client: EngineClient, version: str) -> str:
         """Return the API version nearest to `version` that the engine supports.
 
         The slow `/version` is read only if `version` is too old for the engine. Otherwise a ping is enough.
         """
-        async with client.get(self._target(f"/v{version}/_ping")) as pong:
-            newest = pong.headers.get("Api-Version", "")
-            await pong.read()
-        if not _VERSION.fullmatch(newest):
+        newest, is_accepted = await client.ping(version)
+        if newest is None:
             return version
         self.api_version = min(newest, API_VERSION, key=number)
-        if pong.status != 400:
+        if is_accepted:
             return version
         if number(version) > number(newest):
             return newest
-        async with client.get(self._target("/version")) as answer:
-            oldest = str((await answer.json()).get("MinAPIVersion", ""))
-        return oldest if _VERSION.fullmatch(oldest) else version
+        return await client.oldest_version() or version
 
-    def _client(self) -> aiohttp.ClientSession:
-        return aiohttp.ClientSession(
-            connector=aiohttp.UnixConnector(self._place) if self._is_unix else aiohttp.TCPConnector(),
-            timeout=_NO_LIMIT,
-            auto_decompress=False,
-            max_line_size=MAX_HEAD,
-            max_field_size=MAX_HEAD,
-        )
-
-    def _target(self, path: str) -> URL:
-        """Return the URL of `path`. Only `#` is escaped, because aiohttp would not send the text after it."""
-        return URL(self._base + path.replace("#", "%23"), encoded=True)
+    def _client(self) -> EngineClient:
+        return EngineClient(self.url, connect_timeout=_CONNECT_SECONDS)

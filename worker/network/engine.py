@@ -1,19 +1,18 @@
 """Creates a bridge network in the Docker Engine for each cluster network on this node."""
 
-import json
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping
+from contextlib import contextmanager
+from http import HTTPStatus
 from typing import Any
 
 from core.logs import logger
-from worker.engine.calls import DEFAULT_URL, Engine, EngineError
+from worker.engine.calls import Engine, EngineError
+from worker.engine.client import DEFAULT_URL
 from worker.network.plan import DEFAULT_LINK, NodeLink, bridge_name, mtu, short
 from worker.network.state import KnownNetwork
 
 LABEL = "io.pyswarm.network"
 """The engine's networks with this label belong to this program. The value is the id of the cluster's network."""
-
-_NOT_FOUND = 404
-_CONFLICT = 409
 
 log = logger("worker.network")
 
@@ -53,7 +52,7 @@ class EngineNetworks:
     """Creates and removes networks of the engine at `url`. Every call may raise EngineGone or EngineError."""
 
     def __init__(self, url: str = DEFAULT_URL) -> None:
-        self._engine = _Engine(url)
+        self._engine = Engine(url)
 
     async def close(self) -> None:
         await self._engine.close()
@@ -65,16 +64,18 @@ class EngineNetworks:
     async def create(self, network: KnownNetwork, link: NodeLink, bridge_exists: bool) -> None:
         """Create the network if it does not exist. Replace it if its bridge is missing or its subnets differ."""
         wanted = network_config(network, link)
-        existing = await self._engine.network(wanted["Name"])
-        if existing is not None:
+        with _ignoring(HTTPStatus.NOT_FOUND):
+            existing = await self._engine.network(wanted["Name"])
             if bridge_exists and _subnets(existing) == _subnets(wanted):
                 return
             await self._engine.remove_network(wanted["Name"])
-        await self._engine.create_network(wanted)
+        with _ignoring(HTTPStatus.CONFLICT):  # the network exists
+            await self._engine.create_network(wanted)
 
     async def remove(self, name: str) -> None:
         """Remove the network if it exists. Raises EngineError if running containers use it."""
-        await self._engine.remove_network(name)
+        with _ignoring(HTTPStatus.NOT_FOUND):
+            await self._engine.remove_network(name)
 
     async def remove_others(self, kept: Container[str]) -> set[str]:
         """Remove this program's networks whose ids are not in `kept`.
@@ -96,37 +97,10 @@ def _subnets(config: Mapping[str, Any]) -> set[tuple[str, str]]:
     return {(subnet["Subnet"], subnet.get("Gateway", "")) for subnet in config["IPAM"]["Config"]}
 
 
-class _Engine(Engine):
-    """Adds calls for networks."""
-
-    async def networks(self, label: str) -> Sequence[Mapping[str, Any]]:
-        async with self._translated_errors():
-            params = {"filters": json.dumps({"label": [label]})}
-            found: Sequence[Mapping[str, Any]] = await self._docker._query_json("networks", params=params)
-            return found
-
-    async def network(self, name: str) -> Mapping[str, Any] | None:
-        try:
-            async with self._translated_errors():
-                found: Mapping[str, Any] = await self._docker._query_json(f"networks/{name}")
-                return found
-        except EngineError as error:
-            if error.status == _NOT_FOUND:
-                return None
+@contextmanager
+def _ignoring(status: HTTPStatus) -> Iterator[None]:
+    try:
+        yield
+    except EngineError as error:
+        if error.status != status:
             raise
-
-    async def create_network(self, config: Mapping[str, Any]) -> None:
-        try:
-            async with self._translated_errors():
-                await self._docker._query_json("networks/create", method="POST", data=json.dumps(config))
-        except EngineError as error:
-            if error.status != _CONFLICT:  # a conflict means that the network exists
-                raise
-
-    async def remove_network(self, name: str) -> None:
-        try:
-            async with self._translated_errors(), self._docker._query(f"networks/{name}", "DELETE"):
-                pass
-        except EngineError as error:
-            if error.status != _NOT_FOUND:
-                raise

@@ -1,8 +1,10 @@
-"""Tests the client of the Docker Engine while the engine is stopped, and after an update of the engine."""
+"""Tests the client of the Docker Engine while the engine is stopped or replaced, and with unusual responses."""
 
 import asyncio
+import json
 import socket
 import subprocess
+import traceback
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 
@@ -10,7 +12,7 @@ import pytest
 from aiohttp import ClientSession, web
 
 from worker.engine.activation import EngineSocket
-from worker.engine.calls import Engine
+from worker.engine.calls import Engine, EngineError, EngineGone
 from worker.executor import TemporaryError
 
 LOOP = asyncio.SelectorEventLoop
@@ -43,17 +45,17 @@ def running_engine(listener):
 
 
 async def test_socket_of_a_running_engine_is_served(listener):
-    assert await EngineSocket(listener.getsockname()).is_served()
+    assert await EngineSocket(f"unix://{listener.getsockname()}").is_served()
 
 
 async def test_socket_that_does_not_exist_counts_as_served(tmp_path):
     """`is_served` is false only if a connection would make systemd start the engine."""
-    assert await EngineSocket(str(tmp_path / "docker.sock")).is_served()
+    assert await EngineSocket(f"unix://{tmp_path}/docker.sock").is_served()
 
 
 async def test_socket_of_systemd_is_served_only_while_an_engine_runs(listener, as_systemd, tmp_path):
     (tmp_path / "run").symlink_to(tmp_path)
-    watched = EngineSocket(str(tmp_path / "run" / "docker.sock"))
+    watched = EngineSocket(f"unix://{tmp_path}/run/docker.sock")
     for _ in range(2):
         assert not await watched.is_served()
         with running_engine(listener):
@@ -125,10 +127,114 @@ async def test_streams_have_no_time_limit(engine, listener, monkeypatch):
     request = ClientSession.request
 
     def record(self, method, url, **options):
-        limits.append(options["timeout"])
+        limits.append(options.get("timeout", self.timeout))
         return request(self, method, url, **options)
 
     monkeypatch.setattr(ClientSession, "request", record)
     async with SimulatedEngine().serve(listener), engine.events({}, since=0), engine.logs("c1", {}):
         pass
     assert {(limit.total, limit.sock_read) for limit in limits} == {(None, None)}
+
+
+@asynccontextmanager
+async def responding(handler, scheme="tcp"):
+    """Yield the client of an engine on a TCP port. `handler` responds to all calls but GET /version."""
+
+    async def version(request):
+        return web.json_response({"ApiVersion": "1.41"})
+
+    app = web.Application()
+    app.router.add_get("/version", version)
+    app.router.add_route("*", "/{path:.*}", handler)
+    runner = web.AppRunner(app, shutdown_timeout=0)
+    await runner.setup()
+    await web.TCPSite(runner, "127.0.0.1", 0).start()
+    client = Engine(f"{scheme}://127.0.0.1:{runner.addresses[0][1]}")
+    try:
+        yield client
+    finally:
+        await client.close()
+        await runner.cleanup()
+
+
+def constant(**response):
+    async def handler(request):
+        return web.Response(**response)
+
+    return handler
+
+
+async def echo(request):
+    return web.json_response({"path": request.raw_path})
+
+
+@pytest.mark.parametrize("scheme", ["tcp", "http"])
+async def test_names_are_quoted_in_paths(scheme):
+    async with responding(echo, scheme) as engine:
+        assert (await engine.volume("a/b?c#d e"))["path"] == "/v1.41/volumes/a%2Fb%3Fc%23d%20e"
+        assert (await engine.inspect("a?b"))["path"] == "/v1.41/containers/a%3Fb/json"
+        assert (await engine.network("ä"))["path"] == "/v1.41/networks/%C3%A4"
+        assert (await engine.inspect_image("host:5000/a@sha256:0"))["path"] == "/v1.41/images/host:5000/a@sha256:0/json"
+
+
+@pytest.mark.parametrize("url", ["unix:///no/such/socket", "tcp://127.0.0.1:1", "/no/scheme", "tcp://127.0.0.1:port"])
+async def test_error_names_the_url_of_an_unreachable_engine(url):
+    engine = Engine(url)
+    with pytest.raises(EngineGone, match=f"the Docker Engine at {url}"):
+        await engine.info()
+    await engine.close()
+
+
+@pytest.mark.parametrize(
+    ("response", "message"),
+    [
+        ({"status": 404, "text": '{"message": "no such volume"}'}, "no such volume"),
+        ({"status": 400, "text": "bad request"}, "bad request"),
+        ({"status": 500, "text": "[]"}, "[]"),
+        ({"status": 301, "headers": {"Location": "/"}}, "the Docker Engine responds with status 301"),
+    ],
+)
+async def test_failed_call_raises_the_engines_message(response, message):
+    async with responding(constant(**response)) as engine:
+        with pytest.raises(EngineError) as raised:
+            await engine.remove_volume("data")
+    assert (raised.value.status, str(raised.value)) == (response["status"], message)
+
+
+async def test_start_of_a_running_container_is_no_error():
+    async with responding(constant(status=304)) as engine:
+        await engine.start("c1")
+
+
+async def test_events_may_be_longer_than_the_read_buffer():
+    sent = [{"label": "x" * 3_000_000}, {"label": "y"}]
+    body = "\n\n".join(map(json.dumps, sent)) + "\n"
+    async with responding(constant(text=body)) as engine, engine.events({}, since=0) as events:
+        assert [event async for event in events] == sent
+
+
+async def test_error_in_the_stream_of_a_pull_is_raised():
+    async with responding(constant(text='{"status": "Pulling"}\r\n{"error": "no space left"}\r\n')) as engine:
+        with pytest.raises(EngineError, match=r"^no space left$"):
+            await engine.pull("busybox", "")
+
+
+async def test_interrupted_pull_is_a_temporary_error_without_the_credentials():
+    credentials, received = "c2VjcmV0", []
+
+    async def interrupt(request):
+        received.append((dict(request.query), request.headers["X-Registry-Auth"]))
+        response = web.StreamResponse()
+        await response.prepare(request)
+        await response.write(b'{"status": "Pulling"}\r\n')
+        request.transport.close()
+        return response
+
+    async with responding(interrupt) as engine:
+        with pytest.raises(EngineGone, match="does not answer") as raised:
+            await engine.pull("host:5000/web", credentials)
+        with pytest.raises(ValueError, match="header") as malformed:
+            await engine.pull("web", credentials + "\n")
+    assert received == [({"fromImage": "host:5000/web", "tag": "latest"}, credentials)]
+    for error in (raised.value, malformed.value):
+        assert credentials not in "".join(traceback.format_exception(error))

@@ -5,7 +5,8 @@ import os
 from collections.abc import Callable, Collection, Sequence
 
 from core.model import GenericResource, NodeDescription, Platform, Task
-from worker.engine.calls import DEFAULT_URL, Engine
+from worker.engine.calls import Engine
+from worker.engine.client import DEFAULT_URL
 from worker.executor import TaskError, TemporaryError
 from worker.executor.docker.containers import Containers
 from worker.executor.docker.controller import DockerController, Shared

@@ -1,6 +1,5 @@
 """Reads the node's description from the engine's /info."""
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -25,18 +24,6 @@ def description(info: Mapping[str, Any], declared: Sequence[GenericResource] = (
         engine_labels=labels,
         plugins=tuple(sorted(plugins, key=lambda plugin: (plugin.type, plugin.name))),
     )
-
-
-def container_root(info: Mapping[str, Any]) -> tuple[int, int]:
-    """Return the user id and group id that root in a container has on the host.
-
-    Both are 0 unless the engine runs with `userns-remap`. With this option, the engine's data folder is named `UID.GID`
-    after these ids.
-    """
-    folder = re.search(r"/(\d+)\.(\d+)$", info["DockerRootDir"])
-    if "name=userns" not in (info.get("SecurityOptions") or ()) or folder is None:
-        return 0, 0
-    return int(folder[1]), int(folder[2])
 
 
 def _generic(info: Mapping[str, Any]) -> Iterator[GenericResource]:

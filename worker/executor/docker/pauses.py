@@ -1,16 +1,16 @@
 """Pauses containers, and runs commands in them, for backups."""
 
 import asyncio
-import json
 import sys
 import time
 from collections.abc import AsyncIterator, Collection, Mapping
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
 from core.files import make_private_folder
+from core.log_frames import STDERR, FrameParser
 from core.logs import logger
 from worker.engine.calls import Engine, EngineError
 from worker.executor import TaskError
@@ -21,7 +21,6 @@ from worker.programs import Program, started
 _RESUME_SECONDS = 120.0
 """The time that the guard process has to resume the containers."""
 _POLL_SECONDS = 0.2
-_STDERR = 2
 _LONGEST_OUTPUT = 300
 
 log = logger("worker.docker")
@@ -72,7 +71,7 @@ class PausingEngine(Engine):
                     if answer != pause_guard.PAUSED:
                         raise TaskError(f"cannot pause the containers: {answer or 'the guard process has ended'}")
                     yield
-                    if not running.keys() <= await self._paused_ids():
+                    if not running.keys() <= {entry["Id"] for entry in await self.paused_containers()}:
                         raise TaskError("a container was stopped or resumed during the pause: try again")
             finally:
                 await self._resume_recorded()
@@ -87,32 +86,22 @@ class PausingEngine(Engine):
 
     async def execute(self, container: str, command: Collection[str]) -> tuple[int, str]:
         """Run the command in the container. Return its exit code and the end of its standard error."""
-        async with self._translated_errors():
-            body = json.dumps({"Cmd": list(command), "AttachStdout": True, "AttachStderr": True})
-            created = await self._docker._query_json(f"containers/{container}/exec", method="POST", data=body)
-            headers = {"Content-Type": "application/json"}
-            output = b""
-            async with self._docker._query(
-                f"exec/{created['Id']}/start", "POST", data="{}", headers=headers, timeout=None
-            ) as response:
-                with suppress(asyncio.IncompleteReadError):  # the output has ended
-                    while header := await response.content.readexactly(8):
-                        frame = await response.content.readexactly(int.from_bytes(header[4:]))
-                        if header[0] == _STDERR or frame.startswith(b"OCI runtime"):
-                            output = (output + frame)[-_LONGEST_OUTPUT:]
-            while True:
-                state = await self._docker._query_json(f"exec/{created['Id']}/json")
-                if state["ExitCode"] is not None and not state["Running"]:
-                    return state["ExitCode"], " ".join(output.decode(errors="replace").split())
-                await asyncio.sleep(_POLL_SECONDS)
+        exec_id = await self.create_exec(container, list(command))
+        parser, output = FrameParser(), b""
+        async with self.start_exec(exec_id) as chunks:
+            async for chunk in chunks:
+                for stream, data in parser.feed(chunk):
+                    if stream == STDERR or data.startswith(b"OCI runtime"):
+                        output = (output + data)[-_LONGEST_OUTPUT:]
+        while True:
+            state = await self.inspect_exec(exec_id)
+            if state["ExitCode"] is not None and not state["Running"]:
+                return state["ExitCode"], " ".join(output.decode(errors="replace").split())
+            await asyncio.sleep(_POLL_SECONDS)
 
     def _guard(self, containers: Collection[str], seconds: float) -> AbstractAsyncContextManager[Program]:
         arguments = (self.url, str(self._records), str(seconds), *containers)
         return started((sys.executable, "-I", "-S", pause_guard.__file__, *arguments), _RESUME_SECONDS)
-
-    async def _paused_ids(self) -> set[str]:
-        """Return the ids of all paused containers. Unlike `inspect`, the list cannot hang during a pause."""
-        return {entry["Id"] for entry in await self._containers(json.dumps({"status": ["paused"]}))}
 
     async def _resume_recorded(self) -> bool:
         """Resume the containers that a killed guard process has left paused. Return whether none is left."""

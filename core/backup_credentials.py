@@ -3,7 +3,7 @@
 import re
 
 from core.errors import InvalidArgument
-from core.text import decoded
+from core.text import decode_text
 
 _REQUIRED = "RESTIC_PASSWORD"
 _LINE = re.compile(r"(?:export\s+)?([A-Za-z_][A-Za-z0-9_]*)\s*=\s*(.*)")
@@ -26,7 +26,7 @@ def parse(data: bytes) -> dict[str, str]:
     but without its text.
     """
     variables: dict[str, str] = {}
-    for number, text in enumerate(decoded(data, "the secret").split("\n"), 1):
+    for number, text in enumerate(decode_text(data, "the secret").split("\n"), 1):
         line = text.strip()
         if not line or line.startswith("#"):
             continue

@@ -38,6 +38,14 @@ def parse_host_address(text: str) -> str:
     return str(address)
 
 
+def is_ip_address(text: str) -> bool:
+    try:
+        ip_address(text)
+    except ValueError:
+        return False
+    return True
+
+
 def is_loopback(address: str) -> bool:
     return address == "::1" or address.startswith("127.")
 

@@ -19,10 +19,10 @@ def has_control_characters(text: str) -> bool:
     return _CONTROL.search(text) is not None or "\n" in text or "\t" in text
 
 
-def decoded(data: bytes, named: str) -> str:
+def decode_text(data: bytes, name: str) -> str:
     """Return the text with line feeds as line ends.
 
-    The data is UTF-8, or UTF-16 with a byte-order mark. Otherwise, raise InvalidArgument, which calls the data `named`.
+    The data is UTF-8, or UTF-16 with a byte-order mark. Otherwise, raise InvalidArgument, which calls the data `name`.
     """
     encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
     try:
@@ -30,6 +30,6 @@ def decoded(data: bytes, named: str) -> str:
     except UnicodeDecodeError:
         text = "\0"
     if "\0" in text:
-        raise InvalidArgument(f"cannot read {named}: it is not UTF-8 text")
+        raise InvalidArgument(f"cannot read {name}: it is not UTF-8 text")
     # Some files have only carriage returns as line ends.
     return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")

@@ -6,7 +6,7 @@ _LONGEST_LIST = 200
 """The maximum length of a list of names, in bytes."""
 
 
-def agreeing(number: float, noun: str) -> str:
+def pluralize(number: float, noun: str) -> str:
     """Return `noun` in the form that follows `number`: 1 task, 2 tasks, 0.5 CPUs, 0 nodes."""
     return noun if number == 1 else f"{noun}s"
 
@@ -30,4 +30,4 @@ def shortened(text: str, most: int) -> str:
     if comma and len(items) > len(kept) // 2:
         return f"{items} and {text.count(', ', len(items))} more"
     left_out = len(text) - len(kept)
-    return f"{kept}... ({left_out} more {agreeing(left_out, 'character')})"
+    return f"{kept}... ({left_out} more {pluralize(left_out, 'character')})"

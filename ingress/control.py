@@ -74,3 +74,10 @@ def unpack(body: bytes) -> Message:
     if not isinstance(message, dict):
         raise InvalidArgument("the control message is not a JSON object")
     return message
+
+
+def parse_text(value: Any) -> str:
+    """Return a value of a message. Raises ValueError unless it is a non-empty string."""
+    if type(value) is not str or not value:
+        raise ValueError(f"{value!r} is not a text")
+    return value

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
 from core.model import Backend, Binding, IngressNetwork, IngressState, PortError, Protocol
+from ingress.control import parse_text
 
 ExportKey = tuple[str, int]
 """Task ID and container port. For a UDP port, UDP_SUFFIX follows the task ID."""
@@ -197,10 +198,10 @@ def from_json(data: Any) -> Change:
             version=_whole(data["version"]),
             listeners=_routes_from_json(data["listeners"]),
             closed=tuple(_binding(port) for port in data["closed"]),
-            exports={(_text(task), _port(port)): _text(address) for task, port, address in data["exports"]},
-            withdrawn=tuple((_text(task), _port(port)) for task, port in data["withdrawn"]),
-            admitted=tuple(_text(node) for node in data["admitted"]),
-            expelled=tuple(_text(node) for node in data["expelled"]),
+            exports={(parse_text(task), _port(port)): parse_text(address) for task, port, address in data["exports"]},
+            withdrawn=tuple((parse_text(task), _port(port)) for task, port in data["withdrawn"]),
+            admitted=tuple(parse_text(node) for node in data["admitted"]),
+            expelled=tuple(parse_text(node) for node in data["expelled"]),
             proxied={_binding(port): _proxy_version(version) for port, version in data["proxied"]},
         )
     except (KeyError, TypeError, ValueError) as error:
@@ -214,16 +215,16 @@ def _routes_from_json(data: Any) -> dict[Binding, tuple[Route, ...]]:
 def _route_from_json(fields: Any) -> Route:
     if len(fields) == len(Local._fields):
         task, port, address = fields
-        return Local(_text(task), _port(port), _text(address))
+        return Local(parse_text(task), _port(port), parse_text(address))
     task, port, node, address = fields
-    return Remote(_text(task), _port(port), _text(node), _text(address))
+    return Remote(parse_text(task), _port(port), parse_text(node), parse_text(address))
 
 
 def _binding(fields: Any) -> Binding:
     protocol, port, host_ip = fields
     if _whole(protocol) not in (Protocol.TCP, Protocol.UDP):
         raise ValueError(f"{protocol!r} is not a protocol of the relay")
-    return Binding(Protocol(protocol), _port(port), "" if host_ip == "" else _text(host_ip))
+    return Binding(Protocol(protocol), _port(port), "" if host_ip == "" else parse_text(host_ip))
 
 
 def _whole(value: Any) -> int:
@@ -242,9 +243,3 @@ def _proxy_version(value: Any) -> int:
     if _whole(value) not in (1, 2):
         raise ValueError(f"{value!r} is not a version of the PROXY protocol")
     return int(value)
-
-
-def _text(value: Any) -> str:
-    if type(value) is not str or not value:
-        raise ValueError(f"{value!r} is not a text")
-    return value

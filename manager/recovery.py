@@ -22,7 +22,9 @@ from manager.store import Change, Store, Transaction, View, encode_entry
 from raft import MAX_COMMAND, create_from_copy, force_new_cluster
 
 
-def lead_alone(folder: Path, addr: str, identity: NodeIdentity, now: int, log_keys: Sequence[bytes] = (b"",)) -> None:
+def remove_other_managers(
+    folder: Path, addr: str, identity: NodeIdentity, now: int, log_keys: Sequence[bytes] = (b"",)
+) -> None:
     """Remove all other managers from the cluster whose log is in `folder`. The change is atomic.
 
     One of `log_keys` must open the log. Raises FailedPrecondition if the log cannot be used.

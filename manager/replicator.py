@@ -13,7 +13,7 @@ from core.errors import NotLeader, ResourceExhausted, UnknownOutcome
 from core.model import StoreObject, Task
 from manager.store import Change, Event, Store, Transaction, encode_entry
 from manager.store.level import TooNew, at_level, check_level, level_of
-from manager.version_skew import held_back
+from manager.version_skew import too_new_error
 from raft import Consensus
 
 T = TypeVar("T")
@@ -156,7 +156,7 @@ class Replicator:
                     check_level(transaction.events_since(mark), level_of(transaction))
                 except TooNew as error:
                     transaction.rollback(mark)
-                    _fail((request,), held_back(error, self._consensus.members(), self._store))
+                    _fail((request,), too_new_error(error, self._consensus.members(), self._store))
                     continue
                 except Exception as error:
                     transaction.rollback(mark)

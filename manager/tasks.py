@@ -214,7 +214,7 @@ def iteration_of(service: Service) -> int | None:
     return service.job_status.iteration if service.job_status else 0
 
 
-def goal_of(service: Service) -> TaskState:
+def target_state_of(service: Service) -> TaskState:
     return TaskState.COMPLETE if service.spec.mode.is_job else TaskState.RUNNING
 
 

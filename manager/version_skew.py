@@ -28,7 +28,7 @@ def unsupported_ports(level: int, published: Collection[Binding]) -> list[PortEr
     ]
 
 
-def held_back(error: TooNew, members: Iterable[Member], view: View) -> FailedPrecondition:
+def too_new_error(error: TooNew, members: Iterable[Member], view: View) -> FailedPrecondition:
     outdated = _outdated(error.since, members, view)
     if not outdated:
         return FailedPrecondition(

@@ -37,7 +37,7 @@ class Worklist(Generic[T]):
         return item
 
 
-class Alarms(Generic[T]):
+class Timers(Generic[T]):
     """Items with a time at which each is due. Setting an item again replaces its time."""
 
     def __init__(self) -> None:

@@ -18,7 +18,7 @@ REMEMBERED = 4096
 """The maximum number of request ids that are kept. It must be the same on all members."""
 
 
-class Ledger:
+class AppliedRequests:
     """The ids of applied requests. They are part of the replicated state."""
 
     def __init__(self, requests: Iterable[tuple[bytes, int]] = ()) -> None:
@@ -39,7 +39,7 @@ class Ledger:
 class Applier:
     def __init__(self, machine: StateMachine) -> None:
         self._machine = machine
-        self._ledger = Ledger()
+        self._applied_requests = AppliedRequests()
         self.configuration = Configuration()
         """The committed list of members."""
         self.index = 0
@@ -55,18 +55,18 @@ class Applier:
 
         Return the index of the applied entry.
         """
-        earlier = self._ledger.index_of(entry.request_id)
+        earlier = self._applied_requests.index_of(entry.request_id)
         if earlier is not None:
             return earlier
         if isinstance(entry.body, Change):
             self.configuration = self.configuration.after(entry.body)
         else:
             self._machine.apply(entry.index, entry.request_id, entry.body)
-        self._ledger.applied(entry.request_id, entry.index)
+        self._applied_requests.applied(entry.request_id, entry.index)
         return entry.index
 
     def index_of(self, request_id: bytes) -> int | None:
-        return self._ledger.index_of(request_id)
+        return self._applied_requests.index_of(request_id)
 
     def thaw(self, snapshot: Snapshot) -> Callable[[], None]:
         """Read a snapshot, and return a function that installs the snapshot. Raises DamagedState.
@@ -74,12 +74,12 @@ class Applier:
         Any thread may call `thaw`. A running member calls the returned function on the event loop.
         """
         install_machine = self._machine.thaw(snapshot.index, self.snapshot_progress.read_all(snapshot.chunks()))
-        ledger = Ledger((request.request_id, request.index) for request in snapshot.state.requests)
+        applied_requests = AppliedRequests((request.request_id, request.index) for request in snapshot.state.requests)
         configuration = codec.decode_configuration(snapshot.state)
 
         def install() -> None:
             install_machine()
-            self._ledger, self.configuration, self.index = ledger, configuration, snapshot.index
+            self._applied_requests, self.configuration, self.index = applied_requests, configuration, snapshot.index
 
         return install
 
@@ -91,7 +91,7 @@ class Applier:
 
         Any thread may call the returned function.
         """
-        requests = self._ledger.requests()
+        requests = self._applied_requests.requests()
         state = pb.RaftSnapshotState(
             entry=codec.encode_entry(at.entry),
             prev_term=at.prev_term,

@@ -6,7 +6,7 @@ from typing import Any
 
 from core.errors import FailedPrecondition, UnknownOutcome
 from core.logs import logger
-from core.words import agreeing
+from core.words import pluralize
 from identity.credentials import Credentials
 from raft.api import Member, Timing
 from raft.cluster_view import ClusterView
@@ -93,7 +93,7 @@ class Members:
         if reachable < len(remaining) // 2 + 1:
             raise FailedPrecondition(
                 f"without {node_id} the cluster would lose its quorum: only {reachable} of the {len(remaining)} "
-                f"remaining {agreeing(len(remaining), 'manager')} can be reached; "
+                f"remaining {pluralize(len(remaining), 'manager')} can be reached; "
                 "restart or reconnect the unreachable managers first"
             )
         return peer

@@ -39,7 +39,7 @@ class ServerNamespace:
     def __init__(self) -> None:
         self._file: int | None = None
         self._link = 0
-        """The interface number of the host's end of the link; 0 until the link is complete."""
+        """The interface index of the host's end of the link; 0 until the link is complete."""
 
     def connect(self) -> None:
         """Create the namespace and its link to the host, unless they exist."""

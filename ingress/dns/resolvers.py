@@ -1,7 +1,8 @@
 """The DNS servers that the host is configured to use."""
 
 import os
-from ipaddress import ip_address
+
+from core.host_addresses import is_ip_address
 
 RESOLV_CONF = "/etc/resolv.conf"
 _DEFAULT = ("127.0.0.1",)
@@ -35,14 +36,6 @@ def nameservers(text: str) -> tuple[str, ...]:
     found = []
     for line in text.splitlines():
         words = line.split()
-        if len(words) > 1 and words[0] == "nameserver" and _is_address(words[1]) and words[1] not in found:
+        if len(words) > 1 and words[0] == "nameserver" and is_ip_address(words[1]) and words[1] not in found:
             found.append(words[1])
     return tuple(found)
-
-
-def _is_address(text: str) -> bool:
-    try:
-        ip_address(text)
-    except ValueError:
-        return False
-    return True

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
 from core.model import DNSClient, DNSZone
+from ingress.control import parse_text
 
 
 class DNSTable(NamedTuple):
@@ -78,13 +79,13 @@ def dns_change_from_json(data: Any) -> DNSChange:
         return DNSChange(
             zones=tuple(
                 DNSZone(
-                    _text(zone),
+                    parse_text(zone),
                     "" if gateway == "" else _address(gateway),
-                    {_text(name): _values(found) for name, found in records.items()},
+                    {parse_text(name): _values(found) for name, found in records.items()},
                 )
                 for zone, gateway, records in data["zones"]
             ),
-            removed_records={_text(zone): _texts(names) for zone, names in data["removed_records"].items()},
+            removed_records={parse_text(zone): _texts(names) for zone, names in data["removed_records"].items()},
             removed_zones=_texts(data["removed_zones"]),
             clients=tuple(
                 DNSClient(_address(address), _texts(zones), None if nameservers is None else _addresses(nameservers))
@@ -96,23 +97,17 @@ def dns_change_from_json(data: Any) -> DNSChange:
         raise InvalidArgument(f"malformed names: {error!r}") from error
 
 
-def _text(value: Any) -> str:
-    if type(value) is not str or not value:
-        raise ValueError(f"{value!r} is not a text")
-    return value
-
-
 def _texts(values: Any) -> tuple[str, ...]:
-    return tuple(_text(value) for value in values)
+    return tuple(parse_text(value) for value in values)
 
 
 def _address(value: Any) -> str:
-    return str(ip_address(_text(value)))
+    return str(ip_address(parse_text(value)))
 
 
 def _values(values: Any) -> tuple[str, ...]:
     """Return the values of a record: addresses, or a name that ends with a dot."""
-    return tuple(value if _text(value).endswith(".") else _address(value) for value in values)
+    return tuple(value if parse_text(value).endswith(".") else _address(value) for value in values)
 
 
 def _addresses(values: Any) -> tuple[str, ...]:

@@ -156,8 +156,8 @@ def _is_forwarded(port: Binding) -> bool:
 def fast_path_table(network: IngressNetwork, node_id: str, device: int, bridges: Mapping[str, int]) -> Table:
     """Return a table that sends the tasks' answers to their entry nodes without the host's routing.
 
-    `device` is the interface number of the network's VXLAN device. `bridges` maps the names of all bridges with
-    containers to their interface numbers. The numbers change if another program replaces an interface.
+    `device` is the interface index of the network's VXLAN device. `bridges` maps the names of all bridges with
+    containers to their interface indexes. The numbers change if another program replaces an interface.
     """
     # Only TCP: the kernel has joined fragmented UDP packets, and this rule skips the routing that splits them.
     send = (
@@ -251,7 +251,7 @@ def _fixed_chains(bridge: str, number: int, address: str) -> Mapping[str, tuple[
     """Return the chains that are the same for all published ports.
 
     Every packet of every container passes `separating` and `returning`, so their rules begin with cheap conditions.
-    `number` is the interface number of the bridge, which is cheaper to compare than its name. The kernel calls
+    `number` is the interface index of the bridge, which is cheaper to compare than its name. The kernel calls
     chains of the type `nat` only for the first packet of a connection.
     """
     published = f"ip daddr {address} " if address else ""

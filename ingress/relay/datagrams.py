@@ -59,7 +59,7 @@ class Sender:
         self._unsent -= other.write(memoryview(data))
         return True
 
-    def passed_on(self, count: int) -> None:
+    def on_forwarded(self, count: int) -> None:
         self._unsent -= count
 
 
@@ -104,8 +104,8 @@ class DatagramLeg:
                 self._fail()
         return len(data)
 
-    def passed_on(self, count: int) -> None:
-        self._sender.passed_on(count)
+    def on_forwarded(self, count: int) -> None:
+        self._sender.on_forwarded(count)
 
     def finish(self) -> None:
         self._fail()

@@ -58,7 +58,7 @@ class ReceiveWindow:
         if self._available < 0:
             raise ProtocolError(f"the other relay sent {-self._available} bytes more than the window allows")
 
-    def passed_on(self, count: int) -> int:
+    def on_forwarded(self, count: int) -> int:
         """Return the credit to send to the other relay, after the reader has taken `count` bytes.
 
         Credit is collected until it reaches half the window.

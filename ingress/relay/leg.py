@@ -20,11 +20,11 @@ class Leg(Protocol):
         """Accept all of `data`, and return how many bytes were sent immediately.
 
         The remaining bytes are buffered. Until they are sent, the other leg must not read. When some of them are sent,
-        this leg calls the other leg's `passed_on`.
+        this leg calls the other leg's `on_forwarded`.
         """
         ...
 
-    def passed_on(self, count: int) -> None:
+    def on_forwarded(self, count: int) -> None:
         """Record that the other leg has sent `count` buffered bytes."""
         ...
 

@@ -104,7 +104,7 @@ class Stream:
         elif self._finishing:
             self._shut()
         if count and self.other is not None:
-            self.other.passed_on(count)
+            self.other.on_forwarded(count)
 
     def lost(self) -> None:
         """Call this when the other relay has refused or aborted the stream, or the TLS connection has ended."""
@@ -144,9 +144,9 @@ class Stream:
         self._queue()
         return 0
 
-    def passed_on(self, count: int) -> None:
+    def on_forwarded(self, count: int) -> None:
         if not self._ended and not self._saw_end:
-            credit = self._receive.passed_on(count)
+            credit = self._receive.on_forwarded(count)
             if credit:
                 self._carrier.send(WINDOW, self.id, window_payload(credit))
 
@@ -166,7 +166,7 @@ class Stream:
         self._receive.received(len(payload))
         passed = self.other.write(payload)
         if passed:
-            self.passed_on(passed)
+            self.on_forwarded(passed)
 
     def _on_end(self) -> None:
         if self.other is None or self._saw_end:

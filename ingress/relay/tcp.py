@@ -70,9 +70,9 @@ class TcpLeg:
         "_closed",
         "_events",
         "_full_chunks",
-        "_inflow",
         "_loop",
         "_pending",
+        "_pipe",
         "_read_eof",
         "_shutdown_pending",
         "_sock",
@@ -90,7 +90,7 @@ class TcpLeg:
         if watched is not None:
             loop.hand_over(sock, self)
         self._pending: deque[memoryview] = deque()
-        self._inflow: Pipe | None = None
+        self._pipe: Pipe | None = None
         """A pipe for data from the other leg. The data in `_pending` is older, so it is sent first."""
         self._unsent_by_other = 0
         """Bytes that this leg has read and the other leg has not sent. This leg reads only while this number is 0."""
@@ -143,7 +143,7 @@ class TcpLeg:
 
         Raises OSError if `source` cannot be read.
         """
-        pipe = self._inflow
+        pipe = self._pipe
         assert pipe is not None
         count = pipe.fill(source)
         if self._pending:
@@ -157,7 +157,7 @@ class TcpLeg:
             self._watch()
         return count, passed
 
-    def passed_on(self, count: int) -> None:
+    def on_forwarded(self, count: int) -> None:
         self._unsent_by_other -= count
         if not self._unsent_by_other and not self._closed:
             self._watch()
@@ -172,24 +172,24 @@ class TcpLeg:
             reset_on_close(self._sock)
             self._close()
 
-    def open_inflow(self) -> bool:
+    def open_pipe(self) -> bool:
         """Open the pipe that `splice_from` needs. Return false if this fails."""
-        if self._inflow is None:
+        if self._pipe is None:
             try:
-                self._inflow = Pipe()
+                self._pipe = Pipe()
             except OSError:
                 return False
         return True
 
     @property
     def _has_unsent(self) -> bool:
-        return bool(self._pending) or (self._inflow is not None and self._inflow.held > 0)
+        return bool(self._pending) or (self._pipe is not None and self._pipe.held > 0)
 
     def _read(self) -> None:
         other = self.other
         assert other is not None
         try:
-            if self._full_chunks == BULK_CHUNKS and isinstance(other, TcpLeg) and other.open_inflow():
+            if self._full_chunks == BULK_CHUNKS and isinstance(other, TcpLeg) and other.open_pipe():
                 count, passed = other.splice_from(self._sock)
             else:
                 count = self._sock.recv_into(_buffer)
@@ -224,8 +224,8 @@ class TcpLeg:
                 else:
                     self._pending[0] = data[sent:]
                 self._report_sent(sent)
-            if self._inflow is not None:
-                self._report_sent(self._inflow.drain(self._sock))
+            if self._pipe is not None:
+                self._report_sent(self._pipe.drain(self._sock))
         except BlockingIOError:
             return
         except OSError:
@@ -237,7 +237,7 @@ class TcpLeg:
 
     def _report_sent(self, count: int) -> None:
         if self.other is not None and count:
-            self.other.passed_on(count)
+            self.other.on_forwarded(count)
 
     def _shutdown_write(self) -> None:
         if self._closed:
@@ -260,9 +260,9 @@ class TcpLeg:
     def _close(self) -> None:
         self._closed = True
         self._loop.discard(self._sock)
-        if self._inflow is not None:
-            self._inflow.close()
-            self._inflow = None
+        if self._pipe is not None:
+            self._pipe.close()
+            self._pipe = None
         end(self)
 
     def _watch(self) -> None:

@@ -130,8 +130,8 @@ class Flow:
             self._port.answer(self._client, datagram)
         return len(data)
 
-    def passed_on(self, count: int) -> None:
-        self._sender.passed_on(count)
+    def on_forwarded(self, count: int) -> None:
+        self._sender.on_forwarded(count)
 
     def finish(self) -> None:
         self.close()

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from core.labels import STACK
 from core.model import NetworkReference, Service, ServiceSpec
-from core.words import agreeing, shortened
+from core.words import pluralize, shortened
 from manager.store import View
 
 _MAX_WARNINGS = 5
@@ -50,7 +50,7 @@ def of_specs(view: View, specs: Sequence[ServiceSpec]) -> list[str]:
         found = [text for name in sorted(by_name) for text in _warnings(_owner(spec), name, by_name[name])]
         warnings += found[:_MAX_WARNINGS]
         if more := len(found[_MAX_WARNINGS:]):
-            warnings.append(f"the networks of {spec.name} have {more} more ambiguous {agreeing(more, 'name')}")
+            warnings.append(f"the networks of {spec.name} have {more} more ambiguous {pluralize(more, 'name')}")
     return list(dict.fromkeys(warnings))
 
 

@@ -44,12 +44,12 @@ class Rotations:
     root_key: bytes = field(default=b"", repr=False)
 
 
-NOTHING = Rotations()
+NO_ROTATIONS = Rotations()
 
 
 class State(NamedTuple):
     view: View
-    """Changes at the next `await`."""
+    """The live store, which can change at the next `await`."""
     now: int
     """The manager's time in nanoseconds since the epoch."""
 
@@ -72,7 +72,7 @@ class LeaderApi(Protocol):
     `by` names the user who changes a service, for `Service.changed_by`.
     """
 
-    async def update_cluster(self, version: int, spec: ClusterSpec, rotations: Rotations = NOTHING) -> Cluster: ...
+    async def update_cluster(self, version: int, spec: ClusterSpec, rotations: Rotations = NO_ROTATIONS) -> Cluster: ...
 
     async def list_nodes(self, filters: Filters) -> list[Node]:
         """Return the nodes that match. The status of a manager shows whether the leader can reach it."""
@@ -240,7 +240,7 @@ class ControlApi(LeaderApi, Protocol):
 
     async def list_tasks(self, filters: Filters) -> list[Task]: ...
 
-    async def past(self, selectors: Sequence[Selector], since: int) -> tuple[list[Changes], int]:
+    async def changes_since(self, selectors: Sequence[Selector], since: int) -> tuple[list[Changes], int]:
         """Return the changes made at the Unix time `since` (ns) or later. The manager keeps only the latest changes.
 
         The second result is a version. Pass it to `watch` as `after` to receive the changes that follow.
@@ -248,8 +248,10 @@ class ControlApi(LeaderApi, Protocol):
         ...
 
     async def complete_since(self, selectors: Sequence[Selector]) -> int:
-        """Return the earliest `since` for which `past` returns all changes. If nothing has changed after a restored
-        snapshot, return a time in the far future."""
+        """Return the earliest `since` for which `changes_since` returns all changes.
+
+        If nothing has changed after a restored snapshot, return a time in the far future.
+        """
         ...
 
     def watch(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes, None]:

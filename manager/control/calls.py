@@ -68,7 +68,7 @@ class AllCalls(LeaderCalls):
     read_state = Call(Api.read_state, READ)
     has_data = Call(Api.has_data, READ)
     list_tasks = Call(Api.list_tasks, READ)
-    past = Call(Api.past, READ)
+    changes_since = Call(Api.changes_since, READ)
     complete_since = Call(Api.complete_since, READ)
 
 

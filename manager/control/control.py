@@ -33,7 +33,7 @@ from core.model import (
 from core.model.secrets_and_configs import kind_of
 from manager.control import cluster as clusters
 from manager.control import nodes, secrets_and_configs, services
-from manager.control.api import NOTHING, Filters, K, Rotations, State
+from manager.control.api import NO_ROTATIONS, Filters, K, Rotations, State
 from manager.control.counts import KnownCounts, TaskCounts
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
 from manager.control.findings import Finding, of_service, of_task
@@ -115,7 +115,7 @@ class Control:
         await self._read_barrier()
         return clusters.read_cluster(self._store).unlock_key
 
-    async def update_cluster(self, version: int, spec: ClusterSpec, rotations: Rotations = NOTHING) -> Cluster:
+    async def update_cluster(self, version: int, spec: ClusterSpec, rotations: Rotations = NO_ROTATIONS) -> Cluster:
         validate_cluster_spec(spec)
         now = self._clock.now()
         await self._replicator.update(lambda tx: clusters.update_cluster(tx, version, spec, rotations, now))
@@ -282,9 +282,9 @@ class Control:
         made_id, now = new_id(), self._clock.now()
         await self._replicator.update(lambda tx: commands.apply(tx, _by_name(tx, command), made_id, now))
 
-    async def past(self, selectors: Sequence[Selector], since: int) -> tuple[list[Changes], int]:
+    async def changes_since(self, selectors: Sequence[Selector], since: int) -> tuple[list[Changes], int]:
         await self._read_barrier()
-        return self._watches.past(selectors, since)
+        return self._watches.changes_since(selectors, since)
 
     async def complete_since(self, selectors: Sequence[Selector]) -> int:
         return self._watches.complete_since(selectors)

@@ -16,7 +16,7 @@ from core.model import (
     TaskState,
 )
 from core.units import format_duration
-from core.words import agreeing
+from core.words import pluralize
 from manager.control.services import ingress_bindings
 from manager.scheduler.failures import FAILURE_WINDOW
 from manager.scheduler.requirements import OVERLAY
@@ -123,7 +123,7 @@ def describe(failed: Sequence[Task], now: int, number: int = 0, since: int = 0) 
     seconds = max(1, -(-(now - (since or failed_at(failed[0]))) // SECOND))
     ends = " or ".join(sorted({_FAILURES[task.status.state] for task in failed}))
     reason = reason_of(failed[-1]) or failed[-1].status.message
-    return f"{number} {agreeing(number, 'task')} {ends} in the last {format_duration(seconds * SECOND)}: {reason}"
+    return f"{number} {pluralize(number, 'task')} {ends} in the last {format_duration(seconds * SECOND)}: {reason}"
 
 
 def reason_of(task: Task) -> str:

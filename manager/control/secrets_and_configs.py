@@ -20,7 +20,7 @@ from core.model import (
     ServiceSpec,
 )
 from core.model.secrets_and_configs import R, key_of, kind_of, noun_of, referring_to, with_data, with_labels
-from core.words import agreeing
+from core.words import pluralize
 from manager.control import objects
 from manager.control.references import refers, users_of, versions_of
 from manager.control.services import with_spec
@@ -126,7 +126,7 @@ def _needs_for_rollback(view: View, service: Service, keys: Collection[SecretOrC
 
 
 def _in_use(item: SecretOrConfig, users: Sequence[Service]) -> str:
-    services = agreeing(len(users), "service")
+    services = pluralize(len(users), "service")
     names = ", ".join(service.spec.name for service in users)
     return f"{noun_of(key_of(item)[0])} '{item.spec.name}' is in use by the following {services}: {names}"
 

@@ -7,7 +7,7 @@ from core.clock import SECOND
 from core.model import AttachedContainer, Node, NodeState, Task, TaskState
 from manager.store import Event, EventKind, Transaction
 from manager.volumes.binding import must_be_replaced
-from manager.worklist import Alarms
+from manager.worklist import Timers
 
 LIMIT = 24 * 3600 * SECOND
 """How long (ns) a node must be down before its tasks are marked."""
@@ -23,7 +23,7 @@ class Orphans:
     """
 
     def __init__(self) -> None:
-        self._down: Alarms[str] = Alarms()
+        self._down: Timers[str] = Timers()
         """When to mark the tasks of each node that is down."""
 
     def start(self, tx: Transaction, now: int) -> int | None:

@@ -21,7 +21,7 @@ from manager.tasks import (
     successor,
     want,
 )
-from manager.worklist import Alarms, Worklist
+from manager.worklist import Timers, Worklist
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
@@ -38,7 +38,7 @@ class GlobalOrchestrator:
         """The pairs (service id, node id) to check."""
         self._tasks: Worklist[str] = Worklist()
         """Tasks that have ended."""
-        self._alarms: Alarms[str] = Alarms()
+        self._timers: Timers[str] = Timers()
         """Ended tasks whose replacement is delayed."""
 
     def start(self, tx: Transaction, now: int) -> int | None:
@@ -50,7 +50,7 @@ class GlobalOrchestrator:
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
             self._observe(tx, event)
-        self._tasks.extend(self._alarms.take_due(now))
+        self._tasks.extend(self._timers.take_due(now))
         begin = tx.mark
         while self._tasks or self._pairs:
             if tx.mark - begin >= MAX_WRITES:
@@ -59,7 +59,7 @@ class GlobalOrchestrator:
                 self._process_task(tx, self._tasks.pop(), now)
             else:
                 self._reconcile(tx, *self._pairs.pop(), now)
-        return self._alarms.next
+        return self._timers.next
 
     def _observe(self, tx: Transaction, event: Event) -> None:
         item = event.object
@@ -93,7 +93,7 @@ class GlobalOrchestrator:
             return
         time = restart(tx, service, task, self._ids, now)
         if time is not None:
-            self._alarms.set(task.id, time)
+            self._timers.set(task.id, time)
 
     def _reconcile(self, tx: Transaction, service_id: str, node_id: str, now: int) -> None:
         service, node = tx.service(service_id), tx.node(node_id)

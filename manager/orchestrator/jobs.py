@@ -25,7 +25,7 @@ from manager.tasks import (
     want,
 )
 from manager.volumes.binding import must_be_replaced
-from manager.worklist import Alarms, Worklist
+from manager.worklist import Timers, Worklist
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
@@ -64,7 +64,7 @@ class JobOrchestrator:
         self._services: Worklist[str] = Worklist()
         """Jobs to scan."""
         self._slots: Worklist[tuple[str, Slot]] = Worklist()
-        self._alarms: Alarms[tuple[str, Slot]] = Alarms()
+        self._timers: Timers[tuple[str, Slot]] = Timers()
         """Slots that wait for the restart delay."""
         self._startable: Worklist[str] = Worklist()
         """Replicated jobs that may get tasks in more slots."""
@@ -76,7 +76,7 @@ class JobOrchestrator:
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
             self._observe(tx, event)
-        self._slots.extend(self._alarms.take_due(now))
+        self._slots.extend(self._timers.take_due(now))
         begin, checks = tx.mark, 0
         while self._services or self._slots or self._startable:
             if tx.mark - begin >= MAX_WRITES or checks >= MAX_CHECKS:
@@ -88,7 +88,7 @@ class JobOrchestrator:
                 self._process_slot(tx, *self._slots.pop(), now)
             else:
                 self._begin(tx, self._startable.pop(), begin + MAX_WRITES, now)
-        return self._alarms.next
+        return self._timers.next
 
     def _observe(self, tx: Transaction, event: Event) -> None:
         item = event.object
@@ -121,7 +121,7 @@ class JobOrchestrator:
         run, service = self._runs.get(service_id), tx.service(service_id)
         if run is None or service is None:
             return
-        self._alarms.clear((service_id, slot))
+        self._timers.clear((service_id, slot))
         for task in tx.tasks_of_slot(service_id, slot):
             if task.job_iteration != iteration_of(service) or (isinstance(slot, str) and tx.node(slot) is None):
                 want(tx, task, TaskState.REMOVE)
@@ -151,7 +151,7 @@ class JobOrchestrator:
             if is_global and not may_have(node, service):
                 want(tx, task, TaskState.SHUTDOWN)
             elif (time := restart(tx, service, task, self._ids, now)) is not None:
-                self._alarms.set((service.id, slot_of(task)), time)
+                self._timers.set((service.id, slot_of(task)), time)
         elif is_global:
             if must_leave(node) or node is None or not satisfies(node, service.spec.task):
                 want(tx, task, TaskState.SHUTDOWN)

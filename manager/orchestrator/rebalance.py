@@ -18,7 +18,7 @@ from manager.orchestrator.update_status import is_unfinished
 from manager.store import Event, EventKind, Slot, Transaction, slot_of
 from manager.tasks import ended_by_itself, in_order, is_live, new_task, node_changed, want
 from manager.volumes.binding import bindings_of
-from manager.worklist import Alarms, Worklist
+from manager.worklist import Timers, Worklist
 
 PROGRESS_LIMIT = 600 * SECOND
 """Time without progress after which a rebalance ends with an error."""
@@ -63,7 +63,7 @@ class Rebalancer:
         self._runs: dict[str, _Run] = {}
         self._excluded: dict[str, set[str]] = {}
         """Maps service ids to the nodes that cannot take a task or on which a task has ended."""
-        self._alarms: Alarms[str] = Alarms()
+        self._timers: Timers[str] = Timers()
         self._loads: Loads | None = None
         """Set only while a rebalance runs."""
 
@@ -74,12 +74,12 @@ class Rebalancer:
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
             self._observe(tx, event)
-        self._services.extend(self._alarms.take_due(now))
+        self._services.extend(self._timers.take_due(now))
         while self._services:
             self._process(tx, self._services.pop(), now)
         if not self._excluded:
             self._loads = None
-        return self._alarms.next
+        return self._timers.next
 
     def _observe(self, tx: Transaction, event: Event) -> None:
         item = event.object
@@ -129,7 +129,7 @@ class Rebalancer:
         if rebalance.completed_at:
             self._forget(service_id)
         else:
-            self._alarms.set(service_id, rebalance.progress_at + PROGRESS_LIMIT)
+            self._timers.set(service_id, rebalance.progress_at + PROGRESS_LIMIT)
 
     def _finish_moves(self, tx: Transaction, service: Service, run: _Run, stop: bool) -> int:
         """Finish or cancel moves, and return the number of finished moves. `stop` cancels all moves."""
@@ -166,7 +166,7 @@ class Rebalancer:
     def _forget(self, service_id: str) -> None:
         self._runs.pop(service_id, None)
         self._excluded.pop(service_id, None)
-        self._alarms.clear(service_id)
+        self._timers.clear(service_id)
 
 
 def _is_active(service: Service) -> bool:

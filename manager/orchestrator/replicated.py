@@ -23,7 +23,7 @@ from manager.tasks import (
     want,
 )
 from manager.volumes.binding import can_bind, has_slot_volumes, must_be_replaced, own_slots
-from manager.worklist import Alarms, Worklist
+from manager.worklist import Timers, Worklist
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
@@ -49,7 +49,7 @@ class ReplicatedOrchestrator:
         self._ids = ids
         self._tasks: Worklist[str] = Worklist()
         """Tasks that have ended, or whose node is lost or drained, and tasks that may no longer have to wait."""
-        self._alarms: Alarms[str] = Alarms()
+        self._timers: Timers[str] = Timers()
         """Ended tasks whose replacement is delayed."""
         self._services: Worklist[str] = Worklist()
         self._plans: dict[str, _Plan] = {}
@@ -69,7 +69,7 @@ class ReplicatedOrchestrator:
             self._observe(tx, event)
         for event in events if self._ordered else ():
             self._observe_order(tx, event)
-        self._tasks.extend(self._alarms.take_due(now))
+        self._tasks.extend(self._timers.take_due(now))
         begin, checks = tx.mark, 0
         while self._tasks or self._services or self._plans:
             if tx.mark - begin >= MAX_WRITES or checks >= MAX_CHECKS:
@@ -80,7 +80,7 @@ class ReplicatedOrchestrator:
                 checks += self._make_plan(tx, self._services.pop(), now)
             else:
                 self._execute_plan(tx, begin + MAX_WRITES, now)
-        return self._alarms.next
+        return self._timers.next
 
     def _observe(self, tx: Transaction, event: Event) -> None:
         item = event.object
@@ -116,7 +116,7 @@ class ReplicatedOrchestrator:
         if is_dead(task):
             time = restart(tx, service, task, self._ids, now)
             if time is not None:
-                self._alarms.set(task.id, time)
+                self._timers.set(task.id, time)
         elif waits_for_slot(task):
             advance(tx, service, task, self._ids, now)
         elif must_be_replaced(tx, task):

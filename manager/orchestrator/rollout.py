@@ -30,7 +30,7 @@ from manager.tasks import (
     was_placed,
 )
 from manager.volumes.binding import bindings_of
-from manager.worklist import Alarms
+from manager.worklist import Timers
 
 DEFAULT_MONITOR = 5 * SECOND
 PLACEMENT_LIMIT = 600 * SECOND
@@ -64,7 +64,7 @@ class Rollout:
         """Slots whose delay is over, but whose new task is still monitored for failures."""
         self.disconnected: set[Slot] = set()
         """Slots of a global service whose node has not connected to the new leader yet."""
-        self.alarms: Alarms[Slot] = Alarms()
+        self.timers: Timers[Slot] = Timers()
         """When to check each slot again."""
         self.waiting: dict[Slot, Task] = {}
         """New tasks that no node can take."""
@@ -269,7 +269,7 @@ class Rollout:
         if until <= now:
             return False
         group.add(slot)
-        self.alarms.set(slot, until)
+        self.timers.set(slot, until)
         return True
 
     def _reset(self, slot: Slot) -> None:
@@ -277,7 +277,7 @@ class Rollout:
         self._unsettled.pop(slot, None)
         self.waiting.pop(slot, None)
         self._unplaceable.pop(slot, None)
-        self.alarms.clear(slot)
+        self.timers.clear(slot)
         for group in (self.starting, self.overlapping, self.retried, self.delayed, self.monitored, self.disconnected):
             group.discard(slot)
         self._overdue.discard(slot)

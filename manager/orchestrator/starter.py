@@ -6,8 +6,8 @@ from dataclasses import replace
 from core.model import Node, NodeState, Task, TaskState
 from manager.orchestrator.restart import may_still_run, start_time
 from manager.store import Event, EventKind, Transaction
-from manager.tasks import goal_of, is_dead, is_live, is_wanted, neighbours
-from manager.worklist import Alarms, Worklist
+from manager.tasks import is_dead, is_live, is_wanted, neighbours, target_state_of
+from manager.worklist import Timers, Worklist
 
 MAX_WRITES = 200
 """The maximum number of writes in one step."""
@@ -18,7 +18,7 @@ class Starter:
 
     def __init__(self) -> None:
         self._tasks: Worklist[str] = Worklist()
-        self._alarms: Alarms[str] = Alarms()
+        self._timers: Timers[str] = Timers()
 
     def start(self, tx: Transaction, now: int) -> int | None:
         self._tasks.extend(task.id for task in tx.tasks() if _is_held(task))
@@ -27,19 +27,19 @@ class Starter:
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
             self._observe(event, tx)
-        self._tasks.extend(self._alarms.take_due(now))
+        self._tasks.extend(self._timers.take_due(now))
         begin = tx.mark
         while self._tasks:
             if tx.mark - begin >= MAX_WRITES:
                 return now
             self._process(tx, self._tasks.pop(), now)
-        return self._alarms.next
+        return self._timers.next
 
     def _observe(self, event: Event, tx: Transaction) -> None:
         item = event.object
         if isinstance(item, Task):
             if event.kind is EventKind.DELETE or is_dead(item) or not is_wanted(item):
-                self._alarms.clear(item.id)
+                self._timers.clear(item.id)
                 self._check_successors(item, tx)
             elif _is_held(item):
                 self._tasks.add(item.id)
@@ -55,14 +55,14 @@ class Starter:
         task = tx.task(task_id)
         service = tx.service(task.service_id) if task is not None else None
         if task is None or service is None or not _is_held(task) or _has_predecessor(tx, task):
-            self._alarms.clear(task_id)
+            self._timers.clear(task_id)
             return
         time = start_time(tx, service, task, now)
         if time <= now:
-            self._alarms.clear(task_id)
-            tx.update(replace(task, desired_state=goal_of(service)))
+            self._timers.clear(task_id)
+            tx.update(replace(task, desired_state=target_state_of(service)))
         else:
-            self._alarms.set(task_id, time)
+            self._timers.set(task_id, time)
 
 
 def _has_predecessor(tx: Transaction, task: Task) -> bool:

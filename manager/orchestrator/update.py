@@ -74,14 +74,14 @@ class UpdateSupervisor:
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
             self._observe(tx, event, now)
-        self._check_alarms(tx, now)
+        self._check_timers(tx, now)
         self._scan(tx, now)
         begin = tx.mark
         while not self._unscanned and self._changed and tx.mark - begin < MAX_WRITES:
             self._advance(tx, self._changed.pop(), begin + MAX_WRITES, now)
         if self._services or self._unscanned or self._changed:
             return now
-        return min((time for rollout in self._rollouts.values() if (time := rollout.alarms.next)), default=None)
+        return min((time for rollout in self._rollouts.values() if (time := rollout.timers.next)), default=None)
 
     def _observe(self, tx: Transaction, event: Event, now: int) -> None:
         item = event.object
@@ -120,9 +120,9 @@ class UpdateSupervisor:
             elif service is not None and is_usable(node) and is_dirty(tx, task, service):
                 self._services.add(task.service_id)
 
-    def _check_alarms(self, tx: Transaction, now: int) -> None:
+    def _check_timers(self, tx: Transaction, now: int) -> None:
         for service_id, rollout in list(self._rollouts.items()):
-            for slot in rollout.alarms.take_due(now):
+            for slot in rollout.timers.take_due(now):
                 self._update_slot(tx, service_id, slot, now)
 
     def _update_slot(self, tx: Transaction, service_id: str, slot: Slot, now: int) -> None:

@@ -36,7 +36,7 @@ from manager.volumes.binding import (
 from manager.volumes.mounts import mounted_by
 from manager.volumes.orders import volumes_of_node
 from manager.volumes.placement import claim_on, store_found, with_owner
-from manager.worklist import Alarms, Worklist
+from manager.worklist import Timers, Worklist
 
 MAX_CHECKS = 200
 """The maximum number of services, tasks and volumes that one step checks."""
@@ -54,7 +54,7 @@ class VolumeKeeper:
         self._tasks: Worklist[str] = Worklist()
         """Tasks whose claims may be outdated."""
         self._volumes: Worklist[str] = Worklist()
-        self._alarms: Alarms[str] = Alarms()
+        self._timers: Timers[str] = Timers()
 
     def start(self, tx: Transaction, now: int) -> int | None:
         self._check_all(tx)
@@ -66,7 +66,7 @@ class VolumeKeeper:
         for event in events:
             if not isinstance(event.object, Task) or event.object.spec.container.mounts:
                 self._observe(tx, event, now)
-        self._volumes.extend(self._alarms.take_due(now))
+        self._volumes.extend(self._timers.take_due(now))
         for _ in range(MAX_CHECKS):
             mark = tx.mark
             if self._services:
@@ -76,7 +76,7 @@ class VolumeKeeper:
             elif self._volumes:
                 self._check_volume(tx, self._volumes.pop(), now)
             else:
-                return self._alarms.next
+                return self._timers.next
             for event in tx.events_since(mark):  # a controller does not receive its own writes
                 self._observe(tx, event, now)
         return now
@@ -160,7 +160,7 @@ class VolumeKeeper:
             replace_task(tx, service, task, self._ids, now)
 
     def _check_volume(self, tx: Transaction, volume_id: str, now: int) -> None:
-        self._alarms.clear(volume_id)
+        self._timers.clear(volume_id)
         volume = tx.get(Volume, volume_id)
         if volume is None:
             return
@@ -185,7 +185,7 @@ class VolumeKeeper:
             return  # the event of this write brings the volume back
         times = [time for time in (backup_time, standby_time, self._check_transfer(tx, volume, now)) if time]
         if times:
-            self._alarms.set(volume.id, min(times))
+            self._timers.set(volume.id, min(times))
 
     def _check_transfer(self, tx: Transaction, volume: Volume, now: int) -> int | None:
         """Continue the volume's transfer, or start the move for a drain. Return when (ns) to check again."""

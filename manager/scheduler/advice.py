@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from core.model import Availability, NodeState, Platform, Plugin, Role
 from core.units import format_size
-from core.words import agreeing
+from core.words import pluralize
 from manager.scheduler import unknown_keys
 from manager.scheduler.constraint import Constraint, is_engine_label, is_label, label_name, matches, value_of
 from manager.scheduler.node_info import NodeInfo
@@ -35,7 +35,7 @@ def on_resources(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
     if wanted.nano_cpus > node.nano_cpus:
         more = wanted.nano_cpus - node.nano_cpus
         free = f"{_cpus(node.nano_cpus)} of {_cpus(total.nano_cpus)} free"
-        yield f"needs {_cpus(more)} more {agreeing(more / _CPU, 'CPU')}; {free}"
+        yield f"needs {_cpus(more)} more {pluralize(more / _CPU, 'CPU')}; {free}"
     if wanted.memory_bytes > node.memory_bytes:
         missing = format_size(wanted.memory_bytes - node.memory_bytes)
         free = format_size(max(0, node.memory_bytes))
@@ -93,7 +93,7 @@ def on_host_ports(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
 def on_max_replicas(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
     has = node.tasks_of(wanted.service_id)
     more = f"pyswarm service update --replicas-max-per-node {has + 1} {wanted.service_name}"
-    yield f"has {has} {agreeing(has, 'task')} of the service, and the limit is {wanted.max_replicas}: {more}"
+    yield f"has {has} {pluralize(has, 'task')} of the service, and the limit is {wanted.max_replicas}: {more}"
 
 
 def name_of(node: NodeInfo) -> str:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from core.levels import FIRST
 from core.model import Platform, Plugin
-from core.words import agreeing
+from core.words import pluralize
 from manager.scheduler import advice
 from manager.scheduler.constraint import matches
 from manager.scheduler.node_info import NodeInfo
@@ -29,7 +29,7 @@ class Filter:
     """Whether the result of `accepts` depends on the node's tasks."""
 
     def explain(self, nodes: int) -> str:
-        return self.objection.format(nodes=f"{nodes} {agreeing(nodes, 'node')}")
+        return self.objection.format(nodes=f"{nodes} {pluralize(nodes, 'node')}")
 
 
 def filters_for(requirements: Requirements) -> tuple[Filter, ...]:

@@ -107,7 +107,7 @@ class NodeInfo:
         """Return the number of the service's tasks on this node. Tasks that are being stopped do not count."""
         return sum(claim.counts and claim.service_id == service_id for claim in self.claims.values())
 
-    def hand_out(self, wanted: Iterable[tuple[str, int]]) -> tuple[GenericResource, ...]:
+    def assign_generic_resources(self, wanted: Iterable[tuple[str, int]]) -> tuple[GenericResource, ...]:
         """Return generic resources for a task that fits on this node.
 
         Use free named resources first, and unnamed units for the rest.

@@ -100,7 +100,7 @@ class Nodes:
         self.suspects.discard(info)
         self._changed.add(node_id)
 
-    def check_suspicion(self, info: NodeInfo) -> None:
+    def update_suspect(self, info: NodeInfo) -> None:
         """Update whether the node's connection is broken. While it is broken, the node gets no tasks."""
         suspect = self._is_suspect(info.id)
         if suspect is not info.suspect:

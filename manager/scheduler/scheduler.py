@@ -58,7 +58,7 @@ class Scheduler:
         if self._read_tasks(tx):
             return now
         for info in tuple(self._nodes.suspects):
-            self._nodes.check_suspicion(info)
+            self._nodes.update_suspect(info)
         self._queue.wake_due(now)
         left = self._max_tasks - self._shut_down_unplaced(tx, now)
         if left <= 0:
@@ -294,7 +294,7 @@ class Scheduler:
             return
         if node is not info.node:
             self._nodes.put(node)
-        self._nodes.check_suspicion(info)
+        self._nodes.update_suspect(info)
 
     def _store_reason(self, group: Group, reason: str, tx: Transaction, now: int, limit: int) -> int:
         """Store the reason on up to `limit` tasks that do not have it yet."""
@@ -336,6 +336,6 @@ def _assign(
         task,
         node_id=info.id,
         status=TaskStatus(now, TaskState.ASSIGNED, message),
-        generic=info.hand_out(wanted) if wanted else (),
+        generic=info.assign_generic_resources(wanted) if wanted else (),
         volumes=claims,
     )

@@ -3,7 +3,7 @@
 from difflib import get_close_matches
 
 from core.model import Placement, TaskSpec
-from core.words import agreeing
+from core.words import pluralize
 from manager.scheduler.constraint import FIELDS, LABELS, Constraint, is_known, is_label, parse_constraints
 
 _SIMILARITY = 0.8
@@ -19,7 +19,7 @@ def warnings_on(spec: TaskSpec) -> list[str]:
     unknown = [constraint for constraint in parse_constraints(placement.constraints) if not is_known(constraint.key)]
     warnings = [f"{reason(constraint)}; no node matches it" for constraint in unknown[:_MAX_WARNINGS]]
     if more := len(unknown[_MAX_WARNINGS:]):
-        warnings.append(f"{more} more {agreeing(more, 'constraint')} with an unknown key")
+        warnings.append(f"{more} more {pluralize(more, 'constraint')} with an unknown key")
     if ignored := [key for key in placement.preferences if not is_label(key)]:
         keys = ", ".join([*ignored[:_MAX_WARNINGS], *(["..."] if len(ignored) > _MAX_WARNINGS else [])])
         warnings.append(f"tasks are not spread over {keys}: use a node label, such as node.labels.zone")

@@ -31,7 +31,7 @@ def _verdicts(
     cache = RequirementsCache()
     mirror = Nodes(cache, suspects.__contains__)
     for node in nodes:
-        mirror.check_suspicion(mirror.put(node))
+        mirror.update_suspect(mirror.put(node))
     for task in tasks:
         mirror.observe(task)
     requirements = requirements_of(wanted, features)

@@ -22,7 +22,7 @@ def lookup(view: View, kind: type[T], ref: str) -> T:
         found = _single(kind, _with_name(view, kind, ref), ref)
     if found is not None:
         return found
-    candidates = view.like(kind, ref) if stored.finds_prefixes else ()
+    candidates = view.with_id_prefix(kind, ref) if stored.finds_prefixes else ()
     return by_prefix(kind, (item for item in candidates if not stored.is_removed(item)), ref)
 
 

@@ -60,7 +60,7 @@ class Tables:
     def all(self, kind: type[Any]) -> list[Any]:
         return list(self._by_kind[kind].values())
 
-    def like(self, kind: type[Any], prefix: str) -> list[Any]:
+    def with_id_prefix(self, kind: type[Any], prefix: str) -> list[Any]:
         return [item for object_id, item in self._by_kind[kind].items() if object_id.startswith(prefix)]
 
     def id_by_name(self, kind: type[Any], name: str) -> str:
@@ -88,7 +88,7 @@ class Tables:
         self._reindex(kind, old, item)
         if kind in self._names:
             if old is not None:
-                self._leave_name(old)
+                self._unindex_name(old)
             name = name_of(item)
             if name:
                 self._names[kind][_name_key(kind, name)] = item.id
@@ -99,11 +99,11 @@ class Tables:
         if not isinstance(old, Task) or old.volumes:
             self._reindex(kind, old, None)
         if isinstance(old, Task):
-            self._leave_node(old)
-            self._leave_slot(old)
+            self._unindex_node(old)
+            self._unindex_slot(old)
             self._release_spec(old)
         elif old is not None:
-            self._leave_name(old)
+            self._unindex_name(old)
         return old
 
     def spec(self, key: SpecKey) -> TaskSpec | None:
@@ -138,23 +138,23 @@ class Tables:
             self.tasks_by_node.setdefault(task.node_id, {})[task.id] = task
         slot = slot_of(task)
         if old is None:
-            self._enter_slot(task, slot)
+            self._index_slot(task, slot)
             self._use_spec(task)
             return
         if old.node_id != task.node_id:
-            self._leave_node(old)
+            self._unindex_node(old)
         if old.service_id == task.service_id and slot_of(old) == slot:
             slots = self.tasks_by_slot[task.service_id]
             others = slots[slot]
             slots[slot] = (task,) if len(others) == 1 else tuple(task if other is old else other for other in others)
         else:
-            self._leave_slot(old)
-            self._enter_slot(task, slot)
+            self._unindex_slot(old)
+            self._index_slot(task, slot)
         if old.spec_version != task.spec_version or old.service_id != task.service_id:
             self._use_spec(task)
             self._release_spec(old)
 
-    def _enter_slot(self, task: Task, slot: Slot) -> None:
+    def _index_slot(self, task: Task, slot: Slot) -> None:
         slots = self.tasks_by_slot.setdefault(task.service_id, {})
         slots[slot] = (*slots.get(slot, ()), task)
 
@@ -163,13 +163,13 @@ class Tables:
         spec, users = self._specs.get(key, (task.spec, 0))
         self._specs[key] = (spec, users + 1)
 
-    def _leave_name(self, old: StoreObject) -> None:
+    def _unindex_name(self, old: StoreObject) -> None:
         name = _name_key(type(old), name_of(old))
         names = self._names.get(type(old), {})
         if names.get(name) == old.id:
             del names[name]
 
-    def _leave_node(self, task: Task) -> None:
+    def _unindex_node(self, task: Task) -> None:
         if not task.node_id:
             return
         tasks = self.tasks_by_node[task.node_id]
@@ -177,7 +177,7 @@ class Tables:
         if not tasks:
             del self.tasks_by_node[task.node_id]
 
-    def _leave_slot(self, task: Task) -> None:
+    def _unindex_slot(self, task: Task) -> None:
         slots, slot = self.tasks_by_slot[task.service_id], slot_of(task)
         left = tuple(other for other in slots[slot] if other is not task)
         if left:

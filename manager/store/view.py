@@ -43,9 +43,9 @@ class View:
     def all(self, kind: type[K]) -> list[K]:
         return self._tables.all(kind)
 
-    def like(self, kind: type[K], prefix: str) -> list[K]:
+    def with_id_prefix(self, kind: type[K], prefix: str) -> list[K]:
         """Return the objects whose ids begin with `prefix`."""
-        return self._tables.like(kind, prefix)
+        return self._tables.with_id_prefix(kind, prefix)
 
     def find(self, kind: type[K], index: str, key: str) -> list[K]:
         """Return the objects that one of the kind's indexes (see manager.store.kinds) has under `key`, sorted by id."""

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from core.clock import SECOND
 from core.model import Availability, Node, NodeState, Volume, VolumeCopy, VolumeTransfer
 from core.model.volumes import STANDBY
-from core.words import agreeing
+from core.words import pluralize
 from manager.store import View
 from manager.volumes.binding import leaves_with_drain
 from manager.volumes.homes import hostname_of, is_missing
@@ -118,4 +118,4 @@ def age_of(duration: int) -> str:
     seconds = -(-duration // SECOND)
     unit, size = next((item for item in _UNITS if seconds >= 2 * item[1]), ("second", 1))
     number = -(-seconds // size)
-    return f"{number} {agreeing(number, unit)}"
+    return f"{number} {pluralize(number, unit)}"

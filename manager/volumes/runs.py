@@ -21,7 +21,7 @@ from manager.tasks import is_live, is_usable, must_leave
 from manager.volumes import advice
 from manager.volumes.binding import claimants
 from manager.volumes.homes import OTHER_COPY, hostname_of, is_missing
-from manager.volumes.transfers import choose_node, is_busy, lack_of, other_users, status_of
+from manager.volumes.transfers import choose_node, is_busy, missing_feature, other_users, status_of
 
 FIRST_RETRY = 30 * SECOND
 """The pause (ns) after a failed run. It doubles with each failure, up to the interval of the runs."""
@@ -64,7 +64,7 @@ def backup_status(view: View, volume: Volume) -> VolumeJobStatus:
 
 def why_no_backup(view: View, volume: Volume, target: str) -> str:
     home = view.node(volume.node_id)
-    if home is not None and (lacks := lack_of(home, RESTIC)):
+    if home is not None and (lacks := missing_feature(home, RESTIC)):
         return f"{volume.hostname} cannot make backups: {lacks}"
     return why_no_target(view, target)
 
@@ -116,7 +116,7 @@ def with_standby(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
 def _standby_node(view: View, volume: Volume, plan: StandbyPlan) -> Node:
     """Return the node for the next standby copy. Raises PyswarmError with the reason if there is none."""
     name, home, last = volume.spec.name, view.node(volume.node_id), view.node(volume.standby.place)
-    if home is not None and (lacks := lack_of(home, RSYNC)):
+    if home is not None and (lacks := missing_feature(home, RSYNC)):
         raise FailedPrecondition(f"{volume.hostname} cannot send it: {lacks}")
     if volume.left is not None and volume.left.reason != OTHER_COPY and advice.standby_copies(view, name):
         raise FailedPrecondition("the volume has started without its data, so the copy of that data is not replaced")
@@ -125,7 +125,7 @@ def _standby_node(view: View, volume: Volume, plan: StandbyPlan) -> Node:
         return choose_node(view, [volume], RSYNC, None, exclude=volume.node_id)
     if node is home:
         raise FailedPrecondition(f"the standby node {plan.node} is the volume's home: choose another node")
-    if lacks := "it is down or drained" if must_leave(node) else lack_of(node, RSYNC):
+    if lacks := "it is down or drained" if must_leave(node) else missing_feature(node, RSYNC):
         raise FailedPrecondition(f"{hostname_of(node)} cannot receive it: {lacks}")
     return node
 

@@ -92,7 +92,7 @@ def _why_immovable(view: View, volume: Volume) -> str:
         return f"volume {name} has no data that could move"
     if home is None or home.status.state is NodeState.DOWN or is_missing(view, volume):
         return advice.on_obstacle(view, volume, advice.obstacle_of(view, volume))
-    if lacks := lack_of(home, RSYNC):
+    if lacks := missing_feature(home, RSYNC):
         return f"{volume.hostname} cannot send volume {name}: {lacks}"
     if not volume.is_installed:
         return f"{volume.hostname} has not prepared volume {name} yet: try again in a moment"
@@ -109,7 +109,7 @@ def other_users(view: View, volume: Volume, node: Node) -> Iterator[str]:
             )
 
 
-def lack_of(node: Node, feature: str) -> str:
+def missing_feature(node: Node, feature: str) -> str:
     """Return what to do if the node lacks the feature; else an empty string."""
     if not has_feature(node, HOMES):
         return "update pyswarm on that node"
@@ -144,7 +144,7 @@ def _why_unsuitable(view: View, group: Sequence[Volume], node: Node, feature: st
     if not is_usable(node):
         is_ready = node.status.state is NodeState.READY
         return f"its availability is {node.spec.availability.name.lower()}" if is_ready else "it is not ready"
-    if lacks := lack_of(node, feature):
+    if lacks := missing_feature(node, feature):
         return lacks
     for volume in group:
         if reason := next(other_users(view, volume, node), ""):

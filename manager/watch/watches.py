@@ -24,12 +24,12 @@ class Watches:
         self._unwatch()
         self._wake()
 
-    def past(self, selectors: Sequence[Selector], since: int) -> tuple[list[Changes], int]:
+    def changes_since(self, selectors: Sequence[Selector], since: int) -> tuple[list[Changes], int]:
         """Return the kept changes since the time `since` (ns), and the version to pass to `follow` as `after`."""
         return _selected(self._history.since(since, _kinds(selectors)), selectors), self._history.version
 
     def complete_since(self, selectors: Sequence[Selector]) -> int:
-        """Return the earliest `since` (ns) for which `past` returns all changes."""
+        """Return the earliest `since` (ns) for which `changes_since` returns all changes."""
         return self._history.complete_since(_kinds(selectors))
 
     def follow(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes, None]:

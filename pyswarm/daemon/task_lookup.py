@@ -64,4 +64,4 @@ def _by_short_id(view: View, ref: str) -> list[Task]:
         found = [task for task in view.tasks() if container_of(task.status).startswith(ref)]
         if found:
             return found
-    return view.like(Task, ref) if len(ref) >= _SHORTEST_TASK_ID else []
+    return view.with_id_prefix(Task, ref) if len(ref) >= _SHORTEST_TASK_ID else []

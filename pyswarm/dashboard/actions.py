@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from core.volumes import Policy, Sharing, settings_of
-from core.words import agreeing, shortened
+from core.words import pluralize, shortened
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.buttons import digest, fingerprint
 from pyswarm.dashboard.views.problems import explanation_of
@@ -92,7 +92,7 @@ def _scale(cluster: Cluster, service: Json, value: str) -> Plan:
     elif wanted < now:
         effect = f"Stops {now - wanted} of {now} tasks."
     else:
-        effect = f"Starts {wanted - now} more {agreeing(wanted - now, 'task')}."
+        effect = f"Starts {wanted - now} more {pluralize(wanted - now, 'task')}."
     return Plan(("service", "scale", f"{name}={wanted}"), effect, is_risky=wanted == 0, flags=_DETACH)
 
 
@@ -125,7 +125,7 @@ def _rebalance(cluster: Cluster, service: Json, value: str) -> Plan:
 
 def _remove(cluster: Cluster, service: Json, value: str) -> Plan:
     now = counts_of(cluster, service).running
-    effect = f"Stops {now} {agreeing(now, 'task')} and deletes the service with its settings."
+    effect = f"Stops {now} {pluralize(now, 'task')} and deletes the service with its settings."
     return Plan(("service", "rm", service["Spec"]["Name"]), effect, is_risky=True)
 
 
@@ -140,12 +140,14 @@ def _drain(cluster: Cluster, node: Json, value: str) -> Plan:
         service_id in cluster.services and explanation_of(service_id) not in cluster.answers for service_id in tasks
     )
     total = tasks.total()
-    effect = f"{total} {agreeing(total, 'task')} of {len(tasks)} {agreeing(len(tasks), 'service')} must leave the node."
+    effect = (
+        f"{total} {pluralize(total, 'task')} of {len(tasks)} {pluralize(len(tasks), 'service')} must leave the node."
+    )
     if stuck:
         more = f" and {len(stuck) - _MAX_NAMED} more" if len(stuck) > _MAX_NAMED else ""
         effect += f" No other node can run: {', '.join(stuck[:_MAX_NAMED])}{more}."
     if unchecked:
-        services = f"{unchecked} {agreeing(unchecked, 'service')}"
+        services = f"{unchecked} {pluralize(unchecked, 'service')}"
         effect += f" For {services}, it was not checked whether another node is suitable."
     drain = _availability(cluster, node, "drain", effect, is_risky=bool(stuck or unchecked))
     return _with_volumes(cluster, node, drain, moves_volumes=bool(value))
@@ -204,7 +206,7 @@ def _replacement(cluster: Cluster, service: Json) -> str:
         map(_has_one_writer, volumes_of(cluster, [service]))
     )
     order = ", each new one before the old one stops" if starts_first else ""
-    return f"Replaces {counts.desired} {agreeing(counts.desired, 'task')}, {pace}{order}."
+    return f"Replaces {counts.desired} {pluralize(counts.desired, 'task')}, {pace}{order}."
 
 
 def _has_one_writer(volume: Json) -> bool:

@@ -165,7 +165,7 @@ class Journal:
         self._next_segment(self._all_entries())
         self._drop_segments(self._segment.sequence)
 
-    def hand_to(self, owner: Owner, batches: Iterable[pb.RaftJournalBatch]) -> None:
+    def change_owner(self, owner: Owner, batches: Iterable[pb.RaftJournalBatch]) -> None:
         """Start a segment that belongs to `owner` and contains `batches`, atomically."""
         self.owner = owner
         self._next_segment(batches)

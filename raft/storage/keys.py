@@ -13,7 +13,7 @@ from core.files import replace_private_file
 from proto import raft_pb2 as pb
 from raft.storage.errors import DamagedState, Locked, reading, writing
 from raft.storage.frame import Damaged, Torn, frame, read_frames
-from raft.storage.seal import KEY_SIZE, DataKey, Unsealable
+from raft.storage.seal import KEY_SIZE, DataKey, DecryptionError
 
 KEY_FILE = "data-key"
 _PLACE = b"pyswarm data keys"
@@ -113,7 +113,7 @@ def _unlock(path: Path, locked: bytes, unlock_key: bytes) -> list[bytes]:
         raise Locked(f"{path} is locked: reading this manager's log needs the cluster's unlock key")
     try:
         return list(pb.RaftKeyFile.FromString(DataKey(unlock_key).open(locked, _PLACE)).keys)
-    except (Unsealable, DecodeError):
+    except (DecryptionError, DecodeError):
         raise Locked(
             f"{path} is locked with another unlock key than the given one; if the unlock key was changed while this "
             "manager was stopped, give the previous unlock key"

@@ -12,7 +12,7 @@ from raft.messages import FIRST, Entry
 from raft.storage.errors import writing
 from raft.storage.header import Owner
 from raft.storage.journal import Contents, Journal, Sync
-from raft.storage.reader import Reading, Tear
+from raft.storage.reader import Reading, TornRecord
 from raft.storage.seal import DataKey
 
 log = logger("raft.storage")
@@ -51,7 +51,7 @@ def _sync_file(path: Path, sync: Sync) -> None:
             os.close(descriptor)
 
 
-def _remove_tear(tear: Tear) -> None:
+def _remove_tear(tear: TornRecord) -> None:
     with writing(tear.path):
         descriptor = os.open(tear.path, os.O_RDWR | os.O_CLOEXEC)
         try:

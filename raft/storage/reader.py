@@ -16,11 +16,11 @@ from raft.storage.frame import Damaged, Torn, read_frames
 from raft.storage.header import Owner, check_header, place, read_header
 from raft.storage.journal import SUFFIX, Contents, Segment
 from raft.storage.keys import KeyRing
-from raft.storage.seal import DataKey, Unsealable
+from raft.storage.seal import DataKey, DecryptionError
 
 
 @dataclass(frozen=True, slots=True)
-class Tear:
+class TornRecord:
     """An incomplete record at the end of the last file. It was never acknowledged."""
 
     path: Path
@@ -32,7 +32,7 @@ class Reading:
     owner: Owner
     contents: Contents = field(default_factory=Contents)
     segments: list[Segment] = field(default_factory=list)
-    tear: Tear | None = None
+    tear: TornRecord | None = None
 
 
 def owner_of(folder: Path) -> Owner:
@@ -88,10 +88,10 @@ class _SegmentReader:
                 raise self._damaged("later files exist, but this file ends early", torn.offset) from torn
             if not torn.offset:
                 raise self._damaged("the file's header is damaged", 0) from torn
-            self._result.tear = Tear(self._path, torn.offset)
+            self._result.tear = TornRecord(self._path, torn.offset)
         except Damaged as damaged:
             raise self._damaged("a record is damaged", damaged.offset) from damaged
-        except (Unsealable, DecodeError, InvalidArgument, _InvalidRecord) as error:
+        except (DecryptionError, DecodeError, InvalidArgument, _InvalidRecord) as error:
             raise self._damaged("a record is damaged or from another file") from error
 
     def _read_frames(self, frames: Iterator[tuple[int, bytes]]) -> None:

@@ -10,7 +10,7 @@ KEY_SIZE = 32
 _NONCE_SIZE = 12
 
 
-class Unsealable(Exception):
+class DecryptionError(Exception):
     """The data is damaged, was encrypted with another key, or was moved from its original position."""
 
 
@@ -30,8 +30,8 @@ class DataKey:
         return nonce + self._aead.encrypt(nonce, plain, place)
 
     def open(self, sealed: bytes, place: bytes) -> bytes:
-        """Decrypt the data. Raises Unsealable."""
+        """Decrypt the data. Raises DecryptionError."""
         try:
             return self._aead.decrypt(sealed[:_NONCE_SIZE], sealed[_NONCE_SIZE:], place)
         except (InvalidTag, ValueError) as error:
-            raise Unsealable from error
+            raise DecryptionError from error

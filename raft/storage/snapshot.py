@@ -21,7 +21,7 @@ from raft.storage.file import FileBytes
 from raft.storage.frame import Damaged, Torn, frame, read_frames
 from raft.storage.header import Owner, check_header, new_header, place, read_header
 from raft.storage.keys import KeyRing
-from raft.storage.seal import DataKey, Unsealable
+from raft.storage.seal import DataKey, DecryptionError
 
 FILE = "snapshot"
 _CLOSED = -1
@@ -173,7 +173,7 @@ class Snapshot:
                 continue
             try:
                 yield pb.RaftSnapshotPart.FromString(self._key.open(payload, place(self._file_id, number - 1)))
-            except (Unsealable, DecodeError) as error:
+            except (DecryptionError, DecodeError) as error:
                 raise self._damaged(offset, "the snapshot is damaged") from error
 
     def _frames(self) -> Iterator[tuple[int, bytes]]:

@@ -168,7 +168,7 @@ def replace_owner(state: State, owner: Owner, commands: list[bytes]) -> None:
     vote.records.add(vote=pb.RaftVote(term=term, candidate=owner.node_id))
     entries = (Entry(command, index, term) for index, command in enumerate(commands, journal.entries[-1].idx + 1))
     # One batch for each entry, because the size of a batch is limited.
-    journal.hand_to(owner, [vote, *map(_encode_batch, entries)])
+    journal.change_owner(owner, [vote, *map(_encode_batch, entries)])
 
 
 def _encode_batch(entry: Entry) -> pb.RaftJournalBatch:

@@ -98,7 +98,7 @@ def shared_host_ports(patch: pytest.MonkeyPatch) -> None:
 def shared_named_resource(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(
         NodeInfo,
-        "hand_out",
+        "assign_generic_resources",
         lambda self, wanted: tuple(
             next(one for one in self.resources.generic if one.kind == kind) for kind, _ in wanted if kind == "gpu"
         ),

@@ -30,7 +30,7 @@ from raft.storage.errors import DamagedState
 from raft.storage.frame import MAX_FRAME, Damaged, Torn, frame, read_frames
 from raft.storage.header import new_header, place
 from raft.storage.keys import load_keys
-from raft.storage.seal import DataKey, Unsealable
+from raft.storage.seal import DataKey, DecryptionError
 from tests.support.lone_member import LoneMember, load
 from tests.support.wire import messages
 
@@ -258,5 +258,5 @@ def test_sealed_data_opens_only_in_its_place_and_with_its_key(plain: bytes, wher
     sealed = key.seal(plain, where)
     assert key.open(sealed, where) == plain
     for opening in (lambda: key.open(sealed, where + b"x"), lambda: DataKey(bytes(32)).open(sealed, where)):
-        with pytest.raises(Unsealable):
+        with pytest.raises(DecryptionError):
             opening()

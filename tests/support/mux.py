@@ -90,7 +90,7 @@ class Collector:
             return 0
         return len(data)
 
-    def passed_on(self, count: int) -> None:
+    def on_forwarded(self, count: int) -> None:
         self.under_way -= count
 
     def finish(self) -> None:
@@ -108,7 +108,7 @@ class Collector:
         """Set `stuck` to False, and tell the other leg that the held data has now been sent."""
         held, self.held, self.stuck = self.held, 0, False
         if held and self.other is not None:
-            self.other.passed_on(held)
+            self.other.on_forwarded(held)
 
 
 class Pair:

@@ -41,7 +41,7 @@ class Standalone:
 
     nameservers: tuple[str, ...] = ()
     """The DNS servers that the user has chosen."""
-    has_way_out: bool = False
+    has_external_access: bool = False
     """Whether the container is also in a network of the engine that is not internal."""
 
 

@@ -17,8 +17,8 @@ _LOOSE = "2"
 def set_up(networks: Networks) -> Failures:
     """Configure new bridges. Return the commands that failed."""
     for network_id in networks:
-        _loosen(bridge_name(network_id))
-    return run_batch("ip", [_activation(bridge_name(network_id)) for network_id in networks])
+        _set_loose_rp_filter(bridge_name(network_id))
+    return run_batch("ip", [_enable_command(bridge_name(network_id)) for network_id in networks])
 
 
 def repair(networks: Networks) -> bool:
@@ -26,15 +26,15 @@ def repair(networks: Networks) -> bool:
     links = {link["ifname"]: link for link in query("ip", "-details", "address", "show", "type", "bridge")}
     routes = {(route["dev"], route["dst"]) for route in query("ip", "route", "show", "scope", "link") if "dev" in route}
     found = {name: network for key, network in networks.items() if (name := bridge_name(key)) in links}
-    lines = [line for name, network in found.items() for line in _missing(network, links[name], routes)]
+    lines = [line for name, network in found.items() for line in _repair_commands(network, links[name], routes)]
     failures = run_batch("ip", lines)  # a bridge can have been removed meanwhile
-    return any([len(failures) < len(lines), *map(_loosen, found)])
+    return any([len(failures) < len(lines), *map(_set_loose_rp_filter, found)])
 
 
-def _missing(network: KnownNetwork, link: dict[str, Any], routes: set[tuple[str, str]]) -> Iterator[str]:
+def _repair_commands(network: KnownNetwork, link: dict[str, Any], routes: set[tuple[str, str]]) -> Iterator[str]:
     name, data = link["ifname"], link["linkinfo"]["info_data"]
     if "UP" not in link["flags"] or not (data.get("nf_call_iptables", 1) and data.get("nf_call_ip6tables", 1)):
-        yield _activation(name)
+        yield _enable_command(name)
     addresses = {address.get("local") for address in link["addr_info"]}
     for subnet in network.settings.subnets:
         is_ipv6 = ":" in subnet.subnet
@@ -45,7 +45,7 @@ def _missing(network: KnownNetwork, link: dict[str, Any], routes: set[tuple[str,
             yield f"route append {subnet.subnet} dev {name} proto kernel scope link src {subnet.gateway}"
 
 
-def _activation(bridge: str) -> str:
+def _enable_command(bridge: str) -> str:
     """Return the command that lets the bridge's packets pass the packet filter, which translates virtual IPs.
 
     The setting net.bridge.bridge-nf-call-iptables would do so for all bridges, also for those of virtual machines.
@@ -53,7 +53,7 @@ def _activation(bridge: str) -> str:
     return f"link set dev {bridge} up type bridge nf_call_iptables 1 nf_call_ip6tables 1"
 
 
-def _loosen(bridge: str) -> bool:
+def _set_loose_rp_filter(bridge: str) -> bool:
     """Set the bridge's reverse path filter. Return whether it had another value."""
     setting = _SETTINGS / bridge / "rp_filter"
     with suppress(FileNotFoundError):  # the bridge was removed meanwhile

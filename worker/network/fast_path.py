@@ -21,26 +21,26 @@ _REQUEST = "meta l4proto tcp @th,0,32 & 0x80008000 == 0x80000000"
 _ANSWER = "meta l4proto tcp @th,0,32 & 0x80008000 == 0x8000"
 
 
-def fast_path_table(networks: Networks, node_id: str, ports: Mapping[str, str], numbers: Mapping[str, int]) -> Table:
+def fast_path_table(networks: Networks, node_id: str, ports: Mapping[str, str], indexes: Mapping[str, int]) -> Table:
     """Return the table for the links that exist.
 
-    `ports` maps the links on bridges to the names of their bridges. `numbers` maps all links to their interface
-    numbers. If a link is removed, the kernel removes its chain.
+    `ports` maps the links on bridges to the names of their bridges. `indexes` maps all links to their interface
+    indexes. If a link is removed, the kernel removes its chain.
     """
     hooks, chains = {}, {}
     far: dict[str, str] = {}
     for network in networks.values():
         bridge, device = bridge_name(network.id), device_name(network.id)
-        if network.settings.ingress or not {bridge, device} <= numbers.keys():
+        if network.settings.ingress or not {bridge, device} <= indexes.keys():
             continue
         peers = [peer for peer in network.peers.values() if peer.node_id != node_id]
         far |= {address: "" for peer in peers for address in peer.addresses if ":" not in address}
-        for port in [port for port, master in ports.items() if master == bridge and port in numbers]:
+        for port in [port for port, master in ports.items() if master == bridge and port in indexes]:
             chain = f"from_{port}"
             hooks[chain] = f'type filter hook ingress device "{port}" priority 0;'
             if port == device:
-                chains[chain] = (f"meta protocol ip {_REQUEST} fwd to {numbers[bridge]}",)
+                chains[chain] = (f"meta protocol ip {_REQUEST} fwd to {indexes[bridge]}",)
             else:
-                chains[chain] = (f"{_ANSWER} ip daddr @far fwd to {numbers[device]}",)
+                chains[chain] = (f"{_ANSWER} ip daddr @far fwd to {indexes[device]}",)
     # The set has the addresses of the containers on other nodes.
     return Table(FAST_PATH, {"far": "set { type ipv4_addr; }"}, hooks, chains, {"far": far})

@@ -59,7 +59,7 @@ class Kernel:
         """Held while the links or the connections change, because `apply` and `repair` can overlap."""
         self._links = Links()
         self._bridges: Mapping[str, int | None] = {}
-        """For each network id: the interface number of its bridge when the bridge was configured."""
+        """For each network id: the interface index of its bridge when the bridge was configured."""
         self._restored: set[Part] = set()
         """The restored parts that `repair` has not returned yet."""
         self._engine_firewall = EngineFirewall(self._nftables)
@@ -70,16 +70,16 @@ class Kernel:
         """The table CONNTRACK_TIMEOUTS; None if the kernel does not support it."""
         self._fast_path = OptionalTable(self._nftables, FAST_PATH)
         self._fast_path_lock = threading.Lock()
-        """Held while `_fast_path`, `_networks`, `_ports` or `_numbers` changes, because `apply` and `adapt_ports` can
+        """Held while `_fast_path`, `_networks`, `_ports` or `_indexes` changes, because `apply` and `adapt_ports` can
         overlap."""
         self._networks: Networks = {}
         self._ports: Mapping[str, str] | None = None
         """The links on the bridges, each with the name of its bridge; None if unknown."""
-        self._numbers: Mapping[str, int] = {}
-        """The interface number of each link that `_fast_path` uses."""
+        self._indexes: Mapping[str, int] = {}
+        """The interface index of each link that `_fast_path` uses."""
         self._queries = FilterTables(self._nftables)
         self._dns_link: int | None = None
-        """The interface number of DNS_LINK at the last call of `connect_dns`."""
+        """The interface index of DNS_LINK at the last call of `connect_dns`."""
         self._connections = Connections()
         self._backends: Mapping[str, frozenset[str]] = {}
         """For each network id: the addresses to which virtual IPs forward new connections."""
@@ -119,8 +119,8 @@ class Kernel:
 
     def _set_up_bridges(self, networks: Networks) -> dict[str, str]:
         """Configure the bridges that are new. Return the commands that failed."""
-        numbers = _link_numbers()
-        current = {key: numbers.get(bridge_name(key)) for key in networks}
+        indexes = _link_indexes()
+        current = {key: indexes.get(bridge_name(key)) for key in networks}
         new = {key: networks[key] for key, number in current.items() if self._bridges.get(key) != number}
         failures = bridges.set_up(new)
         self._bridges = {} if failures else current
@@ -170,11 +170,11 @@ class Kernel:
 
         Change nothing while the relay's link is missing. A relay of version 0.2.0 has no link and needs no rules.
         """
-        numbers = _link_numbers()
-        self._dns_link = numbers.get(DNS_LINK)
+        indexes = _link_indexes()
+        self._dns_link = indexes.get(DNS_LINK)
         if self._dns_link is not None:
             try:
-                self._queries.apply([queries(networks, numbers)])
+                self._queries.apply([queries(networks, indexes)])
             except FailedPrecondition as error:
                 reason = f"names do not resolve ({error.message}): run `modprobe nft_fwd_netdev`"
                 return dict.fromkeys(networks, reason)
@@ -182,7 +182,7 @@ class Kernel:
 
     def has_dns_link(self) -> bool:
         """Return whether the relay's link is the same as at the last call of `connect_dns`."""
-        return _link_numbers().get(DNS_LINK) == self._dns_link
+        return _link_indexes().get(DNS_LINK) == self._dns_link
 
     def adapt_ports(self) -> None:
         """Configure new links on the bridges. Call this when the host's links have changed."""
@@ -197,11 +197,11 @@ class Kernel:
                 self._networks = networks
             if self._ports is None:
                 self._ports = adapt_ports()
-            numbers = _link_numbers()
-            if any(numbers.get(name) != number for name, number in self._numbers.items()):
+            indexes = _link_indexes()
+            if any(indexes.get(name) != number for name, number in self._indexes.items()):
                 self._fast_path.check()  # the kernel has removed the chains of removed links
-            self._numbers = {name: numbers[name] for name in self._ports if name in numbers}
-            self._fast_path.apply(fast_path_table(self._networks, self._node_id, self._ports, numbers))
+            self._indexes = {name: indexes[name] for name in self._ports if name in indexes}
+            self._fast_path.apply(fast_path_table(self._networks, self._node_id, self._ports, indexes))
 
     def _apply_timeouts(self) -> None:
         if self._timeouts is not None:
@@ -282,7 +282,7 @@ def interfaces() -> set[str]:
     return {name for _, name in socket.if_nameindex()}
 
 
-def _link_numbers() -> dict[str, int]:
+def _link_indexes() -> dict[str, int]:
     return {name: number for number, name in socket.if_nameindex()}
 
 

@@ -47,7 +47,7 @@ class Interface(NamedTuple):
 
 class Address(NamedTuple):
     interface: int
-    """The interface's number."""
+    """The interface's index."""
     local: IPAddress
     subnet: IPNetwork
     """For a point-to-point address, the subnet of the peer."""
@@ -65,10 +65,10 @@ class Route(NamedTuple):
     """Whether the route is in the main table."""
 
 
-def interface(number: int) -> Interface | None:
-    """Return the interface with this number; None if it does not exist."""
+def interface(index: int) -> Interface | None:
+    """Return the interface with this index; None if it does not exist."""
     try:
-        (message,) = _request(_GET_LINK, ACKNOWLEDGE, _LINK.pack(number, 0))
+        (message,) = _request(_GET_LINK, ACKNOWLEDGE, _LINK.pack(index, 0))
     except OSError as error:
         if error.errno == errno.ENODEV:
             return None
@@ -84,13 +84,13 @@ def interface(number: int) -> Interface | None:
 def addresses() -> Iterator[Address]:
     """Yield the host's IPv4 and IPv6 addresses."""
     for message in _request(_GET_ADDRESS, DUMP, bytes(_ADDRESS.size)):
-        family, length, flags, number = _ADDRESS.unpack_from(message)
+        family, length, flags, index = _ADDRESS.unpack_from(message)
         if family in (socket.AF_INET, socket.AF_INET6):
             found = dict(attributes(message[_ADDRESS.size :]))
             local = found.get(_LOCAL) or found[_PEER]
             subnet = ip_network((found.get(_PEER, local), length), strict=False)
             is_primary = not flags & (_SECONDARY | _DEPRECATED)
-            yield Address(number, ip_address(local), subnet, text(found.get(_LABEL, b"")), is_primary)
+            yield Address(index, ip_address(local), subnet, text(found.get(_LABEL, b"")), is_primary)
 
 
 def routes(version: int) -> Iterator[Route]:
@@ -106,17 +106,17 @@ def routes(version: int) -> Iterator[Route]:
         gateways = (hop.get(_GATEWAY) or hop.get(_VIA, b"")[2:] for _, hop in hops)  # _VIA begins with the family
         yield Route(
             ip_network((found.get(_DESTINATION, bytes(size)), length)),
-            tuple(number for number, _ in hops if number),
+            tuple(index for index, _ in hops if index),
             tuple(ip_address(gateway) for gateway in gateways if gateway),
             table == _MAIN_TABLE,
         )
 
 
 def _next_hops(data: bytes) -> Iterator[tuple[int, dict[int, bytes]]]:
-    """Yield the interface's number and the attributes of each next hop of a multipath route."""
+    """Yield the interface's index and the attributes of each next hop of a multipath route."""
     while data:
-        size, number = _NEXT_HOP.unpack_from(data)
-        yield number, dict(attributes(data[_NEXT_HOP.size : size]))
+        size, index = _NEXT_HOP.unpack_from(data)
+        yield index, dict(attributes(data[_NEXT_HOP.size : size]))
         data = data[size:]
 
 

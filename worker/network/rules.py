@@ -19,7 +19,7 @@ from core.model.network import NetworkPeer, node_mac_address
 from worker.network.dns.rules import QUERY
 from worker.network.fast_path import CLIENT_PORTS
 from worker.network.plan import BRIDGE_PREFIX, DEFAULT_PORT, bridge_name
-from worker.network.state import KnownNetwork, Networks, has_way_out, memberships
+from worker.network.state import KnownNetwork, Networks, has_external_access, memberships
 
 TABLE = "inet pyswarm"
 MARK = 0x70737731
@@ -187,7 +187,7 @@ def backends(networks: Networks) -> Mapping[str, frozenset[str]]:
 
 def _closed_addresses(networks: Networks, node_id: str) -> Iterator[str]:
     for task_id, own in memberships(networks, node_id).items():
-        if not has_way_out(own) and any(network.settings.ingress for network in own):
+        if not has_external_access(own) and any(network.settings.ingress for network in own):
             yield from (address for network in own for address in network.peers[task_id].addresses)
 
 

@@ -70,7 +70,7 @@ def memberships(networks: Networks, node_id: str) -> dict[str, list[KnownNetwork
     return found
 
 
-def has_way_out(own: Iterable[KnownNetwork]) -> bool:
+def has_external_access(own: Iterable[KnownNetwork]) -> bool:
     """Return whether a container in the networks `own` may reach the outside.
 
     The ingress network does not open a container whose other networks are all internal.

@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 from core.clock import SECOND
 from core.model import PortConfig, Protocol, Task, TaskState
-from core.words import agreeing, shortened
+from core.words import pluralize, shortened
 from manager.control.findings.finding import Finding, Kind, Severity
 from proto.streams_pb2 import ContainerFacts, ListeningSocket
 
@@ -57,7 +57,7 @@ def _health_of_running(task: Task, facts: ContainerFacts) -> Iterator[Finding]:
         message = f"{task.service_name} has no health check, so pyswarm cannot tell whether its program works"
         yield Finding(Kind.NO_HEALTH_CHECK, Severity.NOTE, message)
     elif count := facts.failed_checks:
-        message = f"task {task.name} still runs, but has failed its last {count} {agreeing(count, 'health check')}"
+        message = f"task {task.name} still runs, but has failed its last {count} {pluralize(count, 'health check')}"
         yield Finding(Kind.HEALTH, Severity.WARNING, message, task=task, details=_last_check(facts))
 
 

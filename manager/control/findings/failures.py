@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from core.clock import SECOND
 from core.model import Service, Task, TaskState
-from core.words import agreeing
+from core.words import pluralize
 from manager.control.findings.finding import Finding, Kind, Severity, whole_seconds
 from manager.control.remedies import describe, failed_at, has_failed, is_fault_of_the_host, remedy
 from manager.orchestrator.restart import is_filled
@@ -79,14 +79,14 @@ def not_restarted(view: View, service: Service, now: int) -> Iterator[Finding]:
     failed, name = sum(task.status.state is not TaskState.COMPLETE for task in ended), service.spec.name
     if service.spec.mode.is_job:
         if failed:
-            message = f"the job has failed: its restart policy does not retry {failed} {agreeing(failed, 'task')}"
+            message = f"the job has failed: its restart policy does not retry {failed} {pluralize(failed, 'task')}"
             again = f"to run the job again: pyswarm service update --force {name}"
             yield Finding(Kind.NOT_RESTARTED, Severity.ERROR, message, again)
     elif ended:
         yield Finding(
             Kind.NOT_RESTARTED,
             Severity.ERROR if any(map(has_failed, ended)) else Severity.NOTE,
-            f"{len(ended)} {agreeing(len(ended), 'task')} ended and will not be restarted, because of the restart "
+            f"{len(ended)} {pluralize(len(ended), 'task')} ended and will not be restarted, because of the restart "
             f"policy; to start new ones: pyswarm service update --force {name}",
         )
 

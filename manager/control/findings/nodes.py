@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from core.model import NodeState, Service, Task
-from core.words import agreeing
+from core.words import pluralize
 from manager.control.findings.finding import Finding, Kind, Severity
 from manager.control.overlaps import with_overlaps
 from manager.control.remedies import network_errors, unserved_ports
@@ -48,4 +48,4 @@ def on_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Fin
 def _finding(view: View, kind: Kind, severity: Severity, predicate: str, reasons: Mapping[str, str]) -> Finding:
     """`reasons` has node ids as keys."""
     first = min((hostname_of(node), text) for key, text in reasons.items() if (node := view.node(key)) is not None)
-    return Finding(kind, severity, f"{len(reasons)} {agreeing(len(reasons), 'node')} {predicate}", ": ".join(first))
+    return Finding(kind, severity, f"{len(reasons)} {pluralize(len(reasons), 'node')} {predicate}", ": ".join(first))

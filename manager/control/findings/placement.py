@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from core.model import NodeState, Service, ServiceMode, Task, TaskState
-from core.words import agreeing, shortened
+from core.words import pluralize, shortened
 from manager.control.findings.finding import Finding, Kind, Severity, severity_of_wait
 from manager.orchestrator.ordered import ORDERED, waits_for_slot
 from manager.orchestrator.start_conditions import is_blocked
@@ -46,7 +46,7 @@ def lost_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[F
     """Yield findings about nodes that are down, and about a global service for which no node is eligible."""
     name = service.spec.name
     if stranded := sum(bool(task.volumes) and is_on_down_node(view, task) for task in live):
-        tasks = f"{stranded} of {len(live)} {agreeing(len(live), 'task')} of {name}"
+        tasks = f"{stranded} of {len(live)} {pluralize(len(live), 'task')} of {name}"
         yield Finding(Kind.NODE, Severity.ERROR, f"{tasks} cannot be replaced, because the node with the data is down")
     if service.spec.mode not in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB):
         return
@@ -107,4 +107,4 @@ def summary(service: Service, waiting: Collection[Task], total: int, planned: bo
     reasons = Counter(task.status.err or task.status.message for task in waiting)
     reason = reasons.most_common(1)[0][0].removeprefix(WAITS)
     wait = "would wait" if planned else "waits" if len(waiting) == 1 else "wait"
-    return f"{len(waiting)} of {total} {agreeing(total, 'task')} of {name} {wait} for a node: {reason}"
+    return f"{len(waiting)} of {total} {pluralize(total, 'task')} of {name} {wait} for a node: {reason}"

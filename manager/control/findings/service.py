@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.model import Service, ServiceMode, Task, UpdateState
-from core.words import agreeing
+from core.words import pluralize
 from manager.control import ambiguous_names
 from manager.control.findings.failures import failures, not_restarted
 from manager.control.findings.finding import Finding, Kind, Severity, in_order, whole_seconds
@@ -99,4 +99,6 @@ def _replicas(view: View, service: Service, live: Sequence[Task], found: Sequenc
     desired = replicas_of(service) if mode is ServiceMode.REPLICATED else max(1, len(live))
     if running >= desired:
         return []
-    return [Finding(Kind.REPLICAS, Severity.PROGRESS, f"{running} of {desired} {agreeing(desired, 'task')} run so far")]
+    return [
+        Finding(Kind.REPLICAS, Severity.PROGRESS, f"{running} of {desired} {pluralize(desired, 'task')} run so far")
+    ]

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from core.model import Task, TaskState
-from core.words import agreeing
+from core.words import pluralize
 from manager.control.findings.finding import Finding, Kind, Severity, severity_of_wait, whole_seconds
 from manager.control.findings.placement import is_on_down_node, is_waiting
 from manager.control.remedies import has_failed, reason_of, remedy
@@ -33,7 +33,7 @@ def assigned(view: View, live: Sequence[Task], now: int) -> Iterator[Finding]:
         message = f"{label_of(view, unhealthy)} is being stopped: {unhealthy.status.err}"
         yield Finding(Kind.HEALTH, Severity.ERROR, message, task=unhealthy, is_undecided=True)
     elif running:
-        count = f"{len(running)} {agreeing(len(running), 'task')} {'runs' if len(running) == 1 else 'run'}"
+        count = f"{len(running)} {pluralize(len(running), 'task')} {'runs' if len(running) == 1 else 'run'}"
         yield Finding(Kind.RUNNING, Severity.NOTE, count, task=running[0])
 
 

@@ -2,10 +2,10 @@
 
 import json
 import re
-from ipaddress import ip_address
 
 from core.clock import MILLISECOND
 from core.errors import InvalidArgument
+from core.host_addresses import is_ip_address
 from core.images import MAX_LENGTH, is_image_name
 from core.model import ContainerSpec, DNSConfig, HealthCheck, Privileges, Ulimit
 from core.text import has_control_characters
@@ -93,22 +93,14 @@ def _validate_health(check: HealthCheck) -> None:
 
 def _validate_dns(dns: DNSConfig) -> None:
     for server in dns.nameservers:
-        if not _is_address(server):
+        if not is_ip_address(server):
             raise InvalidArgument(f"the name server {server!r} is not an IP address")
 
 
 def _validate_host(line: str) -> None:
     address, *names = line.split() or [""]
-    if not names or not (_is_address(address) or address == "host-gateway"):
+    if not names or not (is_ip_address(address) or address == "host-gateway"):
         raise InvalidArgument(f"invalid host {line!r}: write an IP address and a name, like '10.0.0.9 db'")
-
-
-def _is_address(text: str) -> bool:
-    try:
-        ip_address(text)
-    except ValueError:
-        return False
-    return True
 
 
 def _validate_ulimits(ulimits: tuple[Ulimit, ...]) -> None:

@@ -5,7 +5,7 @@ from difflib import get_close_matches
 
 import click
 
-from core.words import agreeing
+from core.words import pluralize
 
 FLAG_ERROR = 125
 """Docker's exit code for an unknown flag or an invalid value of a flag."""
@@ -107,8 +107,8 @@ def _required_arguments(command: click.Command) -> str:
     if not arguments:
         return "accepts no arguments"
     if any(argument.nargs == -1 for argument in arguments):
-        return f"requires at least {least} {agreeing(least, 'argument')}"
+        return f"requires at least {least} {pluralize(least, 'argument')}"
     if least < len(arguments):
         lower_limit = f"at least {least} and " if least else ""
-        return f"requires {lower_limit}at most {len(arguments)} {agreeing(len(arguments), 'argument')}"
-    return f"requires {least} {agreeing(least, 'argument')}"
+        return f"requires {lower_limit}at most {len(arguments)} {pluralize(len(arguments), 'argument')}"
+    return f"requires {least} {pluralize(least, 'argument')}"

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 import click
 
-from core.words import agreeing
+from core.words import pluralize
 from pyswarm.cli.output.progress import wait_until_done
 from pyswarm.cli.parsing.commands import command, fail_if, for_each
 from pyswarm.cli.parsing.completion import complete_services
@@ -76,7 +76,7 @@ class RebalanceProgress:
 
     def report(self, service: Json, tasks: Sequence[Json], nodes: Sequence[Json], now: float) -> Report:
         state = service["Rebalance"]
-        count = f"{state['Moved']} {agreeing(state['Moved'], 'task')} moved"
+        count = f"{state['Moved']} {pluralize(state['Moved'], 'task')} moved"
         if error := state.get("Error"):
             return Report([Line("overall progress", count)], error=f"rebalance given up: {error}")
         if "CompletedAt" not in state:

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 import click
 
-from core.words import agreeing
+from core.words import pluralize
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command, fail_if, for_each
 from pyswarm.cli.volume.notes import kept_volumes, volumes_of_stack
@@ -73,7 +73,7 @@ def _wait_for_tasks(client: Client, stack: str) -> None:
     while tasks := ask_again(lambda: objects_of(client, "tasks", stack), advice):
         left = left_on_lost_nodes(tasks, ask_again(lambda: client.get("/nodes"), advice))
         for host, number in left.items():
-            count = f"{number} {agreeing(number, 'container')}"
+            count = f"{number} {pluralize(number, 'container')}"
             print_text(f"{host} is down: {count} may still run there until the node is back", err=True)
         if left:
             return

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from core.errors import InvalidArgument
-from core.text import decoded
+from core.text import decode_text
 
 
 def read_text(path: Path, what: str = "", max_size: int = -1) -> str:
@@ -22,12 +22,12 @@ def read_text(path: Path, what: str = "", max_size: int = -1) -> str:
         raise InvalidArgument(f"cannot read {named}: {error.strerror or error}") from None
     if 0 <= max_size < len(data):
         raise InvalidArgument(f"cannot read {named}: it is longer than {max_size >> 20} MiB")
-    return decoded(data, named)
+    return decode_text(data, named)
 
 
 def read_all(stream: BinaryIO, what: str) -> str:
     """Return the whole text. Encodings and errors are the same as in `read_text`."""
-    return decoded(stream.read(), f"{what} from standard input")
+    return decode_text(stream.read(), f"{what} from standard input")
 
 
 def read_line(stream: BinaryIO, what: str) -> str:
@@ -39,4 +39,4 @@ def read_line(stream: BinaryIO, what: str) -> str:
     if data.startswith(codecs.BOM_UTF16_LE):
         # In UTF-16, a line feed has two bytes, but `readline` stops after the first byte.
         data += stream.read(1)
-    return decoded(data, f"{what} from standard input").partition("\n")[0]
+    return decode_text(data, f"{what} from standard input").partition("\n")[0]

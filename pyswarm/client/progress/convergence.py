@@ -8,7 +8,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from core.words import agreeing
+from core.words import pluralize
 from pyswarm.client.connection import Json
 from pyswarm.client.formatting import natural_sort_key, seconds_of, short_id
 from pyswarm.client.progress.rejections import Rejections
@@ -106,7 +106,7 @@ class Convergence:
         if self._idle_polls < MAX_IDLE_POLLS:
             return ""
         return (
-            f"{len(ended)} of {desired} {agreeing(desired, 'task')} ended and will not be restarted, because of the "
+            f"{len(ended)} of {desired} {pluralize(desired, 'task')} ended and will not be restarted, because of the "
             f"restart policy. Result: {ended[0].error}"
         )
 

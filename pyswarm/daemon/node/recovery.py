@@ -116,7 +116,9 @@ async def force_new_cluster(
     if not quorum_lost:
         await _check_no_quorum_answers(state.raft, credentials.identity, keychain.log_keys)
     now = WallClock().now()
-    await asyncio.to_thread(recovery.lead_alone, state.raft, str(address), credentials.identity, now, keychain.log_keys)
+    await asyncio.to_thread(
+        recovery.remove_other_managers, state.raft, str(address), credentials.identity, now, keychain.log_keys
+    )
     # Without a configured address, a node advertises the address from which it reaches another manager. There is no
     # other manager now, so save the present address.
     alone = replace(wanted, advertise=wanted.advertise or address.host, managers=())

@@ -62,7 +62,7 @@ def main() -> None:
     if belongs_to_cluster():
         detached(DEFAULT_SOCKET)
     (disk / "booted").touch()
-    reap_for_ever()
+    reap_forever()
 
 
 def mount_own_folders(disk: Path) -> None:
@@ -113,7 +113,7 @@ def belongs_to_cluster() -> bool:
     return (DEFAULT_STATE_DIR / NODE_FILE).exists()
 
 
-def reap_for_ever() -> None:
+def reap_forever() -> None:
     while True:
         try:
             os.wait()

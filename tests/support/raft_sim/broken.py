@@ -14,7 +14,7 @@ from pysyncobj import SyncObjConf
 
 from raft.algorithm import core, proposing
 from raft.algorithm.core import Core
-from raft.applier import Ledger
+from raft.applier import AppliedRequests
 from raft.consensus import RaftNode
 from raft.guard import Action, Deliver, Guard
 from raft.membership import Membership
@@ -138,7 +138,7 @@ def _keep_lease_after_hand_over(guard: Guard, receiver: str, message: Message, n
     return sent
 
 
-def _forget_request(_: Ledger, request_id: bytes) -> None:
+def _forget_request(_: AppliedRequests, request_id: bytes) -> None:
     return None
 
 
@@ -172,7 +172,7 @@ RULES: dict[str, tuple[Patch, ...]] = {
 id fails."""
 FUZZED_RULES: dict[str, tuple[Patch, ...]] = {
     "reads are confirmed by the leader": ((Proposals, "confirm_read", _confirm_at_once),),
-    "each request is applied once": ((Ledger, "index_of", _forget_request),),
+    "each request is applied once": ((AppliedRequests, "index_of", _forget_request),),
 }
 """The patches that disable other rules of the Raft package. With these patches, the fuzz test fails."""
 

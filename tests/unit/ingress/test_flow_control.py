@@ -24,7 +24,7 @@ def test_sent_data_never_exceeds_the_receivers_window(moves: list[tuple[str, int
         else:
             count = min(wanted, held)
             held -= count
-            sender.grant(receiver.passed_on(count))
+            sender.grant(receiver.on_forwarded(count))
         assert held <= receiver.size <= LARGEST
         assert sender.available + held <= receiver.size
         assert 0 <= budget.left <= size
@@ -40,7 +40,7 @@ def test_fast_reader_never_blocks_its_sender(chunk: int) -> None:
         assert count > 0
         sender.available -= count
         receiver.received(count)
-        sender.grant(receiver.passed_on(count))
+        sender.grant(receiver.on_forwarded(count))
 
 
 def test_fast_reader_gets_a_larger_window_while_the_budget_permits_it() -> None:
@@ -49,7 +49,7 @@ def test_fast_reader_gets_a_larger_window_while_the_budget_permits_it() -> None:
     for _ in range(20):
         for window in windows:
             window.received(window.size // 2)
-            window.passed_on(window.size // 2)
+            window.on_forwarded(window.size // 2)
     assert sum(window.size - INITIAL for window in windows) == LARGEST - budget.left <= LARGEST
     assert max(window.size for window in windows) > INITIAL
 
@@ -58,7 +58,7 @@ def test_a_slow_reader_keeps_its_small_window() -> None:
     window = ReceiveWindow(Budget(LARGEST))
     window.received(INITIAL)
     for _ in range(20):
-        credit = window.passed_on(INITIAL // 2)
+        credit = window.on_forwarded(INITIAL // 2)
         window.received(credit)
     assert window.size == INITIAL
 

@@ -18,7 +18,7 @@ from identity.root import root_digest
 from identity.tokens import parse_token
 from manager.backup import sealed, write_copy
 from manager.ca import authorize, new_cluster
-from manager.recovery import lead_alone, restore, with_first_node, without_other_managers
+from manager.recovery import remove_other_managers, restore, with_first_node, without_other_managers
 from manager.store import Store, Transaction, encode_entry
 from proto.access_pb2 import MEMBERS
 from raft import MAX_COMMAND, codec, create_from_copy
@@ -85,7 +85,7 @@ def test_removal_of_lost_managers_may_need_several_log_entries(tmp_path: Path) -
         cluster.write(run)
     identity = NodeIdentity(own.id, Role.MANAGER, new_id())
     create_from_copy(folder, "192.0.2.1:2377", identity, cluster.store.index, cluster.store.freeze()())
-    lead_alone(folder, "192.0.2.1:2377", identity, NOW)
+    remove_other_managers(folder, "192.0.2.1:2377", identity, NOW)
     held = state.load(folder, identity.cluster_id, identity.node_id)
     held.journal.close()
     store = cluster.store

@@ -1,4 +1,4 @@
-from manager.worklist import Alarms, Worklist
+from manager.worklist import Timers, Worklist
 
 
 def test_queued_item_is_not_added_twice() -> None:
@@ -9,24 +9,24 @@ def test_queued_item_is_not_added_twice() -> None:
     assert work.pop() == "a"
 
 
-def test_setting_an_alarm_again_replaces_its_time() -> None:
-    alarms: Alarms[str] = Alarms()
-    alarms.set("a", 10)
-    alarms.set("b", 20)
-    alarms.set("a", 30)
-    assert alarms.next == 20
-    assert alarms.take_due(19) == []
-    assert alarms.take_due(30) == ["b", "a"]
-    assert alarms.next is None
+def test_setting_a_timer_again_replaces_its_time() -> None:
+    timers: Timers[str] = Timers()
+    timers.set("a", 10)
+    timers.set("b", 20)
+    timers.set("a", 30)
+    assert timers.next == 20
+    assert timers.take_due(19) == []
+    assert timers.take_due(30) == ["b", "a"]
+    assert timers.next is None
 
 
-def test_alarm_can_be_moved_to_an_earlier_time_and_cleared() -> None:
-    alarms: Alarms[str] = Alarms()
-    alarms.set("a", 10)
-    alarms.set("a", 5)
-    assert alarms.take_due(5) == ["a"]
-    assert alarms.take_due(10) == []
-    alarms.set("a", 20)
-    alarms.clear("a")
-    alarms.clear("never set")
-    assert alarms.next is None
+def test_timer_can_be_moved_to_an_earlier_time_and_cleared() -> None:
+    timers: Timers[str] = Timers()
+    timers.set("a", 10)
+    timers.set("a", 5)
+    assert timers.take_due(5) == ["a"]
+    assert timers.take_due(10) == []
+    timers.set("a", 20)
+    timers.clear("a")
+    timers.clear("never set")
+    assert timers.next is None

@@ -37,7 +37,7 @@ def engine_settings(own: DNSConfig, networks: Sequence[KnownNetwork], defaults: 
 
 
 def forwarded_servers(
-    own: Sequence[str], networks: Sequence[KnownNetwork], node_id: str, has_way_out: bool
+    own: Sequence[str], networks: Sequence[KnownNetwork], node_id: str, has_external_access: bool
 ) -> tuple[str, ...]:
     """Return those of a container's `own` servers to which the relay forwards its queries.
 
@@ -50,7 +50,7 @@ def forwarded_servers(
         is_local = ip_address(server) in local
         if not (is_local or _is_outside(server, networks)):
             break
-        if is_local or has_way_out:
+        if is_local or has_external_access:
             found.append(server)
     return tuple(found)
 

@@ -18,18 +18,18 @@ QUERIES = "netdev pyswarm_names"
 QUERY = f"meta l4proto {{ tcp, udp }} th dport {DNS_PORT}"
 
 
-def queries(networks: Networks, numbers: Mapping[str, int]) -> Table:
-    """Return the table. `numbers` maps the host's links to their interface numbers, and must contain DNS_LINK."""
-    server = numbers[DNS_LINK]
+def queries(networks: Networks, indexes: Mapping[str, int]) -> Table:
+    """Return the table. `indexes` maps the host's links to their interface indexes, and must contain DNS_LINK."""
+    server = indexes[DNS_LINK]
     rules = {DNS_LINK: "fwd ip to ip daddr device ip saddr map @bridges"}
     bridges = {}
     for network in networks.values():
         bridge, address = bridge_name(network.id), gateway(network)
-        if bridge in numbers:
+        if bridge in indexes:
             rules[bridge] = f"ip daddr {address} {QUERY} ether daddr set {DNS_MAC} fwd to {server}"
-            bridges[address] = str(numbers[bridge])
+            bridges[address] = str(indexes[bridge])
     # The kernel can remove the chain of a removed link. So a new link with the same name needs a new chain.
-    chains = {link: f"from_{numbers[link]}" for link in rules}
+    chains = {link: f"from_{indexes[link]}" for link in rules}
     return Table(
         name=QUERIES,
         sets={"bridges": "map { type ipv4_addr : iface_index; }"},

@@ -11,7 +11,7 @@ from ipaddress import ip_address
 from core.model import DNSClient, DNSZone, NetworkPeer
 from worker.network import Standalone
 from worker.network.dns.container_settings import forwarded_servers
-from worker.network.state import KnownNetwork, Networks, has_way_out, memberships
+from worker.network.state import KnownNetwork, Networks, has_external_access, memberships
 
 _Records = dict[str, tuple[str, ...]]
 """Maps names in lower case to addresses."""
@@ -59,13 +59,13 @@ def dns_clients(
     for task_id, own in memberships(networks, node_id).items():
         peers = [network.peers[task_id] for network in own]
         addresses = [address for peer in peers for address in peer.addresses]
-        servers, way_out = nameservers.get(task_id, ()), has_way_out(own)
+        servers, external_access = nameservers.get(task_id, ()), has_external_access(own)
         described = next(filter(None, map(standalone.get, addresses)), None)
         if described is not None and not peers[0].service_id:
-            servers, way_out = described.nameservers, way_out or described.has_way_out
+            servers, external_access = described.nameservers, external_access or described.has_external_access
         zone_ids = tuple(_search_order(own, task_id))
-        default = (default_servers or None) if way_out else ()
-        forwarded = forwarded_servers(servers, own, node_id, way_out) if servers else default
+        default = (default_servers or None) if external_access else ()
+        forwarded = forwarded_servers(servers, own, node_id, external_access) if servers else default
         found += [DNSClient(address, zone_ids, forwarded) for address in addresses]
     return tuple(found)
 

@@ -84,7 +84,7 @@ class _Swarm:
 
         Events after `now` are included: the leader's clock sets their times, and may be ahead of this node's clock.
         """
-        found, self.version = await ask(self.control.past(_SELECTORS, since))
+        found, self.version = await ask(self.control.changes_since(_SELECTORS, since))
         return [
             event
             for changes in found

@@ -40,7 +40,7 @@ async def _history(cluster: ControlApi, ref: str, since: int, now: int) -> Json:
         Selector(kinds=frozenset({Task}), service_id=service_id),
         Selector(kinds=frozenset({Node, Volume})),
     ]
-    changes, _ = await ask(cluster.past(selectors, since))
+    changes, _ = await ask(cluster.changes_since(selectors, since))
     tasks = await ask(cluster.list_tasks({"service": [service_id]})) if service is not None else []
     names = {network.id: network.spec.name for network in await ask(cluster.list_objects(Network, {}))}
     names |= {network_id(name): name for name in NODE_NETWORKS}
@@ -59,7 +59,9 @@ async def _find(cluster: ControlApi, ref: str, since: int) -> tuple[str, Service
         service = await cluster.get_service(ref)
     except NotFound:
         kinds = frozenset[type[Service]]({Service})
-        changes, _ = await ask(cluster.past([Selector(kinds=kinds, name=ref), Selector(kinds=kinds, id=ref)], since))
+        changes, _ = await ask(
+            cluster.changes_since([Selector(kinds=kinds, name=ref), Selector(kinds=kinds, id=ref)], since)
+        )
         if not changes:
             raise
         return changes[-1].events[-1].object.id, None

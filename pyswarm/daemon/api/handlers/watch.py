@@ -32,7 +32,7 @@ async def watch(request: web.Request) -> web.StreamResponse:
     must begin again with a new stream.
     """
     cluster = control(request)
-    _, version = await ask(cluster.past(_SELECTORS, NEVER))
+    _, version = await ask(cluster.changes_since(_SELECTORS, NEVER))
     tasks = await ask(cluster.list_tasks({}))
     response = web.StreamResponse(headers=JSON)
     await response.prepare(request)

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from core.model import Rebalance, Service, ServiceMode, ServiceSpec, UpdateState, UpdateStatus
 from core.units import format_duration
-from core.words import agreeing
+from core.words import pluralize
 from pyswarm.common.spec_changes import FieldChange, changes, other_versions
 from pyswarm.daemon.wire.json_types import Json
 from pyswarm.daemon.wire.service import show_service_spec
@@ -30,7 +30,7 @@ def created(service: Service) -> Step:
         ServiceMode.REPLICATED_JOB: spec.completions,
     }
     count = counts.get(spec.mode)
-    size = "a task on each node" if count is None else f"{count} {agreeing(count, 'task')}"
+    size = "a task on each node" if count is None else f"{count} {pluralize(count, 'task')}"
     return Step("created", f"{_without_digest(spec.task.container.image)}, {size}{_author(service)}")
 
 
@@ -102,4 +102,4 @@ def _rebalance_steps(old: Rebalance | None, new: Rebalance) -> Iterator[Step]:
         yield Step("rebalance", "started")
     elif new.completed_at and not old.completed_at:
         took = format_duration((new.completed_at - new.started_at) // 10**9 * 10**9)
-        yield Step("rebalance", new.error or f"moved {new.moved} {agreeing(new.moved, 'task')} in {took}")
+        yield Step("rebalance", new.error or f"moved {new.moved} {pluralize(new.moved, 'task')} in {took}")

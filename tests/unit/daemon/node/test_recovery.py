@@ -165,7 +165,7 @@ async def test_manager_resumes_if_force_new_cluster_cannot_rewrite_its_log(
         raise error
 
     with monkeypatch.context() as patched:
-        patched.setattr(recovery, "lead_alone", refuse)
+        patched.setattr(recovery, "remove_other_managers", refuse)
         with pytest.raises(type(error)):
             await one.init(force_new_cluster=True)
         assert one.api.status().state == "error"

@@ -11,7 +11,7 @@ from core.errors import FailedPrecondition, InvalidArgument, OutOfSequence
 from core.model import RootCA
 from identity.root import create_root
 from manager.control import Rotations
-from manager.control.api import NOTHING
+from manager.control.api import NO_ROTATIONS
 from tests.support.control_world import ControlWorld
 
 
@@ -58,7 +58,7 @@ async def test_invalid_settings_are_refused(world: ControlWorld):
 
 
 async def test_CA_08_unlock_key_exists_only_with_autolock(world: ControlWorld):
-    async def change(auto_lock: bool, rotations: Rotations = NOTHING) -> bytes:
+    async def change(auto_lock: bool, rotations: Rotations = NO_ROTATIONS) -> bytes:
         cluster = await world.control.get_cluster()
         answer = await world.control.update_cluster(
             cluster.meta.version, replace(cluster.spec, auto_lock=auto_lock), rotations
@@ -79,7 +79,7 @@ async def test_CA_08_unlock_key_exists_only_with_autolock(world: ControlWorld):
 
 
 async def test_CA_06_rotation_uses_a_generated_or_a_given_root(world: ControlWorld):
-    async def change(rotations: Rotations = NOTHING, forced: int = 0) -> RootCA:
+    async def change(rotations: Rotations = NO_ROTATIONS, forced: int = 0) -> RootCA:
         cluster = await world.control.get_cluster()
         spec = replace(cluster.spec, force_rotate=cluster.spec.force_rotate + forced)
         answer = await world.control.update_cluster(cluster.meta.version, spec, rotations)

@@ -111,7 +111,7 @@ def test_SCH_23_released_generic_resources_are_free_again():
     )
     info.hold("t", claim)
     assert info.generic == {"gpu": 1, "ssd": 2}
-    assert info.hand_out([("gpu", 1)]) == (GPUS[2],)
+    assert info.assign_generic_resources([("gpu", 1)]) == (GPUS[2],)
     info.release("t")
     assert info.generic == free
 

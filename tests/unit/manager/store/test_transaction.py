@@ -121,7 +121,7 @@ def test_every_index_includes_earlier_writes_of_the_transaction(store: Store) ->
     assert list(tx.tasks_of_node("n1")) == [moved]
     assert list(tx.tasks_of_service("s1")) == [moved]
     assert tx.tasks_of_slot("s1", 3) == (moved,)
-    assert [service.id for service in tx.like(Service, "s")] == ["s1"]
+    assert [service.id for service in tx.with_id_prefix(Service, "s")] == ["s1"]
     tx.delete(Task, "t1")
     assert not list(tx.tasks_of_service("s1"))
     assert not list(tx.tasks_of_node("n1"))

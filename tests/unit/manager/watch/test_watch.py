@@ -101,7 +101,7 @@ async def test_WAT_01_selector_filters_by_kind_action_and_fields(
         Task(id="t2", service_id="s2", service_name="db", node_id="n1"),
         StoredConfig(id="c1", spec=ConfigSpec(name="motd")),
     )
-    past, version = world.watches.past([selector], 0)
+    past, version = world.watches.changes_since([selector], 0)
     assert [event.object.id for changes in past for event in changes.events] == ids
     assert version == world.store.index
     if ids:
@@ -177,7 +177,7 @@ async def test_WAT_01_restored_snapshot_ends_the_watch_with_an_error(world: Worl
     async with aclosing(watch) as stream:
         with pytest.raises(FailedPrecondition, match="list the objects again"):
             await anext(stream)
-    assert world.watches.past(ALL, 0) == ([], 50)
+    assert world.watches.changes_since(ALL, 0) == ([], 50)
 
 
 async def test_stopped_manager_ends_its_watches(world: World) -> None:
@@ -192,7 +192,7 @@ async def test_past_changes_are_selected_by_time(world: World) -> None:
     await world.put(web())
     world.clock.advance(1000)
     await world.put(web("s2", "db"))
-    past, _ = world.watches.past(ALL, 2000)
+    past, _ = world.watches.changes_since(ALL, 2000)
     assert [(changes.at, changes.events[0].object.id) for changes in past] == [(2000, "s2")]
 
 

@@ -111,7 +111,7 @@ def test_servers_are_divided_between_the_relay_and_the_engine(internal, own, for
 
 def test_network_of_the_engine_is_a_way_out_only_for_an_attached_container() -> None:
     networks = known(network(1, peer("a", "10.0.1.3", service=""), peer("b", "10.0.1.4"), internal=True))
-    described = dict.fromkeys(("10.0.1.3", "10.0.1.4"), Standalone((OUTSIDE,), has_way_out=True))
+    described = dict.fromkeys(("10.0.1.3", "10.0.1.4"), Standalone((OUTSIDE,), has_external_access=True))
     assert [client.nameservers for client in dns_clients(networks, HERE, {}, described)] == [(OUTSIDE,), ()]
 
 

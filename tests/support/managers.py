@@ -123,7 +123,7 @@ class Manager:
 
     def shorten_answer_timeout(self) -> None:
         """Report members as unreachable after 0.5 s without an answer."""
-        self.raft._algorithm._silent_followers.limit = SECOND // 2
+        self.raft._algorithm._follower_detector.limit = SECOND // 2
 
     @property
     def leadership(self) -> Leadership:

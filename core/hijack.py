@@ -1,4 +1,4 @@
-"""HTTP connections that have become raw streams, as asyncio's readers and writers."""
+"""Turns aiohttp's connections into raw streams with asyncio's readers and writers. Docker calls this hijacking."""
 
 import asyncio
 import select
@@ -19,7 +19,7 @@ class _Protocol(asyncio.StreamReaderProtocol):
         self._former = former
 
     def connection_lost(self, exc: Exception | None) -> None:
-        super().connection_lost(exc)
+        super().connection_lost(None)  # with an error, the reader would drop the data that it has received
         self._former.connection_lost(exc)
 
 

@@ -117,6 +117,16 @@ async def test_engine_receives_data_that_the_client_sends_before_the_response(ra
     assert raw_engine.body == b"{}"
 
 
+async def test_raw_stream_carries_more_than_the_buffers_hold_in_both_directions(raw_engine, session, socket_path):
+    raw_engine.answer = b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\nfirst "
+    request = b"POST /v1.44/containers/web/attach HTTP/1.1\r\nHost: docker\r\nContent-Length: 0\r\n\r\n"
+    reader, writer, _ = await send(socket_path, request)
+    writer.write(b"abc" * 1_000_000)
+    writer.write_eof()
+    assert await asyncio.wait_for(reader.read(), 60) == b"first " + b"ABC" * 1_000_000
+    writer.close()
+
+
 async def test_long_request_line_and_header_reach_the_engine(raw_engine, session, socket_path):
     """Queries can list many ids, and headers can contain credentials."""
     target, header = b"/v1.44/images/json?filters=" + b"a" * 500_000, b"X-Registry-Auth: " + b"b" * 500_000

@@ -2,17 +2,21 @@
 
 import asyncio
 import re
-from typing import Any
+from collections.abc import Iterable
+from contextlib import suppress
 
 import aiohttp
 from aiohttp import web
+
+from core.hijack import Connection, take_over, until_closed
 
 _UPGRADES = ("tcp", "h2c", "websocket")
 """The protocols that a client can request: a raw stream, HTTP/2 without TLS, and a websocket."""
 _STREAMS = re.compile(r"/(containers/[^/]+/attach|exec/[^/]+/start)(\?.*)?")
 """Docker answers these calls with a raw stream even if the client requested no upgrade."""
-RAW_STREAM = b"HTTP/1.1 200 OK\r\nContent-Type: application/vnd.docker.raw-stream\r\n\r\n"
+_RAW_STREAM = b"HTTP/1.1 200 OK\r\nContent-Type: application/vnd.docker.raw-stream\r\n\r\n"
 """The head of the response if the client requested no upgrade."""
+_CHUNK = 1 << 20
 
 
 def upgrade(request: web.Request, path: str) -> str | None:
@@ -23,79 +27,69 @@ def upgrade(request: web.Request, path: str) -> str | None:
     return "tcp" if request.method == "POST" and _STREAMS.fullmatch(path) else None
 
 
-async def hand_over(request: web.Request, answer: aiohttp.ClientResponse) -> web.Response:
-    """Copy data between client and engine until one of them closes its connection. `answer` has status 101.
+class Hijack:
+    """A client's connection that may become a raw stream. Call `close` when the request ends.
 
     The client must wait for the response. The HTTP server discards stream data that arrives earlier.
     """
-    connection, to_client = answer.connection, request.transport
-    if to_client is None or connection is None or connection.transport is None or connection.protocol is None:
-        raise ConnectionResetError("the client or the engine closed its connection")
-    to_engine, from_engine = connection.transport, connection.protocol
-    client, engine = _ClientForwarder(to_engine, request.protocol), _Forwarder(to_client, from_engine)
-    to_client.write(_head(answer) if "Upgrade" in request.headers else RAW_STREAM)
-    to_client.set_protocol(client)
-    # aiohttp may have read the beginning of the engine's stream already. `set_parser` passes this data to the parser.
-    from_engine.set_parser(_StreamParser(to_client), None)
-    to_engine.set_protocol(engine)
-    to_client.resume_reading()
+
+    def __init__(self, request: web.Request) -> None:
+        if request.transport is None:
+            raise ConnectionResetError("the client closed its connection")
+        self.begun = False
+        self._request = request
+        self._transport = request.transport
+        # Stop the HTTP server from reading, because the client's next data may belong to the raw stream.
+        self._transport.pause_reading()
+
+    def begin(self, status: int, reason: str, headers: Iterable[tuple[str, str]]) -> Connection:
+        """Send the head of the response, and return the raw stream."""
+        lines = [f"HTTP/1.1 {status} {reason}", *(f"{name}: {value}" for name, value in headers), "", ""]
+        head = "\r\n".join(lines).encode(errors="surrogateescape")
+        self._transport.write(head if "Upgrade" in self._request.headers else _RAW_STREAM)
+        connection = take_over(self._transport, self._request.protocol)
+        self._transport.resume_reading()
+        self.begun = True
+        return connection
+
+    def close(self) -> None:
+        """Close the raw stream. If it has not begun, give the connection back to the HTTP server."""
+        if self.begun:
+            self._transport.close()
+        else:
+            self._transport.resume_reading()
+
+
+async def connect_to_engine(client: Hijack, answer: aiohttp.ClientResponse) -> None:
+    """Copy data between client and engine until one of them closes its connection. `answer` has status 101."""
+    connection = answer.connection
+    if connection is None or connection.transport is None:
+        raise ConnectionResetError("the engine closed its connection")
+    from_client, to_client = client.begin(answer.status, answer.reason or "", answer.headers.items())
+    from_engine, to_engine = take_over(connection.transport, connection.protocol, is_client=True)
+
+    async def send_input() -> None:
+        """Forward the end of the client's input, but keep the connection open for the engine's output."""
+        await _copy(from_client, to_engine)
+        if not to_engine.is_closing():
+            with suppress(OSError):
+                to_engine.write_eof()
+        await until_closed(to_client)
+
+    directions = [asyncio.create_task(send_input()), asyncio.create_task(_copy(from_engine, to_client))]
     try:
-        await asyncio.wait([client.lost, engine.lost])
+        await asyncio.wait(directions, return_when=asyncio.FIRST_COMPLETED)
     finally:
         to_engine.close()
         to_client.close()
-    return web.Response()
+        for direction in directions:
+            direction.cancel()
+        await asyncio.wait(directions)
 
 
-def _head(answer: aiohttp.ClientResponse) -> bytes:
-    lines = [f"HTTP/1.1 {answer.status} {answer.reason}".encode()]
-    lines += [b"%b: %b" % pair for pair in answer.raw_headers]
-    return b"\r\n".join([*lines, b"", b""])
-
-
-class _StreamParser:
-    """Writes all data to `peer`. aiohttp's HTTP client uses this object as a payload parser."""
-
-    def __init__(self, peer: asyncio.WriteTransport) -> None:
-        self._peer = peer
-
-    def feed_data(self, data: bytes) -> tuple[bool, bytes]:
-        self._peer.write(data)
-        return False, b""
-
-    def feed_eof(self) -> None:
-        pass
-
-
-class _Forwarder(asyncio.Protocol):
-    """Writes received data to `peer`. `former` is the HTTP library's protocol object for this connection."""
-
-    def __init__(self, peer: asyncio.Transport, former: Any) -> None:
-        self.lost: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._peer = peer
-        self._former = former
-
-    def data_received(self, data: bytes) -> None:
-        self._peer.write(data)
-
-    def pause_writing(self) -> None:
-        if not self._peer.is_closing():
-            self._peer.pause_reading()
-
-    def resume_writing(self) -> None:
-        if not self._peer.is_closing():
-            self._peer.resume_reading()
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        self._peer.close()
-        self._former.connection_lost(exc)
-        if not self.lost.done():
-            self.lost.set_result(None)
-
-
-class _ClientForwarder(_Forwarder):
-    def eof_received(self) -> bool:
-        """Forward the end of the client's input, but keep the connection open for the engine's output."""
-        if not self._peer.is_closing():
-            self._peer.write_eof()
-        return True
+async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Copy data until the reader's end, or until the writer's connection is lost."""
+    with suppress(OSError):
+        while (data := await reader.read(_CHUNK)) and not writer.is_closing():
+            writer.write(data)
+            await writer.drain()

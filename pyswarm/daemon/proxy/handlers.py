@@ -3,19 +3,21 @@
 The proxy grants no additional rights. Users of pyswarm's socket already have root access to every node, because a
 service may mount `/`.
 
-Calls of swarm mode, such as `/services`, never reach the engine. `networks.py` combines the engine's networks with the
-cluster's networks.
+Calls of swarm mode, such as `/services`, never reach the engine. The API's handlers combine the engine's
+networks with the cluster's networks.
 
 Calls keep the client's API version, because some calls, such as prune, differ between versions.
 """
 
 import re
 from collections.abc import AsyncIterator
+from contextlib import closing
 
+import aiohttp
 from aiohttp import web
 
 from pyswarm.daemon.http.forwarding import forward_response, forwarded_headers
-from pyswarm.daemon.http.hijack import hand_over, upgrade
+from pyswarm.daemon.http.hijack import Hijack, connect_to_engine, upgrade
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.proxy.attaching import create_container
 from pyswarm.daemon.proxy.socket_warnings import warnings_for, with_warnings
@@ -49,15 +51,7 @@ async def proxy_request(request: web.Request) -> web.StreamResponse:
         # If `locate` has already read the body, `read` returns the body again.
         content = request.content.iter_any() if request.can_read_body else await request.read() or None
         return await _exchange(request, path, headers, content)
-    body, client = await request.read(), request.transport
-    if client is None:
-        raise ConnectionResetError("the client closed its connection")
-    # Stop the HTTP server from reading, because the client's next data may belong to the raw stream.
-    client.pause_reading()
-    try:
-        return await _exchange(request, path, [*headers, ("Connection", "Upgrade"), ("Upgrade", stream)], body)
-    finally:
-        client.resume_reading()
+    return await _open_raw_stream(request, path, [*headers, ("Connection", "Upgrade"), ("Upgrade", stream)])
 
 
 async def show_containers(request: web.Request) -> web.StreamResponse:
@@ -70,9 +64,7 @@ async def show_containers(request: web.Request) -> web.StreamResponse:
     asked = request.match_info.get("version")
     async with request.app[ENGINE].ask("GET", path, asked, forwarded_headers(request.headers.items())) as answer:
         if answer.status != 200 or answer.headers.get("Content-Encoding"):
-            return await forward_response(
-                request, answer.status, answer.reason, answer.headers.items(), answer.content.iter_any()
-            )
+            return await _send_response(request, answer)
         body = names.show_in(await answer.read())
     kept = [
         (name, value) for name, value in forwarded_headers(answer.headers.items()) if name.lower() != "content-length"
@@ -104,10 +96,21 @@ async def _exchange(
 ) -> web.StreamResponse:
     asked = request.match_info.get("version")
     async with request.app[ENGINE].ask(request.method, path, asked, headers, body) as answer:
-        if answer.status == 101:
-            return await hand_over(request, answer)
-        if request.transport is not None:
-            request.transport.resume_reading()  # otherwise the server would not notice that the client disconnects
-        return await forward_response(
-            request, answer.status, answer.reason, answer.headers.items(), answer.content.iter_any()
-        )
+        return await _send_response(request, answer)
+
+
+async def _open_raw_stream(request: web.Request, path: str, headers: list[tuple[str, str]]) -> web.StreamResponse:
+    body, asked = await request.read(), request.match_info.get("version")
+    with closing(Hijack(request)) as client:
+        async with request.app[ENGINE].ask(request.method, path, asked, headers, body) as answer:
+            if answer.status == 101:
+                await connect_to_engine(client, answer)
+                return web.Response()
+            client.close()  # otherwise the server would not notice that the client disconnects
+            return await _send_response(request, answer)
+
+
+async def _send_response(request: web.Request, answer: aiohttp.ClientResponse) -> web.StreamResponse:
+    return await forward_response(
+        request, answer.status, answer.reason, answer.headers.items(), answer.content.iter_any()
+    )

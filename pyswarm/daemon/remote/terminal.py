@@ -8,12 +8,12 @@ from typing import Any
 from aiohttp import web
 
 from core.errors import PyswarmError
-from core.hijack import take_over, until_closed
+from core.hijack import until_closed
 from core.log_frames import STDERR, framed
 from core.streams import MAX_DATA, Stream
 from proto.streams_pb2 import EngineAnswer, Header
 from pyswarm.daemon.http.forwarding import forward_response
-from pyswarm.daemon.http.hijack import RAW_STREAM
+from pyswarm.daemon.http.hijack import Hijack
 from pyswarm.daemon.remote.commands import LOST, NOT_STARTED, Command
 from pyswarm.daemon.remote.target import Remote
 
@@ -34,36 +34,23 @@ class Client:
     """A client's connection. `begin` turns it into a raw stream."""
 
     def __init__(self, request: web.Request, has_terminal: bool) -> None:
-        if request.transport is None:
-            raise ConnectionResetError("the client closed its connection")
-        self.begun = False
-        self._request = request
-        self._transport = request.transport
+        self._hijack = Hijack(request)
         self._has_terminal = has_terminal
-        # Stop the HTTP server from reading, because the client's next data may belong to the raw stream.
-        self._transport.pause_reading()
+
+    @property
+    def begun(self) -> bool:
+        return self._hijack.begun
 
     def begin(self, answer: EngineAnswer) -> None:
         """Send the head of the response."""
-        head = RAW_STREAM
-        if "Upgrade" in self._request.headers:
-            lines = [f"HTTP/1.1 {answer.status} {answer.reason}"]
-            lines += [f"{header.name}: {header.value}" for header in answer.headers]
-            head = "\r\n".join([*lines, "", ""]).encode()
-        self._transport.write(head)
-        self._reader, self._writer = take_over(self._transport, self._request.protocol)
-        self._transport.resume_reading()
-        self.begun = True
+        self._reader, self._writer = self._hijack.begin(answer.status, answer.reason, _headers(answer))
 
     def show_error(self, text: str) -> None:
         data = f"{text}\r\n".encode()
         self._writer.write(data if self._has_terminal else framed(STDERR, data))
 
     def close(self) -> None:
-        if self.begun:
-            self._writer.close()
-        else:
-            self._transport.resume_reading()
+        self._hijack.close()
 
     async def exchange(self, stream: Stream) -> bytes:
         """Copy data in both directions until the node ends the stream or the client has closed its connection.
@@ -101,8 +88,11 @@ class Client:
 
 async def answer_with(request: web.Request, answer: EngineAnswer, stream: Stream) -> web.StreamResponse:
     """Send the answer of the node's engine to the client."""
-    headers = [(header.name, header.value) for header in answer.headers]
-    return await forward_response(request, answer.status, answer.reason, headers, stream.data())
+    return await forward_response(request, answer.status, answer.reason, _headers(answer), stream.data())
+
+
+def _headers(answer: EngineAnswer) -> list[tuple[str, str]]:
+    return [(header.name, header.value) for header in answer.headers]
 
 
 async def attach(remote: Remote) -> web.StreamResponse:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from pyswarm import installation
 from tests.packaging.wheel_contents import PACKAGES, REQUIRED, errors
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -70,28 +71,89 @@ def test_foreign_and_missing_files_are_reported(tmp_path: Path, foreign: str) ->
     ]
 
 
-def test_command_runs_from_the_wheel_without_the_checkout(wheel: Path, tmp_path: Path) -> None:
-    """Install the wheel into a new virtual environment, with links to the dependencies in the tests' environment."""
-    subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(tmp_path / "venv")], check=True)
-    python = tmp_path / "venv/bin/python"
-    install = [*UV, "pip", "install", "-q", "--python", str(python), "--no-deps", "--no-index"]
-    subprocess.run([*install, str(wheel)], check=True, capture_output=True)
-    (packages,) = (tmp_path / "venv/lib").glob("python*/site-packages")
-    dependencies = tmp_path / "dependencies"
-    dependencies.mkdir()
-    installed = {path.name for path in packages.iterdir()}
-    for entry in _site_packages().iterdir():
-        if entry.name not in installed and not entry.name.endswith(".pth") and not entry.name.startswith("pyswarm_"):
-            (dependencies / entry.name).symlink_to(entry)
-    environment = {"PATH": os.environ["PATH"], "PYTHONPATH": str(dependencies)}
+class Environment:
+    """A new virtual environment, with links to the dependencies in the tests' environment."""
 
-    def output(*command: str) -> str:
-        done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=True)
-        return done.stdout
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(folder / "venv")], check=True)
+        (self.packages,) = (folder / "venv/lib").glob("python*/site-packages")
+        (folder / "dependencies").mkdir()
+        for entry in _site_packages().iterdir():
+            if not entry.name.endswith(".pth") and not entry.name.startswith("pyswarm_"):
+                (folder / "dependencies" / entry.name).symlink_to(entry)
 
-    assert "Usage: pyswarm" in output(str(tmp_path / "venv/bin/pyswarm"), "--help")
-    where = output(str(python), "-c", LOAD_DAEMON, *sorted(PACKAGES))
-    assert where.splitlines() == [str(packages / name / "__init__.py") for name in sorted(PACKAGES)]
+    def pip(self, command: str, *arguments: str | Path) -> None:
+        python = ("--python", self.folder / "venv/bin/python")
+        subprocess.run([*UV, "pip", command, "-q", *python, *arguments], check=True, capture_output=True)
+
+    def install(self, *wheels: Path) -> None:
+        for wheel in wheels:
+            self.pip("install", "--no-deps", "--no-index", "--link-mode", "copy", wheel)
+
+    def run(self, program: str, *arguments: str) -> "subprocess.CompletedProcess[str]":
+        variables = {"PATH": os.environ["PATH"], "PYTHONPATH": str(self.folder / "dependencies")}
+        command = [self.folder / "venv/bin" / program, *arguments]
+        return subprocess.run(command, cwd=self.folder, env=variables, capture_output=True, text=True)
+
+    def refusal(self) -> str:
+        """Return the first line of the error with which pyswarm refuses to start."""
+        done = self.run("pyswarm", "--help")
+        problem, advice = done.stderr.splitlines()
+        assert (done.returncode, done.stdout) == (1, "")
+        assert advice.startswith("pyswarm needs a Python environment of its own. Install the Debian package, or")
+        return problem
+
+
+@pytest.fixture
+def environment(tmp_path: Path) -> Environment:
+    return Environment(tmp_path)
+
+
+def foreign_wheel(folder: Path, package: str) -> Path:
+    """Build the wheel of another distribution that has a package with this name."""
+    files = {
+        f"{package}/__init__.py": "",
+        "other-1.0.dist-info/METADATA": "Metadata-Version: 2.1\nName: other\nVersion: 1.0\n",
+        "other-1.0.dist-info/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
+    }
+    record, path = "other-1.0.dist-info/RECORD", folder / "other-1.0-py3-none-any.whl"
+    with zipfile.ZipFile(path, "w") as archive:
+        for name, text in (files | {record: "".join(f"{name},,\n" for name in (*files, record))}).items():
+            archive.writestr(name, text)
+    return path
+
+
+def test_command_runs_from_the_wheel_without_the_checkout(wheel: Path, environment: Environment) -> None:
+    environment.install(wheel, foreign_wheel(environment.folder, "protocol"))
+    assert "Usage: pyswarm" in environment.run("pyswarm", "--help").stdout
+    loaded = environment.run("python", "-c", LOAD_DAEMON, *sorted(PACKAGES))
+    expected = [str(environment.packages / name / "__init__.py") for name in sorted(PACKAGES)]
+    assert loaded.stdout.splitlines() == expected, loaded.stderr
+
+
+@pytest.mark.parametrize(("package", "is_first"), [("proto", True), ("proto", False), ("pyswarm", False)])
+def test_command_refuses_a_package_that_it_shares_with_another_distribution(
+    wheel: Path, environment: Environment, package: str, is_first: bool
+) -> None:
+    other, folder = foreign_wheel(environment.folder, package), environment.packages / package
+    environment.install(*((other, wheel) if is_first else (wheel, other)))
+    assert environment.refusal() == (
+        f"pyswarm: other-1.0 is installed in the same folder as pyswarm's package `{package}`: {folder}"
+    )
+    environment.pip("uninstall", "other")
+    assert environment.refusal().startswith(f"pyswarm: {folder}/__init__.py is missing")
+
+
+def test_command_refuses_a_module_that_shadows_its_package(wheel: Path, environment: Environment) -> None:
+    environment.install(wheel)
+    other = environment.folder / "dependencies/worker.py"
+    other.touch()
+    assert environment.refusal() == f"pyswarm: Python finds {other} instead of pyswarm's package `worker`"
+
+
+def test_start_checks_all_packages_of_the_wheel() -> None:
+    assert set(installation.PACKAGES) == PACKAGES
 
 
 def _site_packages() -> Path:

@@ -114,7 +114,7 @@ class EngineContainers:
             found |= dict.fromkeys(container.addresses, described)
         return found
 
-    async def serve_names(self, container: EngineContainer) -> None:
+    async def redirect_dns(self, container: EngineContainer) -> None:
         """Redirect a running container's DNS queries to its networks' DNS server, unless they already go there."""
         if details := await self._get(f"/containers/{container.id}/json"):
             await self.redirects.update(details, container.networks)

@@ -222,7 +222,7 @@ class NodeAttachments:
             if container.id in answer.unknown:
                 await self._attach_again(container)
             if container.state == "running":
-                await self._containers.serve_names(container)
+                await self._containers.redirect_dns(container)
 
     async def _attach_again(self, container: EngineContainer) -> None:
         """Reserve the addresses of a connected container again.

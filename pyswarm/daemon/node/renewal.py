@@ -83,9 +83,6 @@ class Renewer:
         self._wanted = wanted
         self._check_requested.set()
 
-    def check_now(self) -> None:
-        self._check_requested.set()
-
     async def run(self) -> None:
         """Renew the certificate whenever it is due, until cancelled."""
         self._schedule()

@@ -28,7 +28,7 @@ Json = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
+class RequestedNetwork:
     """A network to which a request connects a container."""
 
     ref: str
@@ -43,10 +43,10 @@ async def create_container(request: web.Request, path: str, headers: Sequence[tu
     config = _parsed(await request.read())
     found: dict[str, Network] = {}
     if attachments is not None and config is not None:
-        for wish in wishes(config):
-            network = await _find(request, attachments, wish.ref)
+        for wanted in requested_networks(config):
+            network = await _find(request, attachments, wanted.ref)
             if network is not None:
-                found[wish.ref] = network
+                found[wanted.ref] = network
     if attachments is None or config is None or not found:
         return None
     version = request.match_info.get("version")
@@ -110,18 +110,20 @@ def attach_error(network: str, error: PyswarmError) -> ApiError:
     return ApiError(shown.status, f"Could not attach to network {network}: {shown.message}")
 
 
-def wishes(config: Json) -> Iterator[Wish]:
+def requested_networks(config: Json) -> Iterator[RequestedNetwork]:
     """Yield the user-defined networks in a request to create a container."""
     endpoints = (config.get("NetworkingConfig") or {}).get("EndpointsConfig") or {}
     mode = (config.get("HostConfig") or {}).get("NetworkMode") or ""
     for ref in dict.fromkeys((mode, *endpoints)):
         if ref not in _ENGINE_MODES and not ref.startswith("container:"):
-            yield Wish(ref, endpoints.get(ref) or {})
+            yield RequestedNetwork(ref, endpoints.get(ref) or {})
 
 
 def attach_request(config: Json, networks: Mapping[str, Network], name: str) -> AttachRequest:
-    """`networks` maps `Wish.ref` to the cluster's networks."""
-    chosen = [(networks[wish.ref], wish.endpoint) for wish in wishes(config) if wish.ref in networks]
+    """`networks` maps `RequestedNetwork.ref` to the cluster's networks."""
+    chosen = [
+        (networks[wanted.ref], wanted.endpoint) for wanted in requested_networks(config) if wanted.ref in networks
+    ]
     return AttachRequest(
         networks=tuple(_reference(network, endpoint, config.get("Hostname", "")) for network, endpoint in chosen),
         requested=tuple(address for network, endpoint in chosen for address in _requested(network, endpoint)),
@@ -131,7 +133,7 @@ def attach_request(config: Json, networks: Mapping[str, Network], name: str) -> 
 
 
 def with_networks(config: Json, ids: Mapping[str, str], attached: Attached, *, with_mac: bool) -> Json:
-    """Return the request's body for the engine. `ids` maps `Wish.ref` to the ids of the cluster's networks.
+    """Return the request's body for the engine. `ids` maps `RequestedNetwork.ref` to the ids of the cluster's networks.
 
     `with_mac` adds the MAC address at the top level, as API versions before `SEVERAL_NETWORKS_API` expect.
     """

@@ -14,10 +14,10 @@ from core.streams import Stream
 from manager.streams import Streams
 from proto.streams_pb2 import PortConnection, StreamRequest
 from pyswarm.common.http import answer
-from pyswarm.daemon.api.running import running_tasks
 from pyswarm.daemon.http.audit import log_connection
 from pyswarm.daemon.http.errors import ask
 from pyswarm.daemon.http.request import NODE, control
+from pyswarm.daemon.task_lookup import running_tasks
 
 MAX_ATTEMPTS = 5
 """The maximum number of tasks that are tried for one connection."""

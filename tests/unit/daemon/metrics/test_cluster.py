@@ -17,8 +17,8 @@ from core.model import (
     UpdateStatus,
 )
 from manager.control.counts import count_tasks
-from pyswarm.daemon.api.running import running_tasks
 from pyswarm.daemon.metrics.cluster import LeaderCollector, total_metrics
+from pyswarm.daemon.task_lookup import running_tasks
 from tests.support.small_cluster import spec
 from tests.support.volume_cluster import VolumeCluster, using
 

@@ -84,6 +84,7 @@ class Environment:
         self.folder = folder
         self.full = False
         """Whether the node's disk is full."""
+        self._wanted = Wanted(self.credentials.identity.role)
         self.renewer = Renewer(self.credentials, self.save, self.authority.ask, self.clock, Random(7))
         backoff = self.renewer._backoff
         backoff.next = partial(self._pause, backoff.next)  # type: ignore[method-assign]
@@ -115,9 +116,17 @@ class Environment:
         self.pauses += 1
         return next_pause() / 10
 
+    def want(self, wanted: Wanted) -> None:
+        self._wanted = wanted
+        self.wake()
+
+    def wake(self) -> None:
+        """Make the renewer read the clock."""
+        self.renewer.set_wanted(self._wanted)
+
     async def wait_until_idle(self) -> None:
         """Wait until the renewer has checked the clock and is idle again."""
-        self.renewer.check_now()
+        self.wake()
         for _ in range(20):
             await asyncio.sleep(0)
 
@@ -136,7 +145,7 @@ async def test_CA_05_certificate_is_renewed_when_due_and_not_earlier(env: Enviro
         await env.wait_until_idle()
         assert env.authority.asked == 0
         env.clock.advance(27 * DAY + 1)
-        env.renewer.check_now()
+        env.wake()
         await eventually("the certificate is renewed", lambda: (env.folder / "node.pem").exists())
         await env.wait_until_idle()
     assert env.authority.asked == 1
@@ -165,7 +174,7 @@ async def test_CA_05_forward_clock_jump_triggers_renewal(env: Environment) -> No
     async with env.running():
         await env.wait_until_idle()
         env.clock.advance(20 * 365 * DAY - 200 * DAY)
-        env.renewer.check_now()
+        env.wake()
         await eventually("the certificate is renewed", lambda: env.credentials.expires_at > env.clock.now())
 
 
@@ -192,21 +201,21 @@ async def test_CA_05_renewal_is_retried_if_the_managers_clocks_are_behind(env: E
 async def test_role_change_triggers_renewal(env: Environment) -> None:
     async with env.running():
         await env.wait_until_idle()
-        env.renewer.set_wanted(Wanted(Role.WORKER))
+        env.want(Wanted(Role.WORKER))
         await env.wait_until_idle()
         assert env.authority.asked == 0
         env.authority.role = Role.MANAGER
-        env.renewer.set_wanted(Wanted(Role.MANAGER))
+        env.want(Wanted(Role.MANAGER))
         await eventually("the node is promoted", lambda: env.credentials.identity.role is Role.MANAGER)
         env.authority.role = Role.WORKER
-        env.renewer.set_wanted(Wanted(Role.WORKER))
+        env.want(Wanted(Role.WORKER))
         await eventually("the node is demoted", lambda: env.credentials.identity.role is Role.WORKER)
     assert env.authority.asked == 2
 
 
 async def test_renewal_is_repeated_until_the_certificate_has_the_new_role(env: Environment) -> None:
     async with env.running():
-        env.renewer.set_wanted(Wanted(Role.MANAGER))
+        env.want(Wanted(Role.MANAGER))
         problem = await eventually("a problem is reported", lambda: env.renewer.problem)
         assert "has not made this node a manager yet" in problem
         env.authority.role = Role.MANAGER
@@ -218,7 +227,7 @@ async def test_certificate_is_used_at_once_and_saved_when_the_disk_has_space(env
     notified: list[bytes] = []
     env.credentials.subscribe(lambda: notified.append(env.credentials.bundle.certificate))
     async with env.running():
-        env.renewer.set_wanted(Wanted(Role.MANAGER))
+        env.want(Wanted(Role.MANAGER))
         env.authority.role = Role.MANAGER
         problem = await eventually("a problem is reported", lambda: env.renewer.problem)
         assert "No space left on device" in problem
@@ -249,12 +258,12 @@ async def test_CA_06_certificate_from_a_new_root_is_saved_before_use(env: Enviro
     env.credentials.subscribe(on_disk)
     async with env.running():
         await env.wait_until_idle()
-        env.renewer.set_wanted(wanted)
+        env.want(wanted)
         await eventually("the new root has issued the certificate", lambda: env.credentials.issuer == wanted.issuer)
-        env.renewer.set_wanted(wanted)
+        env.want(wanted)
         await env.wait_until_idle()
         assert env.authority.asked == 1
-        env.renewer.set_wanted(replace(wanted, issuer="", root=new.root))
+        env.want(replace(wanted, issuer="", root=new.root))
         await eventually("only the new root is trusted", lambda: env.credentials.bundle.root == new.root)
     assert env.authority.asked == 1, "a change of the trusted roots alone must not request a certificate"
     assert used == [True, True]
@@ -264,14 +273,14 @@ async def test_CA_06_certificate_from_an_untrusted_issuer_is_renewed(env: Enviro
     new = Issuer(env.issuer.cluster_id, now=env.clock.now())
     env.authority.issuer, env.authority.trusted = new, new.root
     async with env.running():
-        env.renewer.set_wanted(Wanted(Role.WORKER, root=new.root))
+        env.want(Wanted(Role.WORKER, root=new.root))
         await eventually("the new root has issued the certificate", lambda: env.credentials.bundle.root == new.root)
     assert env.authority.asked == 1
 
 
 async def test_CA_06_renewal_is_retried_until_managers_use_the_new_root(env: Environment) -> None:
     async with env.running():
-        env.renewer.set_wanted(Wanted(Role.WORKER, "f" * 64))
+        env.want(Wanted(Role.WORKER, "f" * 64))
         problem = await eventually("a problem is reported", lambda: env.renewer.problem)
         assert "do not all use the new root certificate yet" in problem
         await env.wait_for_paused_requests()

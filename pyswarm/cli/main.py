@@ -9,9 +9,9 @@ import click
 
 from core.errors import PyswarmError
 from core.text import printable
-from pyswarm.cli.host import host_option
 from pyswarm.cli.parsing.commands import Group, Lazy
 from pyswarm.cli.parsing.usage import ERROR, explain
+from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE
 
 INTERRUPTED = 130
 """The exit code after Ctrl-C."""
@@ -72,6 +72,14 @@ def _print_version(ctx: click.Context, param: click.Parameter, requested: bool) 
         ctx.exit()
 
 
+host_option = click.option(
+    "-H",
+    "--host",
+    envvar=HOST_VARIABLE,
+    default=f"unix://{DEFAULT_SOCKET}",
+    metavar="unix://PATH",
+    help=f"The daemon's socket (default: {HOST_VARIABLE} in the environment, or else unix://{DEFAULT_SOCKET}).",
+)
 version_option = click.option(
     "-v",
     "--version",

@@ -1,6 +1,6 @@
-"""Errors of calls to the daemon."""
+"""Errors of calls to the daemon, and of operations that consist of several calls."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 from core.errors import FailedPrecondition, OutOfSequence, PyswarmError
@@ -34,6 +34,10 @@ class CannotConnect(FailedPrecondition):
     """No daemon listens on the socket."""
 
 
+class OperationFailed(PyswarmError):
+    """An operation, such as a deployment, has not reached its goal. The message is complete and may have many lines."""
+
+
 def unless_not_found(call: Callable[..., T], *arguments: object) -> T | None:
     """Return the result of an API call, or None if the daemon answers that the object or path does not exist."""
     try:
@@ -42,3 +46,9 @@ def unless_not_found(call: Callable[..., T], *arguments: object) -> T | None:
         if error.status != NOT_FOUND:
             raise
         return None
+
+
+def fail_if(errors: Sequence[str]) -> None:
+    """Raise OperationFailed with one line for each of `errors`, if there are any."""
+    if errors:
+        raise OperationFailed("\n".join(errors))

@@ -4,10 +4,8 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
-import click
-
 from core.errors import PyswarmError, Unavailable
-from pyswarm.client.errors import UNAVAILABLE, ApiError, CannotConnect
+from pyswarm.client.errors import UNAVAILABLE, ApiError, CannotConnect, OperationFailed
 
 INTERVAL = 0.2
 """Seconds between two requests."""
@@ -16,21 +14,21 @@ _TIMEOUT = 30.0
 T = TypeVar("T")
 
 
-def ask_again(ask: Callable[[], T], advice: str) -> T:
-    """Call `ask`. Repeat the call for up to 30 s while the cluster has no leader or the daemon is down.
+def with_retries(call: Callable[[], T], advice: str) -> T:
+    """Return the result of `call`. Repeat it for up to 30 s while the cluster has no leader or the daemon is down.
 
-    After that, raise click.ClickException with the last error and `advice`, a sentence about the state of the change.
+    After that, raise OperationFailed with the last error and `advice`, a sentence about the state of the change.
     Other errors are raised at once.
     """
     end = time.monotonic() + _TIMEOUT
     while True:
         try:
-            return ask()
+            return call()
         except PyswarmError as error:
             if not _is_temporary(error):
                 raise
             if time.monotonic() > end:
-                raise click.ClickException(f"{error.message}\n{advice}") from None
+                raise OperationFailed(f"{error.message}\n{advice}") from None
         time.sleep(INTERVAL)
 
 

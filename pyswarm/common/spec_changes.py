@@ -46,9 +46,9 @@ class FieldChange(NamedTuple):
         return " -> ".join(_part(text, start) for text in texts)
 
 
-def changes(current: Json, wanted: Json, network_names: Mapping[str, str]) -> list[FieldChange]:
+def changes(current: Json, desired: Json, network_names: Mapping[str, str]) -> list[FieldChange]:
     """Return the fields that differ between the two specs. `network_names` maps ids to names."""
-    before, after = (dict(_fields(_comparable(spec, network_names), "")) for spec in (current, wanted))
+    before, after = (dict(_fields(_comparable(spec, network_names), "")) for spec in (current, desired))
     return [
         FieldChange(field, before.get(field), after.get(field))
         for field in sorted(before.keys() | after.keys())
@@ -56,12 +56,12 @@ def changes(current: Json, wanted: Json, network_names: Mapping[str, str]) -> li
     ]
 
 
-def other_versions(current: Json, wanted: Json) -> list[tuple[str, str]]:
+def other_versions(current: Json, desired: Json) -> list[tuple[str, str]]:
     """Return the kind and name of each secret and config that has different ids in the two specs.
 
     An example is `("secret", "db_password")`.
     """
-    before, after = _versions(current), _versions(wanted)
+    before, after = _versions(current), _versions(desired)
     return sorted(item for item in before.keys() & after.keys() if before[item] != after[item])
 
 

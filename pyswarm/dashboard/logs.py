@@ -4,10 +4,10 @@ import re
 from collections.abc import AsyncIterator, Iterator
 
 from core.errors import Unavailable
-from core.log_frames import error_text
+from core.log_frames import STDERR, STDOUT, SYSTEM, FrameParser, error_text
 from core.text import printable
-from pyswarm.cli.service.logs import STDERR, STDOUT, SYSTEM, Details, Frames, split
 from pyswarm.client.formatting import seconds_of
+from pyswarm.client.log_lines import Details, split
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.views.tasks import name_of, node_name
@@ -27,7 +27,7 @@ async def read_log(daemon: Daemon, cluster: Cluster, path: str, is_framed: bool)
     `is_framed` is false for tasks with a terminal. Raises the errors of Daemon, and Unavailable if the daemon ends the
     log, such as after a change of the leader.
     """
-    frames, rest = Frames(), b""
+    frames, rest = FrameParser(), b""
     async for part in daemon.stream(path, _QUERY):
         if is_framed:
             found = list(frames.feed(part))

@@ -9,7 +9,6 @@ import socket
 import sys
 import time
 
-import click
 from aiohttp import web
 
 from core.errors import FailedPrecondition
@@ -64,7 +63,7 @@ async def _wait_for_end(access: Access, port: int) -> None:
         loop.add_signal_handler(number, ended.set)
 
     def show_address() -> None:
-        click.echo(f"http://{_ADDRESS}:{port}/#{access.new_token(time.monotonic())}")
+        print(f"http://{_ADDRESS}:{port}/#{access.new_token(time.monotonic())}", flush=True)
 
     def read_enter() -> None:
         if sys.stdin.readline():
@@ -74,13 +73,13 @@ async def _wait_for_end(access: Access, port: int) -> None:
 
     show_address()
     name = socket.gethostname()
-    click.echo(
+    print(
         f"Open this address within {TOKEN_SECONDS // 60} minutes; it works once.\n"
         f"From another machine, first run: ssh -L {port}:{_ADDRESS}:{port} root@{name}",
-        err=True,
+        file=sys.stderr,
     )
     if sys.stdin.isatty():
-        click.echo("Enter prints another address, Ctrl-C ends the dashboard.", err=True)
+        print("Enter prints another address, Ctrl-C ends the dashboard.", file=sys.stderr)
         loop.add_reader(sys.stdin, read_enter)
     await ended.wait()
     with contextlib.suppress(ValueError):

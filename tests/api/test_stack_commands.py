@@ -5,7 +5,7 @@ import asyncio
 import aiohttp
 
 from core.model import LogLine
-from pyswarm.cli.stack.remove import left_on_lost_nodes
+from pyswarm.client.deployment.removal import left_on_lost_nodes
 from tests.support.memory_cluster import START, MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli
 from tests.support.waiting import eventually

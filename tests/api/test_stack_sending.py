@@ -6,15 +6,15 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
-import click
 import pytest
 
 from core.model import UpdateState, UpdateStatus
 from manager.store import Transaction
+from pyswarm.cli.output.progress import Console
 from pyswarm.client.compose.names import IMAGE
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.sending import send_services
-from pyswarm.client.errors import ApiError
+from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.docker_cli import Result
 from tests.support.fake_engine import FakeEngine
@@ -102,7 +102,7 @@ async def test_deploy_succeeds_if_a_service_changes_at_the_same_time(cluster: Me
     read = await asyncio.to_thread(client.get, "/services/web")
     await cluster.write(lambda tx: tx.update(service))
     wanted = {**read["Spec"], "Labels": {IMAGE: "busybox", "colour": "red"}}
-    await asyncio.to_thread(send_services, client, [wanted], {"web": read}, {"web": {}})
+    await asyncio.to_thread(send_services, client, [wanted], {"web": read}, {"web": {}}, Console())
     changed = cluster.store.service(service.id)
     assert changed is not None
     assert changed.spec.labels["colour"] == "red"
@@ -121,8 +121,8 @@ async def test_job_runs_once_if_the_answer_to_its_update_is_an_error(cluster: Me
 
     client = LosesAnswers(f"unix://{socket_path}")
     read = await asyncio.to_thread(client.get, "/services/web")
-    with pytest.raises(click.ClickException, match=r"failed to update service web: .*the leader has changed"):
-        await asyncio.to_thread(send_services, client, [read["Spec"]], {"web": read}, {"web": {}})
+    with pytest.raises(OperationFailed, match=r"failed to update service web: .*the leader has changed"):
+        await asyncio.to_thread(send_services, client, [read["Spec"]], {"web": read}, {"web": {}}, Console())
     (service,) = cluster.store.services()
     assert service.spec_version == 2
 
@@ -177,5 +177,5 @@ async def test_service_is_sent_after_the_managers_have_released_its_port(
     client = HasSlowManagers(f"unix://{socket_path}")
     old = await asyncio.to_thread(client.get, "/services/old")
     services = [{**old["Spec"], "Name": "new"}, {**old["Spec"], "EndpointSpec": {}}]
-    await asyncio.to_thread(send_services, client, services, {"old": old}, {"old": {}, "new": {}})
+    await asyncio.to_thread(send_services, client, services, {"old": old}, {"old": {}, "new": {}}, Console())
     assert calls == ["read", "update", "read", "read", "create"]

@@ -14,7 +14,7 @@ from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import PERIOD
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.inputs.files import read_text
-from pyswarm.client.retry import INTERVAL, ask_again
+from pyswarm.client.retry import INTERVAL, with_retries
 
 _CONTINUES = (
     "The rotation continues. When it has ended, `pyswarm node ls --format '{{.Hostname}} {{.TLSStatus}}'` shows "
@@ -70,7 +70,7 @@ def _wait(client: Client, quiet: bool) -> None:
     """Print the rotation's progress until all nodes use the new root."""
     shown: list[str] = []
     while True:
-        swarm, nodes = ask_again(lambda: (client.get("/swarm"), client.get("/nodes")), _CONTINUES)
+        swarm, nodes = with_retries(lambda: (client.get("/swarm"), client.get("/nodes")), _CONTINUES)
         lines, done = progress(swarm, nodes)
         if not quiet and lines != shown:
             if shown and sys.stdout.isatty():

@@ -19,8 +19,8 @@ from pyswarm.cli.machine.check import warn_about_machine
 from pyswarm.cli.network.ipam import parse_range
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import BOOLEAN, COUNT, NUMBER, PERIOD, POSITIVE_COUNT, Choice, Parsed
-from pyswarm.cli.parsing.switches import comma_separated
 from pyswarm.client.connection import Client, Json
+from pyswarm.client.inputs.fields import comma_separated
 from pyswarm.client.inputs.files import read_line
 
 STDIN = "-"

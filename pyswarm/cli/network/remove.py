@@ -5,10 +5,10 @@ import sys
 import click
 
 from pyswarm.cli.network.show import networks_argument
-from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.options import FILTER, filters_of
 from pyswarm.client.connection import Client, path_to
-from pyswarm.client.errors import NOT_FOUND, ApiError
+from pyswarm.client.errors import NOT_FOUND, ApiError, fail_if
 
 _INGRESS_WARNING = (
     "WARNING! Before removing the routing-mesh network, make sure all the nodes in your swarm run the same pyswarm "

@@ -4,10 +4,11 @@ import click
 
 from pyswarm.cli.output.printing import Listing, print_inspected, print_listing
 from pyswarm.cli.output.template import Row
-from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_networks
 from pyswarm.cli.parsing.options import filters_of, inspect_format_option, listing_flags, no_trunc_option
 from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import fail_if
 from pyswarm.client.formatting import go_time, natural_sort_key, short_id
 
 LISTING = Listing(

@@ -5,14 +5,16 @@ from collections.abc import Callable
 import click
 
 from core.volumes import MOVE_ON_DRAIN
-from pyswarm.cli.node.listing import nodes_argument, resolve
-from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.node.listing import nodes_argument
+from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import LABEL, Choice, mapping
-from pyswarm.cli.volume.notes import print_drain, print_lost, volumes_on
+from pyswarm.cli.volume.notes import print_drain, print_lost
 from pyswarm.cli.volume.waiting import wait_for_drain
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.errors import ApiError
+from pyswarm.client.errors import ApiError, fail_if
+from pyswarm.client.lookups import resolve_node
+from pyswarm.client.volumes import volumes_on
 
 _ATTEMPTS = 10
 
@@ -97,7 +99,7 @@ def demote(client: Client, references: tuple[str, ...]) -> None:
 def remove(client: Client, references: tuple[str, ...], force: bool) -> None:
     def delete(reference: str) -> None:
         volumes = volumes_on(client, _read(client, reference)["ID"]) if force else []
-        client.delete(path_to("/nodes", resolve(client, reference)), {"force": force})
+        client.delete(path_to("/nodes", resolve_node(client, reference)), {"force": force})
         click.echo(reference)
         print_lost(client, volumes)
 
@@ -105,7 +107,7 @@ def remove(client: Client, references: tuple[str, ...], force: bool) -> None:
 
 
 def _read(client: Client, reference: str) -> Json:
-    return client.get(path_to("/nodes", resolve(client, reference)))
+    return client.get(path_to("/nodes", resolve_node(client, reference)))
 
 
 def _set_role(client: Client, reference: str, role: str) -> bool:

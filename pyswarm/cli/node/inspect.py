@@ -5,13 +5,13 @@ from collections.abc import Iterator
 import click
 
 from core.units import format_size
-from pyswarm.cli.node.listing import resolve
 from pyswarm.cli.output.printing import inspect_each, label_lines
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.formatting import capitalised, go_time
+from pyswarm.client.lookups import resolve_node
 
 
 @command("inspect", "Display detailed information on one or more nodes.")
@@ -21,7 +21,7 @@ from pyswarm.client.formatting import capitalised, go_time
 @click.pass_obj
 def inspect(client: Client, references: tuple[str, ...], pretty: bool, template: str) -> None:
     def get(reference: str) -> Json:
-        return client.get(path_to("/nodes", resolve(client, reference)))
+        return client.get(path_to("/nodes", resolve_node(client, reference)))
 
     inspect_each(references, get, template, pretty_node, pretty)
 

@@ -10,11 +10,13 @@ from core.units import format_size
 from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.task_list import print_tasks, task_flags
 from pyswarm.cli.output.template import Row
-from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import filters_of, listing_flags
 from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import fail_if
 from pyswarm.client.formatting import capitalised, natural_sort_key
+from pyswarm.client.lookups import resolve_node
 
 LISTING = Listing(
     headings={
@@ -80,17 +82,13 @@ def ps(client: Client, /, references: tuple[str, ...], filters: tuple[tuple[str,
     tasks: list[Json] = []
 
     def add(reference: str) -> None:
-        node_id = client.get(path_to("/nodes", resolve(client, reference)))["ID"]
+        node_id = client.get(path_to("/nodes", resolve_node(client, reference)))["ID"]
         tasks.extend(client.get("/tasks", {"filters": {**filters_of(filters), "node": {node_id: True}}}))
 
     errors = for_each(references or ("self",), add)
     if tasks or not errors:
         print_tasks(client, tasks, **shown)
     fail_if(errors)
-
-
-def resolve(client: Client, reference: str) -> str:
-    return str(client.get("/info")["Swarm"]["NodeID"]) if reference == "self" else reference
 
 
 def _row(found: Json, swarm: Json) -> Row:

@@ -10,8 +10,9 @@ import click
 from core.text import printable
 from pyswarm.cli.output.api_fields import api_field
 from pyswarm.cli.output.template import Row, Template, dump_json, row_field
-from pyswarm.cli.parsing.commands import fail_if, for_each
+from pyswarm.cli.parsing.commands import for_each
 from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import fail_if
 
 _MIN_COLUMN = 10
 _PADDING = 3
@@ -91,7 +92,7 @@ def label_lines(heading: str, labels: Mapping[str, str] | None) -> Iterator[str]
 
 
 def remove_each(client: Client, collection: str, references: Sequence[str]) -> None:
-    """Remove each object, and print its reference. Raise click.ClickException at the end if a removal failed."""
+    """Remove each object, and print its reference. Raise OperationFailed at the end if a removal failed."""
 
     def delete(reference: str) -> None:
         client.delete(path_to(collection, reference))
@@ -131,7 +132,7 @@ def inspect_each(
     pretty: Callable[[Json], Iterable[str]],
     is_pretty: bool,
 ) -> None:
-    """Print the object that `get` returns for each reference. Raise click.ClickException at the end if a `get` failed.
+    """Print the object that `get` returns for each reference. Raise OperationFailed at the end if a `get` failed.
 
     If `is_pretty` is true or the template is "pretty", print the lines that `pretty` returns for the object.
     """

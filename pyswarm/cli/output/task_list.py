@@ -20,6 +20,7 @@ from pyswarm.client.formatting import (
     short_id,
     short_image_name,
 )
+from pyswarm.client.texts.services import task_name
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -125,11 +126,6 @@ def _marked(task: Json, down: Collection[str]) -> Json:
     if task.get("NodeID") not in down or task["Status"]["State"] != "running":
         return task
     return {**task, "Status": {**task["Status"], "Err": "node is down"}}
-
-
-def task_name(task: Json, service: str) -> str:
-    """Return `web.1`, or `web.<node id>` for a global service."""
-    return f"{service}.{task.get('Slot') or task.get('NodeID', '')}"
 
 
 def task_rows(

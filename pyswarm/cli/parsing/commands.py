@@ -12,7 +12,7 @@ from core.errors import InvalidArgument
 from pyswarm.cli.parsing.help_pages import write_epilog
 from pyswarm.cli.parsing.switches import normalize_switches
 from pyswarm.cli.parsing.usage import TooManyArguments, UnknownCommand
-from pyswarm.client.errors import ApiError
+from pyswarm.client.errors import ApiError, OperationFailed
 
 Lazy = Mapping[str, tuple[str, str, str]]
 """The keys are names of subcommands. Each value is a module, the command's name in the module, and one line of help."""
@@ -116,12 +116,6 @@ def for_each(things: Sequence[str], act: Callable[[str], None]) -> list[str]:
     for thing in things:
         try:
             act(thing)
-        except (ApiError, click.ClickException) as error:
+        except (ApiError, OperationFailed, click.ClickException) as error:
             errors.append(error.message)
     return errors
-
-
-def fail_if(errors: Sequence[str]) -> None:
-    """Raise click.ClickException with one line for each of `errors`, if there are any."""
-    if errors:
-        raise click.ClickException("\n".join(errors))

@@ -1,12 +1,8 @@
-"""Parsers that click lacks: for boolean flags with a value, such as `--detach=false`, and for `key=value` lists."""
+"""Rewrites Boolean flags with a value, such as `--detach=false`, which click cannot parse."""
 
-import csv
 from collections.abc import Collection, Mapping, Sequence
 
-from core.errors import InvalidArgument
-
-_TRUE = ("1", "t", "true")
-_FALSE = ("0", "f", "false")
+from pyswarm.client.inputs.fields import parse_bool
 
 
 def normalize_switches(
@@ -44,28 +40,5 @@ def normalize_switches(
     return normalized
 
 
-def parse_bool(text: str, where: str) -> bool:
-    """Raises InvalidArgument with `where` in the message."""
-    if text.lower() in _TRUE:
-        return True
-    if text.lower() in _FALSE:
-        return False
-    raise InvalidArgument(f'invalid argument "{text}" {where}: write true or false')
-
-
 def _is_flag(argument: str) -> bool:
     return len(argument) > 1 and argument.startswith("-")
-
-
-def fields(text: str) -> list[tuple[str, str]]:
-    """Parse a list such as `type=bind,readonly`. A key without `=` gets an empty value. Raises InvalidArgument."""
-    pairs = [item.partition("=")[::2] for item in comma_separated(text)]
-    return [(key.strip().lower(), value) for key, value in pairs]
-
-
-def comma_separated(text: str) -> list[str]:
-    """Split `text` at its commas. As in CSV, an item in quotes may contain commas. Raises InvalidArgument."""
-    try:
-        return next(csv.reader([text], strict=True), [])
-    except csv.Error as error:
-        raise InvalidArgument(f"invalid fields {text!r}: {error}") from None

@@ -8,21 +8,21 @@ from typing import Any
 import click
 
 from pyswarm.cli.output.printing import print_once
-from pyswarm.cli.output.progress import follow_change
+from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import ENV, ENV_FILE, LABEL, MOUNT, PUBLISH, Choice, mapping
 from pyswarm.cli.service.change import env_key
-from pyswarm.cli.service.checks import check_services
 from pyswarm.cli.service.explain import print_explanation
 from pyswarm.cli.service.flags import apply_shared, shared_flags
 from pyswarm.cli.service.lists import by_key, create_lists, set_lists
 from pyswarm.cli.service.mode import MODES, new_mode
 from pyswarm.cli.service.networks import NETWORK, change_networks
 from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
+from pyswarm.cli.service.waiting import follow_change
 from pyswarm.cli.volume.notes import print_plan
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.images import pin_image
-from pyswarm.client.deployment.service_calls import check_host_addresses
+from pyswarm.client.deployment.service_calls import check_host_addresses, check_services
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.registry_auth import auth_headers
 
@@ -65,9 +65,9 @@ def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: A
     headers = auth_headers(template["ContainerSpec"]["Image"]) if given["with_registry_auth"] else {}
     warning = "" if given["no_resolve_image"] else pin_image(client, template, headers)
     if given["dry_run"]:
-        print_explanation(client.post("/pyswarm/services/dry-run", spec), planned=True)
+        print_explanation(client.post("/pyswarm/services/dry-run", spec), is_dry_run=True)
         print_plan(client, [spec])
-        check_services(client, [spec])
+        check_services(client, [spec], Console())
         return
     created = client.post("/services/create", spec, headers=headers)
     for text in filter(None, (*(created.get("Warnings") or ()), warning)):

@@ -46,19 +46,19 @@ def explain_task(client: Client, task: str, shown_as: str) -> None:
     print_explanation(client.get(path_to("/pyswarm/tasks", task) + "/explain"), shown_as)
 
 
-def print_explanation(found: Json, shown_as: str = "table", planned: bool = False) -> None:
+def print_explanation(found: Json, shown_as: str = "table", is_dry_run: bool = False) -> None:
     """Print the API's explanation of a service or task.
 
-    If `planned` is set, `found` is the API's answer to a dry run.
+    If `is_dry_run` is set, `found` is the API's answer to a dry run.
     """
     if shown_as == "json":
         click.echo(dump_json(found, indent=4))
         return
-    for line in [found["Message"]] if planned else _summary(found):
+    for line in [found["Message"]] if is_dry_run else _summary(found):
         print_text(line)
     if found["Nodes"]:
         click.echo()
-        for line in aligned([("NODE", "TASKS", "VERDICT"), *_rows(found["Nodes"], planned)]):
+        for line in aligned([("NODE", "TASKS", "VERDICT"), *_rows(found["Nodes"], is_dry_run)]):
             print_text(line)
 
 
@@ -76,12 +76,12 @@ def _summary(found: Json) -> Iterator[str]:
     yield from labelled(findings)
 
 
-def _rows(nodes: Json, planned: bool) -> Iterator[tuple[str, str, str]]:
+def _rows(nodes: Json, is_dry_run: bool) -> Iterator[tuple[str, str, str]]:
     """Yield one or more rows for each node. Only the first row has the node's name and number of tasks."""
     for node in nodes:
-        number = node.get("Planned" if planned else "Tasks", 0)
+        number = node.get("Planned" if is_dry_run else "Tasks", 0)
         reasons = [reason for objection in node["Objections"] for reason in objection["Reasons"]]
-        accepts = f"gets {number}" if planned and number else "can run another task"
+        accepts = f"gets {number}" if is_dry_run and number else "can run another task"
         first, *rest = [*(reasons or [accepts]), *filter(None, [node.get("Failures")])]
         yield node["Hostname"], str(number), first
         yield from (("", "", line) for line in rest)

@@ -1,16 +1,16 @@
 """`service logs`: prints the API's log stream with a prefix for each task."""
 
-import struct
 import sys
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from itertools import groupby
 from operator import itemgetter
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, TypeVar
 
 import click
 
+from core.log_frames import STDERR, SYSTEM, FrameParser
 from core.text import printable
 from pyswarm.cli.output.task_list import Names
 from pyswarm.cli.parsing.commands import command
@@ -19,14 +19,9 @@ from pyswarm.cli.parsing.options import no_resolve_option, no_trunc_option, pars
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.formatting import short_id
+from pyswarm.client.log_lines import Details, split
 
 F = TypeVar("F", bound=Callable[..., Any])
-
-STDOUT, STDERR, SYSTEM = 1, 2, 3
-"""Stream numbers. `SYSTEM` is an error that ends the log."""
-
-_HEADER = struct.Struct(">BxxxL")
-_PREFIX = "com.docker.swarm."
 
 
 def log_flags(command: F) -> F:
@@ -89,7 +84,7 @@ def print_logs(
         "details": given["details"] or not given["raw"],
     }
     prefix = _Prefix(client, len(str(slots)), given)
-    frames = Frames()
+    frames = FrameParser()
     for chunk in client.stream(path, {**options, **(query or {})}):
         if not is_framed:
             _write(chunk, is_stderr=False)
@@ -138,57 +133,6 @@ def _write(data: bytes, is_stderr: bool) -> None:
     stream = sys.stderr if is_stderr else sys.stdout
     stream.buffer.write(data)
     stream.buffer.flush()
-
-
-class Frames:
-    """Parser of Docker's multiplexed stream.
-
-    A frame has the stream's number (1 byte), three zero bytes, the data's length (4 bytes, big endian) and the data.
-    """
-
-    def __init__(self) -> None:
-        self._buffer = b""
-
-    def feed(self, chunk: bytes) -> list[tuple[int, bytes]]:
-        """Add `chunk` to the buffer, and return (stream, data) for each complete frame."""
-        data, position, frames = self._buffer + chunk, 0, []
-        while (start := position + _HEADER.size) <= len(data):
-            stream, length = _HEADER.unpack_from(data, position)
-            if start + length > len(data):
-                break
-            position = start + length
-            frames.append((stream, data[start:position]))
-        self._buffer = data[position:]
-        return frames
-
-
-class LogLine(NamedTuple):
-    timestamp: str
-    details: str
-    text: bytes
-
-
-def split(data: bytes, has_timestamp: bool) -> LogLine:
-    """Parse a line of the form `[timestamp ]details text`."""
-    stamp, rest = data.split(b" ", 1) if has_timestamp and b" " in data else (b"", data)
-    details, _, text = rest.partition(b" ")
-    return LogLine(stamp.decode(errors="replace"), details.decode(errors="replace"), text)
-
-
-@dataclass(frozen=True)
-class Details:
-    """The ids of a line's node, service and task. `rest` holds all further details, sorted."""
-
-    node_id: str
-    service_id: str
-    task_id: str
-    rest: str
-
-    @classmethod
-    def of(cls, text: str) -> "Details":
-        pairs = dict(pair.partition("=")[::2] for pair in text.split(","))
-        node, service, task = (pairs.pop(f"{_PREFIX}{name}.id", "") for name in ("node", "service", "task"))
-        return cls(node, service, task, ",".join(f"{key}={value}" for key, value in sorted(pairs.items())))
 
 
 class _Prefix:

@@ -6,10 +6,10 @@ import click
 
 from core.errors import InvalidArgument
 from pyswarm.cli.parsing.options import Parsed
-from pyswarm.cli.parsing.switches import fields
 from pyswarm.cli.service.change import removed_nothing
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
+from pyswarm.client.inputs.fields import fields
 
 _EXAMPLE = "write it like backend or name=backend,alias=db"
 

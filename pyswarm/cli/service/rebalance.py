@@ -6,12 +6,14 @@ from dataclasses import dataclass, field
 import click
 
 from core.words import pluralize
-from pyswarm.cli.output.progress import wait_until_done
-from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.output.progress import Console
+from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import COUNT, filters_of
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option
 from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.deployment.service_waiting import wait_until_done
+from pyswarm.client.errors import fail_if
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.client.progress.report import VERIFY, Line, Report
 
@@ -44,7 +46,7 @@ def rebalance(
         started.append(service)
 
     def wait(service: str) -> None:
-        wait_until_done(client, service, lambda _: RebalanceProgress(service), quiet=quiet)
+        wait_until_done(client, service, lambda _: RebalanceProgress(service), Console(quiet))
 
     errors = for_each(services if len(services) == 1 else _largest_first(client, services), start)
     if not detach:

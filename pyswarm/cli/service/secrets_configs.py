@@ -7,8 +7,8 @@ import click
 
 from core.errors import InvalidArgument
 from pyswarm.cli.parsing.options import Parsed
-from pyswarm.cli.parsing.switches import fields
 from pyswarm.client.connection import Client, Json
+from pyswarm.client.inputs.fields import fields
 
 NOUNS = ("secret", "config")
 _FILE = {"target": "Name", "uid": "UID", "gid": "GID"}

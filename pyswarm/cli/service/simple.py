@@ -1,17 +1,16 @@
-"""`service scale`, `rollback` and `rm`, and the request that updates a service."""
-
-from collections.abc import Mapping
+"""`service scale`, `rollback` and `rm`."""
 
 import click
 
-from pyswarm.cli.output.printing import print_once, remove_each
-from pyswarm.cli.output.progress import follow_change
-from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.output.printing import remove_each
+from pyswarm.cli.output.progress import Console
+from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_scale
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option, service_argument, services_argument
+from pyswarm.cli.service.waiting import follow_change
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.deployment.service_calls import check_host_addresses, with_stated_addresses
-from pyswarm.client.errors import ApiError
+from pyswarm.client.deployment.service_calls import send_update
+from pyswarm.client.errors import ApiError, fail_if
 
 
 @command("scale", "Scale one or multiple replicated services.")
@@ -50,7 +49,7 @@ def _scale(client: Client, name: str, count: str) -> Json:
             mode["ReplicatedJob"]["TotalCompletions"] = int(count)
         else:
             raise click.ClickException(f"{name}: scale can only be used with replicated or replicated-job mode")
-        send_update(client, current)
+        send_update(client, current, Console())
     except ApiError as error:
         raise click.ClickException(f"{name}: {error.message}") from None
     return current
@@ -66,7 +65,7 @@ def rollback(client: Client, service: str, detach: bool, quiet: bool, if_version
     current = client.get(path_to("/services", service), {"insertDefaults": False})
     if if_version is not None:
         current["Version"]["Index"] = if_version
-    send_update(client, current, rollback=True)
+    send_update(client, current, Console(), rollback=True)
     click.echo(service)
     follow_change(client, current, service, detach, quiet)
 
@@ -76,17 +75,3 @@ def rollback(client: Client, service: str, detach: bool, quiet: bool, if_version
 @click.pass_obj
 def remove(client: Client, services: tuple[str, ...]) -> None:
     remove_each(client, "/services", services)
-
-
-def send_update(
-    client: Client, current: Json, rollback: bool = False, headers: Mapping[str, str] | None = None
-) -> None:
-    """Send an update of the service `current` to the daemon. Print the daemon's warnings to standard error.
-
-    Raises ApiError, also if another client has updated the service since `current` was read.
-    """
-    query = {"version": current["Version"]["Index"], **({"rollback": "previous"} if rollback else {})}
-    check_host_addresses(client, current["Spec"])
-    answer = client.post(f"/services/{current['ID']}/update", with_stated_addresses(current["Spec"]), query, headers)
-    for warning in (answer or {}).get("Warnings") or ():
-        print_once(warning)

@@ -5,7 +5,7 @@ from typing import Any
 import click
 
 from pyswarm.cli.output.printing import print_text
-from pyswarm.cli.output.progress import follow_change
+from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import COMMAND, CONFIG_NAME, ENV, LABEL, MOUNT, NETWORK_NAME, PUBLISH, SECRET_NAME
 from pyswarm.cli.service.change import change_spec, unmatched_removals
@@ -13,9 +13,10 @@ from pyswarm.cli.service.flags import service_argument, shared_flags
 from pyswarm.cli.service.lists import add_and_remove, update_lists
 from pyswarm.cli.service.networks import NETWORK, change_networks
 from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
-from pyswarm.cli.service.simple import send_update
+from pyswarm.cli.service.waiting import follow_change
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.images import pin_image
+from pyswarm.client.deployment.service_calls import send_update
 from pyswarm.client.registry_auth import auth_headers
 
 _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
@@ -52,7 +53,7 @@ def update(client: Client, /, service: str, **given: Any) -> None:
     headers = auth_headers(template["ContainerSpec"]["Image"]) if given["with_registry_auth"] else {}
     if given["image"] is not None and not given["no_resolve_image"]:
         warnings.append(pin_image(client, template, headers))
-    send_update(client, current, rollback=given["rollback"], headers=headers)
+    send_update(client, current, Console(), rollback=given["rollback"], headers=headers)
     for warning in filter(None, warnings):
         print_text(warning, err=True)
     click.echo(service)

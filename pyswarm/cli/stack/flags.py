@@ -1,14 +1,64 @@
-"""The flags of `stack deploy`. `stack plan` takes them too, so that both commands can run with the same arguments."""
+"""The arguments and flags that the commands for stacks share."""
 
-from collections.abc import Callable
+import os
+import sys
+from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
 import click
 
-from pyswarm.cli.parsing.options import Choice
-from pyswarm.client.deployment.waiting import wait_options
+from core.labels import STACK
+from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.parsing.completion import complete_names
+from pyswarm.cli.parsing.options import POSITIVE_DURATION, Choice
+from pyswarm.cli.service.flags import quiet_progress_option
+from pyswarm.client.compose.load import Stack, load
+from pyswarm.client.compose.unsupported import check
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.inputs.files import read_all
 
 F = TypeVar("F", bound=Callable[..., Any])
+
+complete_stacks = complete_names(
+    "/services", lambda service: filter(None, [(service["Spec"]["Labels"] or {}).get(STACK)])
+)
+stack_argument = click.argument("stack", shell_complete=complete_stacks)
+
+
+def files_options(command: F) -> F:
+    files = click.option(
+        "-c",
+        "--compose-file",
+        "files",
+        multiple=True,
+        type=click.Path(),
+        help='Path to a Compose file, or "-" for stdin.',
+    )
+    profiles = click.option("--profile", "profiles", multiple=True, help="Include services with this profile.")
+    return files(profiles(command))
+
+
+def read_stack(files: tuple[str, ...], profiles: tuple[str, ...], interpolate: bool = True) -> Stack:
+    """Return the stack that the Compose files describe. Print warnings to standard error."""
+    paths = [path for text in files for path in text.split(",")]
+    if not paths:
+        raise click.ClickException("specify a Compose file (with --compose-file)")
+    given = read_all(sys.stdin.buffer, "the compose file") if "-" in paths else ""
+    stack = load(paths, os.environ, given, profiles, interpolate)
+    for warning in (*stack.warnings, *check(stack)):
+        print_text(warning, err=True)
+    return stack
+
+
+def wait_options(command: F) -> F:
+    """Add --timeout and --quiet to a command."""
+    timeout = click.option(
+        "--timeout",
+        type=POSITIVE_DURATION,
+        help="Fail if the services do not come up within this time (default 10m; 0 waits without limit).",
+    )
+    return timeout(quiet_progress_option(command))
+
 
 _OPTIONS = (
     click.option("--prune", is_flag=True, help="Remove the stack's services that are no longer in the files."),
@@ -33,6 +83,19 @@ _OPTIONS = (
 
 
 def deploy_options(command: F) -> F:
+    """Add the flags of `deploy`. `plan` takes them too, so that both commands can run with the same arguments."""
     for option in reversed(_OPTIONS):
         command = option(command)
     return command
+
+
+def options_of(given: Mapping[str, Any]) -> DeployOptions:
+    """Return the options for the values of the flags that `deploy_options` adds."""
+    return DeployOptions(
+        prune=given["prune"],
+        resolve_image=given["resolve_image"],
+        with_registry_auth=given["with_registry_auth"],
+        wait=given["detach"] is False or given["timeout"] is not None or given["rollback_on_failure"],
+        timeout=given["timeout"],
+        rollback_on_failure=given["rollback_on_failure"],
+    )

@@ -6,8 +6,9 @@ import click
 
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.service.logs import log_flags, print_logs, replicas_of
+from pyswarm.cli.stack.flags import stack_argument
 from pyswarm.client.connection import Client
-from pyswarm.client.deployment.desired import filters_for, services_of, stack_argument
+from pyswarm.client.lookups import filters_for, services_of
 
 
 @command("logs", "Fetch the logs of all services in the stack, sorted by time.")

@@ -6,17 +6,17 @@ from typing import Any
 import click
 
 from core.labels import STACK
-from pyswarm.cli.node.listing import resolve as resolve_node
 from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.task_list import print_tasks, task_flags
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import filters_of, listing_flags
 from pyswarm.cli.service.listing import print_services
+from pyswarm.cli.stack.flags import files_options, read_stack, stack_argument
 from pyswarm.client.compose.output import compose_file
 from pyswarm.client.connection import Client
-from pyswarm.client.deployment.desired import files_options, objects_of, read_stack, stack_argument
 from pyswarm.client.formatting import natural_sort_key
+from pyswarm.client.lookups import objects_of, resolve_node
 
 LISTING = Listing(headings={"Name": "NAME", "Services": "SERVICES"}, raw={})
 
@@ -36,9 +36,9 @@ def list_stacks(client: Client, template: str) -> None:
 @listing_flags
 @click.pass_obj
 def services(client: Client, stack: str, filters: tuple[tuple[str, str], ...], template: str, quiet: bool) -> None:
-    wanted = filters_of(filters)
-    wanted.setdefault("label", {})[f"{STACK}={stack}"] = True
-    found = client.get("/services", {"status": True, "filters": wanted})
+    selection = filters_of(filters)
+    selection.setdefault("label", {})[f"{STACK}={stack}"] = True
+    found = client.get("/services", {"status": True, "filters": selection})
     if found:
         print_services(found, template, quiet)
     else:
@@ -50,11 +50,11 @@ def services(client: Client, stack: str, filters: tuple[tuple[str, str], ...], t
 @task_flags
 @click.pass_obj
 def ps(client: Client, /, stack: str, filters: tuple[tuple[str, str], ...], **shown: Any) -> None:
-    wanted = filters_of(filters)
-    if "node" in wanted:
-        wanted["node"] = {resolve_node(client, reference): True for reference in wanted["node"]}
+    selection = filters_of(filters)
+    if "node" in selection:
+        selection["node"] = {resolve_node(client, reference): True for reference in selection["node"]}
     ids = {service["ID"]: True for service in objects_of(client, "services", stack)}
-    tasks = client.get("/tasks", {"filters": {**wanted, "service": ids}}) if ids else []
+    tasks = client.get("/tasks", {"filters": {**selection, "service": ids}}) if ids else []
     if not tasks:
         raise click.ClickException(f"nothing found in stack: {stack}")
     print_tasks(client, tasks, **shown)

@@ -3,7 +3,6 @@
 import os
 import signal
 import socket
-import struct
 import sys
 import termios
 import threading
@@ -13,11 +12,10 @@ from contextlib import contextmanager, suppress
 from io import BufferedReader
 
 from core.errors import PyswarmError, Unavailable
+from core.log_frames import STDERR, STDOUT, FrameParser
 from pyswarm.client.connection import Client
 
 _CHUNK = 32 << 10
-_HEADER = struct.Struct(">BxxxL")
-_STDOUT, _STDERR = 1, 2
 
 Connection = tuple[socket.socket, BufferedReader]
 """A socket to write to, and a file that reads from this socket."""
@@ -61,11 +59,8 @@ def exchange(connection: Connection, is_interactive: bool, is_framed: bool) -> N
         threading.Thread(target=_send_input, args=[writer], daemon=True).start()
     else:
         writer.shutdown(socket.SHUT_WR)
-    while True:
-        stream, data = _receive(reader, is_framed)
-        if not data:
-            return
-        output = sys.stderr.buffer if stream == _STDERR else sys.stdout.buffer
+    for stream, data in _receive(reader, is_framed):
+        output = sys.stderr.buffer if stream == STDERR else sys.stdout.buffer
         output.write(data)
         output.flush()
 
@@ -77,17 +72,11 @@ def _send_input(writer: socket.socket) -> None:
         writer.shutdown(socket.SHUT_WR)
 
 
-def _receive(reader: BufferedReader, is_framed: bool) -> tuple[int, bytes]:
-    """Return the number of the output stream and the data; no data at the end."""
+def _receive(reader: BufferedReader, is_framed: bool) -> Iterator[tuple[int, bytes]]:
+    """Yield the command's output in parts, each with the number of its stream."""
+    frames = FrameParser()
     try:
-        return _read_frame(reader) if is_framed else (_STDOUT, reader.read1(_CHUNK))
+        while chunk := reader.read1(_CHUNK):
+            yield from frames.feed(chunk) if is_framed else [(STDOUT, chunk)]
     except ConnectionError as error:
         raise Unavailable(f"lost the connection to the daemon: {error}. The command may still run") from None
-
-
-def _read_frame(reader: BufferedReader) -> tuple[int, bytes]:
-    header = reader.read(_HEADER.size)
-    if len(header) < _HEADER.size:
-        return 0, b""
-    stream, length = _HEADER.unpack(header)
-    return stream, reader.read(length)

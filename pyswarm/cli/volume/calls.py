@@ -8,8 +8,9 @@ from pyswarm.cli.output.printing import print_warnings
 from pyswarm.cli.parsing.completion import complete_names
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import unless_not_found
+from pyswarm.client.volumes import VOLUMES
 
-VOLUMES, TARGETS = "/pyswarm/volumes", "/pyswarm/backup-targets"
+TARGETS = "/pyswarm/backup-targets"
 
 complete_volumes = complete_names(VOLUMES, lambda volume: [volume["Name"]])
 complete_targets = complete_names(TARGETS, lambda target: [target["Spec"]["Name"]])

@@ -7,13 +7,13 @@ from typing import Any, TypeVar
 import click
 
 from core.volumes import PREFIX, BackupMode, Policy, Sharing, check_labels
-from pyswarm.cli.node.listing import resolve
 from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes
 from pyswarm.cli.parsing.options import Choice, Parsed
 from pyswarm.cli.volume.calls import find_volume, node_is_off_option, send, volume_argument
 from pyswarm.client.connection import Client
+from pyswarm.client.lookups import resolve_node
 from pyswarm.client.texts.volumes import set_aside
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -83,7 +83,7 @@ def update(client: Client, /, name: str, unset: tuple[str, ...], **given: str | 
 @node_is_off_option
 @click.pass_obj
 def adopt(client: Client, name: str, node: str, copy: str, node_is_off: bool) -> None:
-    volume = send(client, name, "adopt", Node=resolve(client, node), Copy=copy, NodeIsOff=node_is_off)
+    volume = send(client, name, "adopt", Node=resolve_node(client, node), Copy=copy, NodeIsOff=node_is_off)
     print_text(f"{name} now uses the {f'copy {copy}' if copy else 'data'} on {volume['Hostname']}. No data is deleted.")
 
 

@@ -4,7 +4,6 @@ from functools import partial
 
 import click
 
-from pyswarm.cli.node.listing import resolve
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes
@@ -20,6 +19,7 @@ from pyswarm.cli.volume.progress import backup_report, transfer_report
 from pyswarm.cli.volume.waiting import wait_for_volume
 from pyswarm.client.connection import Client
 from pyswarm.client.formatting import local_time
+from pyswarm.client.lookups import resolve_node
 from pyswarm.client.texts.volumes import set_aside
 
 _detach_option = click.option("-d", "--detach", is_flag=True, help="Exit immediately instead of waiting for the end.")
@@ -44,7 +44,7 @@ def move(client: Client, name: str, node: str, cancel: bool, detach: bool) -> No
         print_text(f"Cancelled. The data of {name} is unchanged.")
         return
     before = find_volume(client, name)
-    started = send(client, name, "move", Node=resolve(client, node))
+    started = send(client, name, "move", Node=resolve_node(client, node))
     source, destination = (before or started)["Hostname"], started["Transfer"]["Hostname"]
     print_text(f"Moving {name} from {source} to {destination}")
     if not detach:
@@ -97,7 +97,7 @@ def restore(
 ) -> None:
     before = None if new_name else find_volume(client, name)
     fields = {"Snapshot": snapshot, "Target": target, "NewName": new_name, "NodeIsOff": node_is_off}
-    started = send(client, name, "restore", Node=resolve(client, node), **fields)
+    started = send(client, name, "restore", Node=resolve_node(client, node), **fields)
     restored = f"{name} as {new_name}" if new_name else name
     destination = started["Transfer"]["Hostname"]
     print_text(f"Restoring {restored} on {destination}")

@@ -5,14 +5,16 @@ from functools import partial
 
 import click
 
-from pyswarm.cli.node.listing import resolve
 from pyswarm.cli.output.printing import print_text
-from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_nodes
-from pyswarm.cli.volume.calls import VOLUMES, find_volume, volumes_argument
+from pyswarm.cli.volume.calls import find_volume, volumes_argument
 from pyswarm.cli.volume.progress import removal_report
 from pyswarm.cli.volume.waiting import wait_for_volume
 from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import fail_if
+from pyswarm.client.lookups import resolve_node
+from pyswarm.client.volumes import VOLUMES
 
 
 @command(
@@ -31,7 +33,7 @@ def remove(client: Client, names: tuple[str, ...], force: bool, node: str, copy:
 
     def delete(name: str) -> None:
         before = find_volume(client, name)
-        client.delete(path_to(VOLUMES, name), {"force": force, "node": resolve(client, node), "copy": copy})
+        client.delete(path_to(VOLUMES, name), {"force": force, "node": resolve_node(client, node), "copy": copy})
         wait_for_volume(client, name, partial(removal_report, name))
         if copy:
             print_text(f"Deleted the copy {copy} of {name} on {node}.")

@@ -6,10 +6,11 @@ import click
 
 from pyswarm.cli.output.printing import Listing, print_inspected, print_listing, print_text, remove_each
 from pyswarm.cli.output.template import Row
-from pyswarm.cli.parsing.commands import command, fail_if, for_each
+from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.options import LABEL, SECRET_NAME, filters_of, inspect_format_option, listing_flags, mapping
 from pyswarm.cli.volume.calls import TARGETS, complete_targets
 from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import fail_if
 from pyswarm.client.formatting import ago, natural_sort_key
 
 _LISTING = Listing(

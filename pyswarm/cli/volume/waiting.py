@@ -6,13 +6,14 @@ from collections.abc import Callable, Sequence
 import click
 
 from pyswarm.cli.output.printing import print_text
-from pyswarm.cli.output.progress import display_for
-from pyswarm.cli.volume.calls import VOLUMES, find_volume, send
+from pyswarm.cli.output.progress import Console
+from pyswarm.cli.volume.calls import find_volume, send
 from pyswarm.cli.volume.progress import DrainProgress
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import ApiError
 from pyswarm.client.progress.report import Report
-from pyswarm.client.retry import INTERVAL, ask_again
+from pyswarm.client.retry import INTERVAL, with_retries
+from pyswarm.client.volumes import VOLUMES
 
 _CONTINUES = "The operation continues in the cluster. Check it with `pyswarm volume ls`."
 
@@ -50,11 +51,11 @@ def _wait(poll: Callable[[], Report]) -> None:
     An interrupt ends the command, but not the operation. The exit code is then not 0, so that a script does not go on
     as if the data were copied.
     """
-    display = display_for(quiet=False)
+    show = Console().start_progress()
     try:
         while True:
-            report = ask_again(poll, _CONTINUES)
-            click.echo(display.text_of(report.lines), nl=False)
+            report = with_retries(poll, _CONTINUES)
+            show(report.lines)
             if report.error:
                 raise click.ClickException(report.error)
             if report.done:

@@ -4,11 +4,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-import click
-
-from core.errors import InvalidArgument
 from pyswarm.client.compose.document import Place, StackError, Table
-from pyswarm.client.inputs.env_file import read_env_file
+from pyswarm.client.inputs.env_file import EnvFileError, read_env_file
 
 
 def with_environment(service: Table, name: str, folder: Path, environment: Mapping[str, str]) -> Table:
@@ -40,5 +37,5 @@ def _read(file: Mapping[str, Any], place: Place, name: str, folder: Path) -> lis
         return []
     try:
         return read_env_file(str(path))
-    except (click.ClickException, InvalidArgument) as error:
+    except EnvFileError as error:
         raise StackError(place, f"services.{name}.env_file", error.message) from None

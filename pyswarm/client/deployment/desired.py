@@ -1,79 +1,39 @@
-"""Reads compose files, and looks up a stack's objects in the cluster."""
+"""The desired state of a stack: the objects that its files describe, checked against the cluster."""
 
-import os
-import sys
 from collections.abc import Callable, Mapping, Sequence
 from copy import deepcopy
-from typing import Any, NamedTuple, TypeVar
-
-import click
+from typing import NamedTuple
 
 from core.errors import InvalidArgument
 from core.host_addresses import PortHolders, with_address
 from core.labels import STACK
-from pyswarm.cli.output.printing import print_text
-from pyswarm.cli.parsing.completion import complete_names
-from pyswarm.cli.service.checks import check_services
 from pyswarm.client.compose.document import Table
-from pyswarm.client.compose.load import Stack, load
+from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name, scoped
 from pyswarm.client.compose.objects import file_bodies, network_bodies
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import is_on_host_network, service_body
-from pyswarm.client.compose.unsupported import check
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.existing_networks import check_networks
 from pyswarm.client.deployment.port_order import port_holders, published_ports
-from pyswarm.client.deployment.service_calls import check_host_addresses
-from pyswarm.client.inputs.files import read_all
-
-F = TypeVar("F", bound=Callable[..., Any])
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.service_calls import check_host_addresses, check_services
 
 NOUNS = ("secret", "config")
-complete_stacks = complete_names(
-    "/services", lambda service: filter(None, [(service["Spec"]["Labels"] or {}).get(STACK)])
-)
-stack_argument = click.argument("stack", shell_complete=complete_stacks)
 
 
-def files_options(command: F) -> F:
-    files = click.option(
-        "-c",
-        "--compose-file",
-        "files",
-        multiple=True,
-        type=click.Path(),
-        help='Path to a Compose file, or "-" for stdin.',
-    )
-    profiles = click.option("--profile", "profiles", multiple=True, help="Include services with this profile.")
-    return files(profiles(command))
-
-
-def read_stack(files: tuple[str, ...], profiles: tuple[str, ...], interpolate: bool = True) -> Stack:
-    """Return the stack that the Compose files describe. Print warnings to standard error."""
-    paths = [path for text in files for path in text.split(",")]
-    if not paths:
-        raise click.ClickException("specify a Compose file (with --compose-file)")
-    given = read_all(sys.stdin.buffer, "the compose file") if "-" in paths else ""
-    stack = load(paths, os.environ, given, profiles, interpolate)
-    for warning in (*stack.warnings, *check(stack)):
-        print_text(warning, err=True)
-    return stack
-
-
-class Wanted(NamedTuple):
+class DesiredStack(NamedTuple):
     """The bodies of the API calls that create a stack's objects."""
 
+    name: str
     networks: list[Json]
     external_networks: list[str]
     files: dict[str, list[Json]]
     services: list[Json]
 
 
-def wanted_objects(client: Client, stack: Stack, name: str, prune: bool) -> Wanted:
+def desired_stack(client: Client, stack: Stack, name: str, prune: bool, reporter: Reporter) -> DesiredStack:
     """Return the stack's objects, or raise an error for the first mistake in the files. The cluster is not changed.
-
-    Warnings go to standard error.
 
     `prune` is true if services that are no longer in the files will be removed.
     """
@@ -83,18 +43,18 @@ def wanted_objects(client: Client, stack: Stack, name: str, prune: bool) -> Want
         raise InvalidArgument("the files describe no services: add the section `services`")
     networks, external = network_bodies(stack, name)
     files = {noun: file_bodies(stack, name, f"{noun}s") for noun in NOUNS}
-    wanted = Wanted(networks, external, files, [service_body(stack, name, key) for key in stack.services])
-    for service in wanted.services:
+    desired = DesiredStack(name, networks, external, files, [service_body(stack, name, key) for key in stack.services])
+    for service in desired.services:
         check_host_addresses(client, service)
-    _check_external(client, stack, wanted, name)
+    _check_external(client, stack, desired)
     for warning in check_networks(stack, name, client.get("/networks") if stack.networks else ()):
-        print_text(warning, err=True)
+        reporter.warn(warning)
     existing = client.get("/services")
-    _check_existing(stack, wanted, name, existing)
+    _check_existing(stack, desired, existing)
     _check_ports(stack, name, prune, existing)
-    port_holders(wanted.services, {service["Spec"]["Name"]: service for service in existing})  # raises InvalidArgument
-    check_services(client, with_placeholder_ids(wanted.services))
-    return wanted
+    port_holders(desired.services, {service["Spec"]["Name"]: service for service in existing})  # raises InvalidArgument
+    check_services(client, with_placeholder_ids(desired.services), reporter)
+    return desired
 
 
 def add_ids(service: Json, id_of: Callable[[str, str], str]) -> None:
@@ -116,27 +76,9 @@ def with_placeholder_ids(services: Sequence[Json]) -> Sequence[Json]:
     return copies
 
 
-def filters_for(stack: str) -> dict[str, dict[str, bool]]:
-    return {"label": {f"{STACK}={stack}": True}}
-
-
-def objects_of(client: Client, collection: str, stack: str) -> list[Json]:
-    """`collection` is `services`, `tasks`, `networks`, `secrets` or `configs`."""
-    found: list[Json] = client.get(f"/{collection}", {"filters": filters_for(stack)})
-    return found
-
-
-def services_of(client: Client, stack: str) -> list[Json]:
-    """Raise click.ClickException if there are none."""
-    found = objects_of(client, "services", stack)
-    if not found:
-        raise click.ClickException(f"nothing found in stack: {stack}")
-    return found
-
-
-def _check_external(client: Client, stack: Stack, wanted: Wanted, name: str) -> None:
-    needed = _external(stack.networks, "networks", name)
-    if used := needed.keys() & set(wanted.external_networks) - {"host", "bridge"}:
+def _check_external(client: Client, stack: Stack, desired: DesiredStack) -> None:
+    needed = _external(stack.networks, "networks", desired.name)
+    if used := needed.keys() & set(desired.external_networks) - {"host", "bridge"}:
         scopes = {network["Name"]: network["Scope"] for network in client.get("/networks")}
         for network in sorted(used):
             if scopes.get(network) != "swarm":
@@ -146,7 +88,7 @@ def _check_external(client: Client, stack: Stack, wanted: Wanted, name: str) -> 
                     f"swarm-scoped network before the stack is deployed: pyswarm network create {network}",
                 )
     for noun in NOUNS:
-        needed = _external(getattr(stack, f"{noun}s"), f"{noun}s", name)
+        needed = _external(getattr(stack, f"{noun}s"), f"{noun}s", desired.name)
         if needed and (missing := needed.keys() - {item["Spec"]["Name"] for item in client.get(f"/{noun}s")}):
             needed[min(missing)].fail(
                 "external",
@@ -161,10 +103,11 @@ def _external(definitions: Mapping[str, Table], section: str, stack: str) -> dic
     return {object_name(stack, key, item): item for key, item in found if is_external(item)}
 
 
-def _check_existing(stack: Stack, wanted: Wanted, name: str, existing: Sequence[Json]) -> None:
+def _check_existing(stack: Stack, desired: DesiredStack, existing: Sequence[Json]) -> None:
     """Raise StackError if a service's name is taken outside the stack, or if a service's mode would change."""
+    name = desired.name
     specs = {service["Spec"]["Name"]: service["Spec"] for service in existing}
-    for key, body in zip(stack.services, wanted.services, strict=True):
+    for key, body in zip(stack.services, desired.services, strict=True):
         spec, section = specs.get(body["Name"]), Section(stack.services[key], f"services.{key}")
         if spec is None:
             continue

@@ -1,11 +1,12 @@
 """Divides the services of a stack into groups. The services of one group can be sent at the same time."""
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import product
 
-from pyswarm.client.compose.start_order import independent_groups
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.port_order import has_released_ports, port_holders
+from pyswarm.client.inputs.mounts import named_volumes
 
 _MAX_POLLS = 50
 _POLL = 0.1
@@ -38,3 +39,56 @@ def _wait_for_release(client: Client, before: Json) -> None:
         if has_released_ports(before, client.get(path_to("/services", before["ID"]))):
             return
         time.sleep(_POLL)
+
+
+def independent_groups(services: Iterable[Json], size: int) -> Iterator[list[Json]]:
+    """Split `services` into groups of at most `size` services. Each service comes after its prerequisites' groups.
+
+    The order of the services changes only where a prerequisite has to come earlier.
+    """
+    by_name = {service["Name"]: service for service in services}
+    needed = _prerequisites(by_name)
+    group: dict[str, Json] = {}
+    for name in _in_order(by_name, needed):
+        if len(group) == size or group.keys() & needed[name]:
+            yield list(group.values())
+            group = {}
+        group[name] = by_name[name]
+    if group:
+        yield list(group.values())
+
+
+def _prerequisites(services: Mapping[str, Json]) -> dict[str, list[str]]:
+    """Return, for each service, its dependencies and the services that bind its volumes to a node.
+
+    A service with one replica binds its volumes. If other services with the same volume were created first, their tasks
+    would start on any node, each with an empty volume. Dependencies take precedence over this rule.
+    """
+    needed = {
+        name: [item["Service"] for item in service.get("DependsOn") or () if item["Service"] in services]
+        for name, service in services.items()
+    }
+    volumes = {name: {mount["Source"] for mount in named_volumes(service)} for name, service in services.items()}
+    single = [name for name, service in services.items() if volumes[name] and _has_one_replica(service)]
+    for name, first in product(services, single):
+        if volumes[name] & volumes[first] and name not in single and name not in _in_order([first], needed):
+            needed[name].append(first)
+    return needed
+
+
+def _has_one_replica(service: Json) -> bool:
+    mode = service["Mode"]
+    return "Replicated" in mode and (mode["Replicated"] or {}).get("Replicas", 1) == 1
+
+
+def _in_order(names: Iterable[str], needed: Mapping[str, Sequence[str]]) -> Iterator[str]:
+    """Yield `names` and all that they need, each name once and after those that it needs."""
+    seen: set[str] = set()
+    stack = [(name, False) for name in reversed(list(names))]
+    while stack:
+        name, is_ready = stack.pop()
+        if is_ready:
+            yield name
+        elif name not in seen:
+            seen.add(name)
+            stack += [(name, True), *((other, False) for other in reversed(needed[name]))]

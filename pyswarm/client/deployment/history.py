@@ -11,12 +11,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 
-import click
-
 from core.errors import PyswarmError
 from pyswarm.client.compose.names import labelled
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.deployment.desired import objects_of
+from pyswarm.client.lookups import objects_of, services_by_name
 
 _MAX_NAME = 64
 _SUFFIX = ".before-last-change"
@@ -52,7 +50,7 @@ def recorded_deployment(
     write_record(client, stack, Record(specs, is_finished=False))
     try:
         yield
-    except (PyswarmError, click.ClickException):
+    except PyswarmError:
         with suppress(PyswarmError):
             if specs_of(services_by_name(client, stack)) == specs_of(existing):
                 write_record(client, stack, former)
@@ -66,10 +64,6 @@ def leaves_services(existing: Mapping[str, Json], specs: Specs) -> bool:
     If none of the stack's services existed before the change, the rollback removes all services.
     """
     return any({**specs_of(existing), **specs}.values())
-
-
-def services_by_name(client: Client, stack: str) -> dict[str, Json]:
-    return {service["Spec"]["Name"]: service for service in objects_of(client, "services", stack)}
 
 
 def specs_of(services: Mapping[str, Json]) -> dict[str, Json]:

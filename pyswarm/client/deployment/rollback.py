@@ -3,14 +3,12 @@
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-import click
-
-from pyswarm.cli.parsing.commands import fail_if
-from pyswarm.cli.stack.plan import lines_for, network_names
-from pyswarm.cli.stack.remove import remove_services
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.deployment.history import Specs, services_by_name
+from pyswarm.client.deployment.history import Record, Specs, leaves_services, read_record, specs_of, write_record
+from pyswarm.client.deployment.plan import lines_for
 from pyswarm.client.deployment.port_order import port_holders
+from pyswarm.client.deployment.removal import remove_objects
+from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.sending import (
     Headers,
     description,
@@ -20,7 +18,8 @@ from pyswarm.client.deployment.sending import (
     without_restarts,
 )
 from pyswarm.client.deployment.waiting import wait_for_services
-from pyswarm.client.errors import unless_not_found
+from pyswarm.client.errors import OperationFailed, fail_if, unless_not_found
+from pyswarm.client.lookups import network_names, services_by_name, services_of
 from pyswarm.client.progress.convergence import PAUSED
 from pyswarm.client.progress.stack import ServiceProgress
 from pyswarm.common.spec_changes import changes, other_versions
@@ -39,16 +38,50 @@ class Restoration(NamedTuple):
     """The headers with the registry credentials for each of `specs`, by the service's name."""
 
 
+def roll_back_stack(
+    client: Client,
+    stack: str,
+    reporter: Reporter,
+    with_registry_auth: bool = False,
+    wait: bool = True,
+    timeout: int | None = None,
+) -> None:
+    """Return the stack to its state before the last change. The parameters are the same as in DeployOptions.
+
+    Raise OperationFailed if there is no such state, or if the services do not come up.
+    """
+    services_of(client, stack)
+    record, before = read_record(client, stack), services_by_name(client, stack)
+    if record is None or not leaves_services(before, record.specs):
+        raise OperationFailed(
+            f"no earlier state of {stack} is stored: the stack has not changed since `pyswarm stack deploy` created it"
+        )
+    restoration = plan_restoration(client, stack, record.specs, with_registry_auth)
+    has_changes = bool(restoration.removed or restoration.specs)
+    if not has_changes:
+        reporter.info(f"{stack} is in its earlier state already")
+    is_recorded = has_changes or not record.is_finished
+    # If earlier attempts at this rollback failed, `record.undone` has the specs from before the first attempt.
+    undone = {**{name: specs_of(before).get(name) for name in record.specs}, **record.undone}
+    if is_recorded:
+        write_record(client, stack, Record(record.specs, is_finished=False, undone=undone))
+    restore(client, restoration, reporter)
+    if wait:
+        wait_until_restored(client, stack, record.specs, before, reporter, timeout)
+    if is_recorded:
+        write_record(client, stack, Record(undone))
+
+
 def plan_restoration(client: Client, stack: str, specs: Specs, with_registry_auth: bool) -> Restoration:
     """Return the changes that lead to `specs`. Change nothing.
 
-    Raise click.ClickException if `specs` refer to a network, secret or config that was removed, and InvalidArgument if
+    Raise OperationFailed if `specs` refer to a network, secret or config that was removed, and InvalidArgument if
     services would exchange published ports.
     """
     existing = services_by_name(client, stack)
     changed = {name: spec for name, spec in specs.items() if spec and _needs_update(existing.get(name), spec)}
     if missing := sorted(set(_missing(client, changed.values(), network_names(client)))):
-        raise click.ClickException(
+        raise OperationFailed(
             f"cannot return to the earlier state of {stack}, because it needs objects that were removed: "
             f"{', '.join(missing)}. Deploy the earlier files instead"
         )
@@ -58,26 +91,28 @@ def plan_restoration(client: Client, stack: str, specs: Specs, with_registry_aut
     return Restoration(existing, removed, list(changed.values()), headers)
 
 
-def restore(client: Client, restoration: Restoration) -> None:
-    """Make the changes, and print each of them."""
+def restore(client: Client, restoration: Restoration, reporter: Reporter) -> None:
+    """Make the changes, and report each of them."""
     networks = network_names(client)
-    fail_if(remove_services(client, restoration.removed))
+    fail_if(remove_objects(client, "services", restoration.removed, reporter))
 
     def describe(service: Json, known: Json | None) -> str:
         return "\n".join(_lines(known["Spec"], service, networks)) if known else description(service, None)
 
-    send_services(client, restoration.specs, restoration.existing, restoration.headers, describe, is_rollback=True)
+    send_services(
+        client, restoration.specs, restoration.existing, restoration.headers, reporter, describe, is_rollback=True
+    )
 
 
 def wait_until_restored(
-    client: Client, stack: str, specs: Specs, before: Mapping[str, Json], quiet: bool, timeout: int | None = None
+    client: Client, stack: str, specs: Specs, before: Mapping[str, Json], reporter: Reporter, timeout: int | None = None
 ) -> None:
     """Wait for all services in `specs`, even if they already have their earlier specs.
 
     The managers may still be replacing the tasks of such a service.
     """
     services = [ServiceProgress(name, before.get(name), is_rollback=True) for name, spec in specs.items() if spec]
-    wait_for_services(client, stack, services, quiet, timeout)
+    wait_for_services(client, stack, services, reporter, timeout)
 
 
 def _needs_update(service: Json | None, spec: Json) -> bool:

@@ -2,17 +2,15 @@
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
 
-import click
-
-from pyswarm.cli.output.printing import print_once, print_text
-from pyswarm.cli.service.simple import send_update
 from pyswarm.client.compose.names import IMAGE
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.groups import groups_to_send
 from pyswarm.client.deployment.images import pin_image
-from pyswarm.client.errors import ApiError
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.service_calls import send_update
+from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.registry_auth import auth_headers
 
 Headers = Mapping[str, str]
@@ -22,14 +20,14 @@ _AT_ONCE = 25
 
 
 def prepare_services(
-    client: Client, services: Sequence[Json], existing: Mapping[str, Json], given: Mapping[str, Any]
+    client: Client, services: Sequence[Json], existing: Mapping[str, Json], options: DeployOptions, reporter: Reporter
 ) -> dict[str, Headers]:
-    """Write the images' digests into `services`, depending on --resolve-image. Change nothing in the cluster.
+    """Write the images' digests into `services`, as `options` demand. Change nothing in the cluster.
 
     Return the headers with the registry credentials for each service. The keys are the services' names.
 
-    Look up each image only once, so that all its services run the same version. If the registry cannot be read, print a
-    warning. Services then keep the old digest if their image's name has not changed.
+    Look up each image only once, so that all its services run the same version. If the registry cannot be read, report
+    a warning. Services then keep the old digest if their image's name has not changed.
     """
 
     def keep(service: Json) -> bool:
@@ -41,10 +39,10 @@ def prepare_services(
         return template, pin_image(client, template, headers[image])
 
     images = {image_of(service) for service in services}
-    headers = {image: registry_headers(image, given["with_registry_auth"]) for image in images}
+    headers = {image: registry_headers(image, options.with_registry_auth) for image in images}
     by_service = {service["Name"]: headers[image_of(service)] for service in services}
     users: dict[str, list[Json]] = {}
-    mode = given["resolve_image"]
+    mode = options.resolve_image
     for service in services:
         if mode == "always" or not (keep(service) or mode == "never"):
             users.setdefault(image_of(service), []).append(service)
@@ -52,7 +50,7 @@ def prepare_services(
         found = list(threads.map(read, users))
     for image, (template, warning) in zip(users, found, strict=True):
         if warning:
-            print_text(warning, err=True)
+            reporter.warn(warning)
         for service in users[image]:
             if warning:
                 keep(service)
@@ -78,7 +76,7 @@ def without_restarts(spec: Json) -> Json:
 
 
 def description(service: Json, known: Json | None) -> str:
-    """Return the line to print before `service` is sent. `known` is the existing service."""
+    """Return the line to report before `service` is sent. `known` is the existing service."""
     return f"Updating service {service['Name']} (id: {known['ID']})" if known else f"Creating service {service['Name']}"
 
 
@@ -87,13 +85,14 @@ def send_services(
     services: Sequence[Json],
     existing: Mapping[str, Json],
     headers: Mapping[str, Headers],
+    reporter: Reporter,
     describe: Callable[[Json, Json | None], str] = description,
     is_rollback: bool = False,
     unchanged: Collection[str] = (),
 ) -> None:
-    """Create or update the services, and print what `describe` returns for each.
+    """Create or update the services, and report what `describe` returns for each.
 
-    The services with names in `unchanged` are printed, but not sent.
+    The services with names in `unchanged` are reported, but not sent.
 
     `existing` maps names to the stack's services. `headers` maps names to the headers with the registry credentials.
     With `is_rollback`, managers roll back the services that return to their previous spec.
@@ -106,50 +105,54 @@ def send_services(
         if name in unchanged:
             return
         if known := existing.get(name):
-            _update(client, known, service, headers[name], is_rollback)
+            _update(client, known, service, headers[name], is_rollback, reporter)
         else:
-            _create(client, service, headers[name])
+            _create(client, service, headers[name], reporter)
 
     with ThreadPoolExecutor(_AT_ONCE) as threads:
         for group in groups_to_send(client, services, existing, _AT_ONCE):
             for service in group:
-                print_text(describe(service, existing.get(service["Name"])))
+                reporter.info(describe(service, existing.get(service["Name"])))
             list(threads.map(send, group))
 
 
-def _create(client: Client, service: Json, headers: Headers) -> None:
+def _create(client: Client, service: Json, headers: Headers, reporter: Reporter) -> None:
     answer = client.post("/services/create", service, headers=headers)
     for warning in answer.get("Warnings") or ():
-        print_once(warning)
+        reporter.warn_once(warning)
 
 
-def _update(client: Client, known: Json, service: Json, headers: Headers, is_rollback: bool) -> None:
+def _update(
+    client: Client, known: Json, service: Json, headers: Headers, is_rollback: bool, reporter: Reporter
+) -> None:
     """Update the service `known`. If it has changed since it was read, read it again and repeat the update."""
     try:
         try:
-            _send_update(client, known, service, headers, is_rollback)
+            _send_update(client, known, service, headers, is_rollback, reporter)
         except ApiError as error:
             if not error.is_out_of_sequence:
                 raise
             current = client.get(path_to("/services", known["ID"]))
-            _send_update(client, current, service, headers, is_rollback)
+            _send_update(client, current, service, headers, is_rollback, reporter)
     except ApiError as error:
-        raise click.ClickException(f"failed to update service {service['Name']}: {error.message}") from None
+        raise OperationFailed(f"failed to update service {service['Name']}: {error.message}") from None
 
 
-def _send_update(client: Client, current: Json, service: Json, headers: Headers, is_rollback: bool) -> None:
+def _send_update(
+    client: Client, current: Json, service: Json, headers: Headers, is_rollback: bool, reporter: Reporter
+) -> None:
     service["TaskTemplate"]["ForceUpdate"] = current["Spec"]["TaskTemplate"].get("ForceUpdate", 0)
     previous = current.get("PreviousSpec")
     is_previous = is_rollback and previous is not None and without_restarts(previous) == without_restarts(service)
-    send_update(client, {**current, "Spec": service}, rollback=is_previous, headers=headers)
+    send_update(client, {**current, "Spec": service}, reporter, rollback=is_previous, headers=headers)
 
 
-def keep_pinned_image(current: Json, wanted: Json) -> bool:
-    """If the image's name has not changed, copy the image's digest and platforms to `wanted`, and return True."""
-    if (current.get("Labels") or {}).get(IMAGE) != wanted["Labels"][IMAGE]:
+def keep_pinned_image(current: Json, desired: Json) -> bool:
+    """If the image's name has not changed, copy the image's digest and platforms to `desired`, and return True."""
+    if (current.get("Labels") or {}).get(IMAGE) != desired["Labels"][IMAGE]:
         return False
     template = current["TaskTemplate"]
-    wanted["TaskTemplate"]["ContainerSpec"]["Image"] = template["ContainerSpec"]["Image"]
+    desired["TaskTemplate"]["ContainerSpec"]["Image"] = template["ContainerSpec"]["Image"]
     if platforms := (template.get("Placement") or {}).get("Platforms"):
-        wanted["TaskTemplate"].setdefault("Placement", {})["Platforms"] = platforms
+        desired["TaskTemplate"].setdefault("Placement", {})["Platforms"] = platforms
     return True

@@ -1,8 +1,11 @@
-"""Makes sure that the daemon applies the host addresses of published ports as the user has stated them."""
+"""The API calls that check and update services, with the host addresses of ports as the user has stated them."""
+
+from collections.abc import Mapping, Sequence
 
 from core.errors import FailedPrecondition
 from core.host_addresses import SINCE
 from pyswarm.client.connection import Client, Json
+from pyswarm.client.deployment.reporter import Reporter
 
 
 def check_host_addresses(client: Client, spec: Json) -> None:
@@ -15,7 +18,7 @@ def check_host_addresses(client: Client, spec: Json) -> None:
         )
 
 
-def with_stated_addresses(spec: Json) -> Json:
+def _with_stated_addresses(spec: Json) -> Json:
     """Return the spec with the field `HostIP` in every port. In an update, a port without it keeps its address."""
     if not _ports(spec):
         return spec
@@ -27,3 +30,24 @@ def with_stated_addresses(spec: Json) -> Json:
 
 def _ports(spec: Json) -> list[Json]:
     return (spec.get("EndpointSpec") or {}).get("Ports") or []
+
+
+def check_services(client: Client, specs: Sequence[Json], reporter: Reporter) -> None:
+    """Let a manager check the specs, and report its warnings. Raises InvalidArgument for an invalid spec."""
+    answer = client.post("/pyswarm/services/check", specs)  # daemons of earlier versions send no body
+    for warning in (answer or {}).get("Warnings") or ():
+        reporter.warn_once(f"WARNING: {warning}")
+
+
+def send_update(
+    client: Client, current: Json, reporter: Reporter, rollback: bool = False, headers: Mapping[str, str] | None = None
+) -> None:
+    """Send an update of the service `current` to the daemon. Report the daemon's warnings.
+
+    Raises ApiError, also if another client has updated the service since `current` was read.
+    """
+    query = {"version": current["Version"]["Index"], **({"rollback": "previous"} if rollback else {})}
+    check_host_addresses(client, current["Spec"])
+    answer = client.post(f"/services/{current['ID']}/update", _with_stated_addresses(current["Spec"]), query, headers)
+    for warning in (answer or {}).get("Warnings") or ():
+        reporter.warn_once(warning)

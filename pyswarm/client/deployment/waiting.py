@@ -2,91 +2,70 @@
 
 import math
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
-
-import click
 
 from core.clock import SECOND
 from core.units import format_duration
-from pyswarm.cli.output.printing import print_text
-from pyswarm.cli.output.progress import display_for, read_findings
-from pyswarm.cli.parsing.options import POSITIVE_DURATION
-from pyswarm.cli.service.flags import quiet_progress_option
 from pyswarm.client.connection import Client, Json
-from pyswarm.client.deployment.desired import filters_for, objects_of
+from pyswarm.client.deployment.explanations import failure_reasons
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.service_waiting import read_findings
+from pyswarm.client.errors import OperationFailed
+from pyswarm.client.lookups import filters_for, objects_of
 from pyswarm.client.progress.report import Report
-from pyswarm.client.progress.verification import PATIENCE, Verification
-from pyswarm.client.retry import INTERVAL, ask_again
+from pyswarm.client.progress.stack import ServiceProgress, report_of, warnings_of
+from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification
+from pyswarm.client.retry import INTERVAL, with_retries
 from pyswarm.client.texts.findings import VOLUME, attention, labelled
-
-if TYPE_CHECKING:
-    from pyswarm.client.progress.stack import ServiceProgress
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 DEFAULT_TIMEOUT = 600 * SECOND
 
 
-def wait_options(command: F) -> F:
-    """Add --timeout and --quiet to a command."""
-    timeout = click.option(
-        "--timeout",
-        type=POSITIVE_DURATION,
-        help="Fail if the services do not come up within this time (default 10m; 0 waits without limit).",
-    )
-    return timeout(quiet_progress_option(command))
-
-
 def wait_for_services(
-    client: Client, stack: str, services: "Sequence[ServiceProgress]", quiet: bool, timeout: int | None = None
+    client: Client, stack: str, services: Sequence[ServiceProgress], reporter: Reporter, timeout: int | None = None
 ) -> bool:
     """Show the services' progress until all have converged. An interrupt ends the wait, but not the change.
 
     Return False after an interrupt.
 
-    Raise click.ClickException with the reasons if a service fails, or after `timeout` nanoseconds. If `timeout` is 0,
-    there is no limit. If `timeout` is None, the limit is DEFAULT_TIMEOUT, or PATIENCE for tasks that keep failing.
+    Raise OperationFailed with the reasons if a service fails, or after `timeout` nanoseconds. If `timeout` is 0,
+    there is no limit. If `timeout` is None, the limit is DEFAULT_TIMEOUT, or FAILURE_TIMEOUT for failing tasks.
     """
-    # These imports take a while, and commands that do not wait need none of them.
-    from pyswarm.cli.stack.explain import troubles
-    from pyswarm.client.progress.stack import report_of, warnings_of
-
     limit = DEFAULT_TIMEOUT if timeout is None else timeout
-    display, begin = display_for(quiet), time.monotonic()
+    show, begin = reporter.start_progress(), time.monotonic()
     hint = f"The change was accepted and continues in the cluster. Check it with `pyswarm stack ps {stack}`."
 
     for service in services:
-        patience = PATIENCE if timeout is None else math.inf
-        service.verification = Verification(partial(read_findings, client, service.name), patience)
+        failure_timeout = FAILURE_TIMEOUT if timeout is None else math.inf
+        service.verification = Verification(partial(read_findings, client, service.name), failure_timeout)
 
     def poll() -> Report:
         return report_of(services, *_read_state(client, stack), time.monotonic())
 
     try:
         while True:
-            report = ask_again(poll, hint)
+            report = with_retries(poll, hint)
             warnings = [] if report.error else warnings_of(services)  # the error repeats them
-            click.echo(display.text_of([*report.lines, *warnings]), nl=False)
+            show([*report.lines, *warnings])
             if report.done:
-                _conclude(stack, services, quiet)
+                _conclude(stack, services, reporter)
                 return True
             is_late = limit and time.monotonic() - begin > limit / SECOND
             if report.error or is_late:
                 period = "" if report.error else f" within {format_duration(limit)}"
                 unfinished = [service for service in services if not service.done]
-                lines = troubles(client, unfinished)
-                raise click.ClickException("\n".join([f"{stack} did not come up{period}:", *lines]))
+                lines = failure_reasons(client, unfinished)
+                raise OperationFailed("\n".join([f"{stack} did not come up{period}:", *lines]))
             time.sleep(INTERVAL)
     except KeyboardInterrupt:
-        click.echo("Operation continuing in background.")
-        click.echo(f"Use `pyswarm stack ps {stack}` to check progress.")
+        reporter.info("Operation continuing in background.")
+        reporter.info(f"Use `pyswarm stack ps {stack}` to check progress.")
         return False
 
 
-def _conclude(stack: str, services: "Sequence[ServiceProgress]", quiet: bool) -> None:
-    """Print the findings about services that have come up to standard error."""
+def _conclude(stack: str, services: Sequence[ServiceProgress], reporter: Reporter) -> None:
+    """Report the findings about services that have come up."""
     remarks = {
         message: {**item, "Message": message}
         for service in services
@@ -94,9 +73,9 @@ def _conclude(stack: str, services: "Sequence[ServiceProgress]", quiet: bool) ->
         for message in [item["Message"] if item["Kind"] == VOLUME else f"{service.name}: {item['Message']}"]
     }
     for line in labelled(remarks.values()):
-        print_text(line, err=True)
-    if not quiet and (problems := [item for service in services for item in service.verification.problems]):
-        print_text(f"Stack {stack} is up to date, {attention(problems)}")
+        reporter.warn(line)
+    if problems := [item for service in services for item in service.verification.problems]:
+        reporter.status(f"Stack {stack} is up to date, {attention(problems)}")
 
 
 def _read_state(client: Client, stack: str) -> tuple[dict[str, Json], Sequence[Json], Sequence[Json]]:

@@ -3,12 +3,14 @@
 import os
 from pathlib import Path
 
-import click
-
-from core.errors import InvalidArgument
+from core.errors import InvalidArgument, PyswarmError
 from pyswarm.client.inputs.files import read_text
 
 _HOW = "write the line like KEY=VALUE"
+
+
+class EnvFileError(PyswarmError):
+    """An env file cannot be used. Unlike an InvalidArgument in a flag, it leads to exit code 1, as with Docker."""
 
 
 def read_env_file(path: str) -> list[str]:
@@ -16,12 +18,12 @@ def read_env_file(path: str) -> list[str]:
 
     Empty lines and lines that start with `#` are skipped. Quotes and trailing spaces belong to the value. If a line has
     only a name, the value comes from this process's environment. Names that are not set there are skipped. Raises
-    click.ClickException with the line's number, but without its text, which may be secret.
+    EnvFileError with the line's number, but without its text, which may be secret.
     """
     try:
         text = read_text(Path(path))
     except InvalidArgument as error:
-        raise click.ClickException(error.message) from None
+        raise EnvFileError(error.message) from None
     variables: list[str] = []
     for number, line in enumerate(text.split("\n"), 1):
         variable = line.lstrip()
@@ -29,7 +31,7 @@ def read_env_file(path: str) -> list[str]:
             continue
         name, separator, _ = variable.partition("=")
         if reason := _name_error(name):
-            raise click.ClickException(f"invalid env file ({path}): line {number}: {reason}")
+            raise EnvFileError(f"invalid env file ({path}): line {number}: {reason}")
         if separator:
             variables.append(variable)
         elif name in os.environ:

@@ -6,8 +6,8 @@ from typing import Any
 
 from core.errors import InvalidArgument
 from core.units import parse_size
-from pyswarm.cli.parsing.switches import fields, parse_bool
 from pyswarm.client.connection import Json
+from pyswarm.client.inputs.fields import fields, parse_bool
 
 _NAMES = {
     "type": "Type",

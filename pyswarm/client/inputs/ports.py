@@ -4,8 +4,8 @@ import re
 
 from core.errors import InvalidArgument
 from core.host_addresses import parse_host_address
-from pyswarm.cli.parsing.switches import fields
 from pyswarm.client.connection import Json
+from pyswarm.client.inputs.fields import fields
 
 _EXAMPLE = "write it like 8080:80 or published=8080,target=80"
 _PROTOCOLS = ("tcp", "udp", "sctp")

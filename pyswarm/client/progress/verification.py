@@ -1,4 +1,4 @@
-"""Holds the progress of a service against the managers' findings, so that a broken service is not called converged.
+"""Checks the progress of a service against the managers' findings, so that a broken service is not called converged.
 
 This module does no I/O.
 """
@@ -11,7 +11,7 @@ from pyswarm.client.connection import Json
 from pyswarm.client.progress.report import VERIFY, WARNING, Line, Report
 from pyswarm.client.texts.findings import ERROR, NOTE, VOLUME, lines_of, problems_in
 
-PATIENCE = 300.0
+FAILURE_TIMEOUT = 300.0
 """Seconds after which a command stops waiting for a service whose tasks keep failing."""
 _PERIOD = 2.0
 """Seconds between two requests for the findings."""
@@ -22,10 +22,10 @@ NOT_AS_SPECIFIED = "the service does not run as specified"
 
 @dataclass
 class Verification:
-    """`read` returns the service's findings. The wait fails if tasks have kept failing for `patience` seconds."""
+    """`read` returns the service's findings. The wait fails if tasks keep failing for `failure_timeout` seconds."""
 
     read: Callable[[], Sequence[Json]]
-    patience: float = float("inf")
+    failure_timeout: float = float("inf")
     findings: Sequence[Json] = field(default=(), init=False)
     _read_at: float = field(default=-_PERIOD, init=False)
     _had_ended: bool = field(default=False, init=False)
@@ -63,7 +63,7 @@ class Verification:
             self._failing_since = None
         elif self._failing_since is None:
             self._failing_since = now
-        elif now - self._failing_since >= self.patience and not report.error:
+        elif now - self._failing_since >= self.failure_timeout and not report.error:
             return Report([line for line in report.lines if line.label != VERIFY], error=NOT_AS_SPECIFIED)
         if not (report.done and self.problems):
             return report

@@ -1,7 +1,7 @@
 """Short texts about the state of a volume. This module does no I/O."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 
 from core.words import shortened
 from pyswarm.client.connection import Json
@@ -11,6 +11,8 @@ _NODE_STATES = {"down": "node down", "drain": "node drained", "removed": "node r
 _WAITS = re.compile(r"(\S+) waits for its data: (.+)", re.DOTALL)
 _LONGEST_LIST = 60
 """The maximum length of a list of tasks, in bytes."""
+_LONGEST_LIST = 200
+"""The maximum length of a list of nodes, in bytes."""
 
 
 def is_active(transfer: Json | None) -> bool:
@@ -66,3 +68,11 @@ def set_aside(volume: Json) -> str:
         f"Old data on {volume['Hostname']} is set aside{when}, and kept until you remove it. "
         f"`pyswarm volume inspect --pretty {volume['Name']}` lists the copies."
     )
+
+
+def kept_volumes(volumes: Sequence[Json]) -> Iterator[str]:
+    """Yield a line for each volume that stays after the removal of its services."""
+    for name in sorted({volume["Name"] for volume in volumes}):
+        hosts = sorted(volume["Hostname"] for volume in volumes if volume["Name"] == name)
+        if listed := shortened(", ".join(hosts), _LONGEST_LIST):
+            yield f"Volume {name} stays on {listed}. To delete its data: pyswarm volume rm {name}"

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
-from pyswarm.cli.service.listing import port_ranges
+from pyswarm.client.texts.services import port_ranges
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.parts import cell
 from pyswarm.dashboard.views.tasks import is_running

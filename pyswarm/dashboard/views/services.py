@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from pyswarm.cli.service.listing import mode_and_replicas
 from pyswarm.client.formatting import natural_sort_key, seconds_of, short_image_name
+from pyswarm.client.texts.services import mode_and_replicas
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.figures import usage_columns
 from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, link, table

@@ -3,9 +3,9 @@
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
-from pyswarm.cli.output.task_list import task_name
 from pyswarm.client.formatting import seconds_of, short_id
 from pyswarm.client.progress.report import STATES
+from pyswarm.client.texts.services import task_name
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.parts import Tone
 

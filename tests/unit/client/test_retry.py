@@ -1,10 +1,9 @@
-import click
 import pytest
 
 from pyswarm.client import retry
 from pyswarm.client.connection import Client
-from pyswarm.client.errors import ApiError
-from pyswarm.client.retry import ask_again
+from pyswarm.client.errors import ApiError, OperationFailed
+from pyswarm.client.retry import with_retries
 
 
 @pytest.fixture(autouse=True)
@@ -14,8 +13,8 @@ def no_pause(monkeypatch):
 
 def test_error_about_a_missing_daemon_ends_with_the_given_advice(monkeypatch):
     monkeypatch.setattr(retry, "_TIMEOUT", 0.05)
-    with pytest.raises(click.ClickException) as failed:
-        ask_again(lambda: Client("unix:///nowhere/none.sock").get("/services"), "The update continues.")
+    with pytest.raises(OperationFailed) as failed:
+        with_retries(lambda: Client("unix:///nowhere/none.sock").get("/services"), "The update continues.")
     assert failed.value.message.startswith("Cannot connect to the pyswarm daemon at unix:///nowhere/none.sock.")
     assert failed.value.message.endswith("\nThe update continues.")
 
@@ -34,9 +33,9 @@ def answering(*answers):
 
 def test_call_is_retried_during_an_election():
     no_leader = ApiError(503, "the cluster has no leader")
-    assert ask_again(answering(no_leader, no_leader, "service"), "") == "service"
+    assert with_retries(answering(no_leader, no_leader, "service"), "") == "service"
 
 
 def test_permanent_error_is_raised_at_once():
     with pytest.raises(ApiError, match="not found"):
-        ask_again(answering(ApiError(404, "service web not found"), "service"), "")
+        with_retries(answering(ApiError(404, "service web not found"), "service"), "")

@@ -2,7 +2,8 @@ import click
 import pytest
 
 from pyswarm.cli.output.task_list import task_rows
-from pyswarm.cli.service.listing import port_ranges, service_id
+from pyswarm.cli.service.listing import service_id
+from pyswarm.client.texts.services import port_ranges
 
 
 def ports(*pairs: tuple[int, int], protocol: str = "tcp", mode: str = "ingress") -> list[dict]:

@@ -1,7 +1,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyswarm.cli.service.logs import Details, Frames, LogLine, split
+from core.log_frames import FrameParser
+from pyswarm.client.log_lines import Details, LogLine, split
 
 IDS = "com.docker.swarm.node.id=n,com.docker.swarm.service.id=s,com.docker.swarm.task.id=t"
 
@@ -9,7 +10,7 @@ IDS = "com.docker.swarm.node.id=n,com.docker.swarm.service.id=s,com.docker.swarm
 @given(st.lists(st.tuples(st.integers(1, 3), st.binary(max_size=40))), st.data())
 def test_frames_are_parsed_from_chunks_of_any_size(frames, data):
     stream = b"".join(bytes([kind, 0, 0, 0]) + len(text).to_bytes(4, "big") + text for kind, text in frames)
-    reader, position, found = Frames(), 0, []
+    reader, position, found = FrameParser(), 0, []
     while position < len(stream):
         size = data.draw(st.integers(1, len(stream) - position))
         found += reader.feed(stream[position : position + size])

@@ -7,7 +7,7 @@ import pytest
 from pyswarm.client.compose.document import StackError
 from pyswarm.client.compose.load import Stack, load
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.compose.start_order import independent_groups
+from pyswarm.client.deployment.groups import independent_groups
 
 
 def read(folder: Path, **services: str) -> Stack:

@@ -5,8 +5,8 @@ import pytest
 from pyswarm.client.compose.document import StackError
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.services import service_body
-from pyswarm.client.compose.start_order import independent_groups
 from pyswarm.client.compose.unsupported import check
+from pyswarm.client.deployment.groups import independent_groups
 
 DATABASE = """services:
   db: {image: x, volumes: ["data:/d"]}

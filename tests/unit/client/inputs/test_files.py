@@ -3,11 +3,10 @@
 from io import BytesIO
 from pathlib import Path
 
-import click
 import pytest
 
 from core.errors import InvalidArgument
-from pyswarm.client.inputs.env_file import read_env_file
+from pyswarm.client.inputs.env_file import EnvFileError, read_env_file
 from pyswarm.client.inputs.files import read_line, read_text
 
 TEXT = "A=Größe \nB=2\n"
@@ -47,7 +46,7 @@ def test_error_names_the_file_and_the_reason(tmp_path: Path) -> None:
         with pytest.raises(InvalidArgument) as refusal:
             read_text(path, "the passphrase")
         assert refusal.value.message == f"cannot read the passphrase from {path}: {reason}"
-    with pytest.raises(click.ClickException) as failure:
+    with pytest.raises(EnvFileError) as failure:
         read_env_file(str(missing))
     assert failure.value.message == f"cannot read {missing}: No such file or directory"
     with pytest.raises(InvalidArgument, match="cannot read the key from standard input: it is not UTF-8 text"):
@@ -69,7 +68,7 @@ def test_error_names_the_file_and_the_reason(tmp_path: Path) -> None:
 )
 def test_error_contains_the_number_of_the_invalid_line_but_no_secret(tmp_path: Path, line, reason) -> None:
     (tmp_path / "file").write_text(f"# comment\nA=1\n  {line}\n")
-    with pytest.raises(click.ClickException) as refusal:
+    with pytest.raises(EnvFileError) as refusal:
         read_env_file(str(tmp_path / "file"))
     assert refusal.value.message.startswith(f"invalid env file ({tmp_path / 'file'}): line 3: {reason}")
     assert "s3cret" not in refusal.value.message

@@ -1,9 +1,9 @@
 from itertools import count
 
 from pyswarm.cli.output.progress import Bars, PlainLines
-from pyswarm.cli.service.listing import mode_and_replicas
 from pyswarm.client.progress.job import JobProgress
 from pyswarm.client.progress.report import Line, Report
+from pyswarm.client.texts.services import mode_and_replicas
 
 _number = count()
 

@@ -24,14 +24,14 @@ def test_findings_are_read_every_two_seconds_and_once_more_at_the_end():
 
 def test_service_converges_when_it_has_recovered():
     found = [failures(2)]
-    verification = Verification(lambda: list(found), patience=300)
+    verification = Verification(lambda: list(found), failure_timeout=300)
     assert verification.checked(CONVERGED, 0) == Report([Line(VERIFY, "Waiting to verify that the service works...")])
     found.clear()
     assert verification.checked(CONVERGED, 2) == CONVERGED
 
 
 def test_wait_fails_if_tasks_keep_failing():
-    verification = Verification(lambda: [failures(2)], patience=300)
+    verification = Verification(lambda: [failures(2)], failure_timeout=300)
     errors = [
         verification.checked(report, now).error for report, now in [(Report(), 0), (CONVERGED, 299), (Report(), 300)]
     ]

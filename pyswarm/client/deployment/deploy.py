@@ -1,0 +1,165 @@
+"""Deploys a stack, and returns to its earlier state if the deployment fails."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+
+from core.errors import PyswarmError
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
+from pyswarm.client.deployment.history import Specs, read_record, recorded_deployment, write_record
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.removal import SUPPORTING_COLLECTIONS, remove_objects
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.rollback import plan_restoration, restore, wait_until_restored
+from pyswarm.client.deployment.sending import Headers, prepare_services, send_services
+from pyswarm.client.deployment.waiting import wait_for_services
+from pyswarm.client.errors import OperationFailed, fail_if
+from pyswarm.client.lookups import name_of, network_names, objects_of, services_by_name
+from pyswarm.client.progress.stack import ServiceProgress
+from pyswarm.common.spec_changes import changes, other_versions
+
+
+def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> None:
+    """Create and update the stack's objects, and store its earlier state for a rollback.
+
+    Raise OperationFailed if a change fails or the services do not come up. The message says which state the stack has.
+    """
+    stack, may_undo = desired.name, options.rollback_on_failure
+    before = services_by_name(client, stack)
+    former = read_record(client, stack)
+    known = {collection: _names(client, collection, stack) for collection in SUPPORTING_COLLECTIONS} if may_undo else {}
+    headers = prepare_services(client, desired.services, before, options, reporter)
+    earlier: Specs = {}
+    try:
+        _create_objects(client, desired, reporter)
+        earlier = _earlier_specs(client, desired, before, options.prune)
+        with recorded_deployment(client, stack, before, former, earlier):
+            fail_if(
+                remove_objects(
+                    client, "services", _obsolete_services(desired, before) if options.prune else [], reporter
+                )
+            )
+            needs_no_update = before.keys() - earlier.keys() - _affected_without_change(before, headers)
+            send_services(client, desired.services, before, headers, reporter, unchanged=needs_no_update)
+            if options.wait:
+                services = [ServiceProgress(item["Name"], before.get(item["Name"])) for item in desired.services]
+                has_ended = wait_for_services(client, stack, services, reporter, options.timeout)
+                if may_undo and earlier and not has_ended:
+                    advice = _how_to_undo(stack, bool(before))
+                    reporter.info(f"--rollback-on-failure no longer applies. If the services do not come up, {advice}")
+    except PyswarmError as error:
+        with _advice_in_errors(stack, bool(before)):
+            if not may_undo:
+                raise
+            reporter.warn(f"{error.message}\nReturning to the earlier state of {stack}.")
+            _undo(client, stack, earlier, before, known, options, reporter)
+            write_record(client, stack, former)
+        end = "its earlier state is back" if before else "all its new objects are removed"
+        raise OperationFailed(f"{stack} was not deployed: {end}") from None
+
+
+def _how_to_undo(stack: str, existed: bool) -> str:
+    """Return advice for undoing a deployment. `existed` is whether the stack had services before."""
+    undo = "return to the earlier state: pyswarm stack rollback" if existed else "remove the stack: pyswarm stack rm"
+    return f"{undo} {stack}"
+
+
+@contextmanager
+def _advice_in_errors(stack: str, existed: bool) -> Iterator[None]:
+    try:
+        yield
+    except PyswarmError as error:
+        advice = _how_to_undo(stack, existed)
+        raise OperationFailed(
+            f"{error.message}\nThe changes so far stay in the cluster. Correct the cause and deploy again, or {advice}"
+        ) from None
+
+
+def _undo(
+    client: Client,
+    stack: str,
+    earlier: Specs,
+    before: Mapping[str, Json],
+    known: Mapping[str, Collection[str]],
+    options: DeployOptions,
+    reporter: Reporter,
+) -> None:
+    """Restore the services' `earlier` specs. Remove the networks, secrets and configs that are not in `known`."""
+    restore(client, plan_restoration(client, stack, earlier, options.with_registry_auth), reporter)
+    wait_until_restored(client, stack, earlier, before, reporter)
+    for collection in SUPPORTING_COLLECTIONS:
+        new = [item for item in objects_of(client, collection, stack) if name_of(item) not in known[collection]]
+        fail_if(remove_objects(client, collection, new, reporter))
+
+
+def _names(client: Client, collection: str, stack: str) -> set[str]:
+    return {name_of(item) for item in objects_of(client, collection, stack)}
+
+
+def _create_objects(client: Client, desired: DesiredStack, reporter: Reporter) -> None:
+    """Create the networks, secrets and configs. Add the ids of the secrets and configs to the services."""
+    _create_networks(client, desired, reporter)
+    ids = {noun: _write_files(client, noun, desired.files[noun], reporter) for noun in NOUNS}
+    for service in desired.services:
+        add_ids(service, lambda noun, item: ids[noun][item])
+
+
+def _earlier_specs(client: Client, desired: DesiredStack, existing: Mapping[str, Json], prune: bool) -> Specs:
+    """Return the present spec of each service that the deployment changes or removes, and None for each new service."""
+    networks = network_names(client) if existing else {}
+    specs = {}
+    for service in desired.services:
+        name = service["Name"]
+        spec = existing[name]["Spec"] if name in existing else None
+        if spec is None or changes(spec, service, networks) or other_versions(spec, service):
+            specs[name] = spec
+    removed = _obsolete_services(desired, existing) if prune else []
+    return specs | {service["Spec"]["Name"]: service["Spec"] for service in removed}
+
+
+def _affected_without_change(existing: Mapping[str, Json], headers: Mapping[str, Headers]) -> set[str]:
+    """Return the names of the services for which an update with the same spec has an effect.
+
+    Such an update runs a job again, resumes a paused update, or stores new credentials for a registry.
+    """
+    return {
+        name
+        for name, service in existing.items()
+        if headers.get(name)
+        or service["Spec"]["Mode"].keys() & {"ReplicatedJob", "GlobalJob"}
+        or (service.get("UpdateStatus") or {}).get("State") in ("paused", "rollback_paused")
+    }
+
+
+def _obsolete_services(desired: DesiredStack, existing: Mapping[str, Json]) -> list[Json]:
+    """Return the stack's services that are no longer in the files."""
+    names = {service["Name"] for service in desired.services}
+    return [service for name, service in existing.items() if name not in names]
+
+
+def _create_networks(client: Client, desired: DesiredStack, reporter: Reporter) -> None:
+    existing = {network["Name"] for network in objects_of(client, "networks", desired.name)}
+    for network in desired.networks:
+        if network["Name"] not in existing:
+            reporter.info(f"Creating network {network['Name']}")
+            client.post("/networks/create", network)
+
+
+def _write_files(client: Client, noun: str, bodies: Sequence[Json], reporter: Reporter) -> dict[str, str]:
+    """Create the secrets or configs, or new versions of them if their data has changed.
+
+    The services keep the old versions for now. `send_services` later changes each service in one update. Return a dict
+    that maps the names of all secrets or configs in the cluster to their IDs.
+    """
+    ids = {item["Spec"]["Name"]: item["ID"] for item in client.get(f"/{noun}s")}
+    for body in bodies:
+        name = body["Name"]
+        if name not in ids:
+            reporter.info(f"Creating {noun} {name}")
+            ids[name] = client.post(f"/{noun}s/create", body)["ID"]
+            continue
+        before, new = ids[name], {"Data": body["Data"], "KeepServices": True}
+        ids[name] = client.post(f"/pyswarm{path_to(f'/{noun}s', name)}/versions", new)["ID"]
+        if ids[name] != before:
+            reporter.info(f"Updating {noun} {name}")
+    return ids

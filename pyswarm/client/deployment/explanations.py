@@ -1,0 +1,34 @@
+"""The reasons why services of a stack do not run as specified."""
+
+from collections.abc import Iterator, Sequence
+
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import unless_not_found
+from pyswarm.client.progress.stack import ServiceProgress
+from pyswarm.client.progress.verification import NOT_AS_SPECIFIED
+from pyswarm.client.texts.findings import NOTE, VOLUME, attention, findings_of, indented, problems_in
+from pyswarm.client.texts.reasons import reasons
+
+
+def failure_reasons(client: Client, services: Sequence[ServiceProgress]) -> Iterator[str]:
+    """Yield the reasons and remedies for services that have not come up."""
+    for progress in services:
+        explanation = unless_not_found(read_explanation, client, progress.name) or {}
+        findings = findings_of(explanation)
+        lines = problem_lines(findings, explanation) if problems_in(findings) or not progress.error else []
+        if lines and progress.error not in ("", NOT_AS_SPECIFIED):
+            lines = [progress.error, *indented(lines[:1]), *lines[1:]]
+        if lines or not progress.is_up:
+            yield f"{progress.name}: " + "\n".join(lines or [progress.error or progress.text])
+
+
+def problem_lines(findings: Sequence[Json], explanation: Json) -> list[str]:
+    """Return the lines for all findings but the notes."""
+    shown = [item for item in findings if item["Severity"] != NOTE]
+    if shown and all(item["Kind"] == VOLUME for item in shown) and any(item["Kind"] == "running" for item in findings):
+        return [f"its tasks run, {attention(shown)}", *indented(item["Message"] for item in shown)]
+    return reasons(shown, explanation)
+
+
+def read_explanation(client: Client, name: str) -> Json:
+    return client.get(path_to("/pyswarm/services", name) + "/explain")

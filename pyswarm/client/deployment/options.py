@@ -1,0 +1,18 @@
+"""The choices of a deployment."""
+
+from typing import Literal, NamedTuple
+
+
+class DeployOptions(NamedTuple):
+    prune: bool = False
+    """Whether to remove the stack's services that are no longer in the files."""
+    resolve_image: Literal["always", "changed", "never"] = "always"
+    """When to read an image's digest from its registry."""
+    with_registry_auth: bool = False
+    """Whether to send the credentials that `docker login` has saved."""
+    wait: bool = False
+    """Whether to wait until the services have converged."""
+    timeout: int | None = None
+    """The limit of the wait in nanoseconds: 0 for no limit, None for the default."""
+    rollback_on_failure: bool = False
+    """Whether to return to the earlier state after an error. Failures of tasks count only with `wait`."""

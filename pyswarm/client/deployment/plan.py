@@ -1,0 +1,68 @@
+"""Lists what a deployment would change."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.sending import prepare_services
+from pyswarm.client.lookups import network_names, objects_of, services_by_name
+from pyswarm.common.spec_changes import FieldChange, changes, other_versions
+
+
+def plan_stack(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> list[str]:
+    """Return lines with the changes that `deploy_stack` would make with the same arguments. Change nothing."""
+    existing = services_by_name(client, desired.name)
+    prepare_services(
+        client, [item for item in desired.services if item["Name"] in existing], existing, options, reporter
+    )
+    return [*_new_objects(client, desired), *_services(client, desired, existing, options.prune)]
+
+
+def _new_objects(client: Client, desired: DesiredStack) -> Iterator[str]:
+    networks = {network["Name"] for network in objects_of(client, "networks", desired.name)}
+    yield from (f"+ network {item['Name']}" for item in desired.networks if item["Name"] not in networks)
+    for noun in NOUNS:
+        known = {item["Spec"]["Name"] for item in client.get(f"/{noun}s")}
+        for item in desired.files[noun]:
+            if item["Name"] not in known:
+                yield f"+ {noun} {item['Name']}"
+            elif not _has_data(client, noun, item):
+                yield f"~ {noun} {item['Name']}: new data, which restarts the tasks that use it"
+
+
+def _has_data(client: Client, noun: str, body: Json) -> bool:
+    """Return whether the secret or config in the cluster has the data of `body`."""
+    path = path_to(f"/{noun}s", body["Name"])
+    return bool(client.post(f"/pyswarm{path}/compare", {"Data": body["Data"]})["Same"])
+
+
+def _services(client: Client, desired: DesiredStack, existing: Mapping[str, Json], prune: bool) -> Iterator[str]:
+    names = network_names(client)
+    ids = {noun: {item["Spec"]["Name"]: item["ID"] for item in client.get(f"/{noun}s")} for noun in NOUNS}
+    for service in desired.services:
+        if service["Name"] not in existing:
+            yield f"+ service {service['Name']}"
+            continue
+        current = client.get(path_to("/services", existing[service["Name"]]["ID"]), {"insertDefaults": False})["Spec"]
+        add_ids(service, lambda noun, item: ids[noun].get(item, ""))
+        # After a rollback, a service can use an old version of a secret or config, although there is a newer version.
+        newer = [f"{noun} {item}: newer data" for noun, item in other_versions(current, service)]
+        yield from lines_for(service["Name"], changes(current, service, names), newer)
+    if prune:
+        yield from (
+            f"- service {name}" for name in sorted(existing.keys() - {item["Name"] for item in desired.services})
+        )
+
+
+def lines_for(service: str, found: Sequence[FieldChange], new_data: Sequence[str]) -> Iterator[str]:
+    """Yield the lines that describe the changes of a service. Yield nothing if there are no changes.
+
+    `new_data` has a text for each secret or config whose version changes.
+    """
+    if found or new_data:
+        restarts = new_data or any(change.restarts_tasks for change in found)
+        yield f"~ service {service}: {'restarts its tasks' if restarts else 'restarts no task'}"
+        yield from (f"    {item.field}: {item.values}" for item in found)
+        yield from (f"    {line}" for line in new_data)

@@ -1,0 +1,74 @@
+"""Removes a stack, or some of its objects."""
+
+import time
+from collections import Counter
+from collections.abc import Mapping, Sequence
+
+from core.words import pluralize
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.errors import ApiError
+from pyswarm.client.lookups import name_of, objects_of
+from pyswarm.client.retry import INTERVAL, with_retries
+from pyswarm.client.texts.volumes import kept_volumes
+from pyswarm.client.volumes import volumes_of_stack
+
+SUPPORTING_COLLECTIONS = ("secrets", "configs", "networks")
+"""The collections of a stack's objects besides its services, in the order of their removal."""
+
+
+def remove_stack(client: Client, stack: str, reporter: Reporter, wait: bool = True) -> list[str]:
+    """Remove all objects of the stack but its volumes, and return the errors. With `wait`, wait until its tasks end."""
+    found = {collection: objects_of(client, collection, stack) for collection in ("services", *SUPPORTING_COLLECTIONS)}
+    if not any(found.values()):
+        reporter.warn(f"Nothing found in stack: {stack}")
+        return []
+    volumes = volumes_of_stack(client, stack, found["services"])
+    errors = []
+    for collection, items in found.items():
+        errors += remove_objects(client, collection, items, reporter)
+    if errors:
+        errors.append(f"failed to remove some resources from stack: {stack}")
+    elif wait:
+        _wait_for_tasks(client, stack, reporter)
+    for line in kept_volumes(volumes):
+        reporter.warn(line)
+    return errors
+
+
+def remove_objects(client: Client, collection: str, items: Sequence[Json], reporter: Reporter) -> list[str]:
+    """Remove services, secrets, configs or networks in the order of their names, and return the errors."""
+    noun = collection.removesuffix("s")
+    names = {name_of(item): item.get("ID") or item["Id"] for item in items}
+    errors = []
+    for name in sorted(names):
+        reporter.info(f"Removing {noun} {name}")
+        try:
+            client.delete(f"/{collection}/{names[name]}")
+        except ApiError as error:
+            errors.append(f"Failed to remove {noun}: {error.message}")
+    return errors
+
+
+def _wait_for_tasks(client: Client, stack: str, reporter: Reporter) -> None:
+    """Wait until the managers have deleted all tasks. They delete a task after its container has stopped.
+
+    Stop waiting if all remaining tasks are on nodes that are down, and report these nodes. Their containers cannot be
+    checked.
+    """
+    advice = "The stack is removed. Its last containers may still be stopping."
+    while tasks := with_retries(lambda: objects_of(client, "tasks", stack), advice):
+        left = left_on_lost_nodes(tasks, with_retries(lambda: client.get("/nodes"), advice))
+        for host, number in left.items():
+            count = f"{number} {pluralize(number, 'container')}"
+            reporter.warn(f"{host} is down: {count} may still run there until the node is back")
+        if left:
+            return
+        time.sleep(INTERVAL)
+
+
+def left_on_lost_nodes(tasks: Sequence[Json], nodes: Sequence[Json]) -> Mapping[str, int]:
+    """Return the number of tasks on each host if all these hosts are down, else an empty mapping."""
+    down = {node["ID"]: node["Description"]["Hostname"] for node in nodes if node["Status"]["State"] == "down"}
+    hosts = [down.get(task.get("NodeID")) for task in tasks]
+    return Counter(host for host in hosts if host) if all(hosts) else {}

@@ -1,0 +1,34 @@
+"""Looks up the volumes of services, stacks and nodes.
+
+A daemon of an earlier version lacks these API calls. The functions then find nothing.
+"""
+
+from collections.abc import Sequence
+
+from core.labels import STACK
+from core.volumes import Policy
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.errors import unless_not_found
+from pyswarm.client.inputs.mounts import named_volumes
+
+VOLUMES = "/pyswarm/volumes"
+
+
+def volumes_on(client: Client, node_id: str) -> list[Json]:
+    """Return the volumes that are bound to the node."""
+    found = unless_not_found(client.get, VOLUMES, {"filters": {"node": {node_id: True}}}) or ()
+    return [volume for volume in found if volume["NodeID"] == node_id and volume["Placement"] != Policy.ANY]
+
+
+def volumes_used_by(client: Client, services: Sequence[Json]) -> list[Json]:
+    """Return the named volumes of the services, bound or not."""
+    names = {service["Spec"]["Name"]: True for service in services if named_volumes(service["Spec"])}
+    found = unless_not_found(client.get, VOLUMES, {"filters": {"service": names}, "all": True}) if names else None
+    return [volume for volume in found or () if names.keys() & volume["Services"]]
+
+
+def volumes_of_stack(client: Client, stack: str, services: Sequence[Json]) -> list[Json]:
+    """Return the volumes of the stack's services, and its bound volumes that no service uses any more."""
+    used = volumes_used_by(client, services)
+    labelled = unless_not_found(client.get, VOLUMES, {"filters": {"label": {f"{STACK}={stack}": True}}})
+    return [*used, *(volume for volume in labelled or () if not volume["Services"])]

@@ -30,7 +30,7 @@ _CPU_SHARE = 0.1
 """The share of a core for making the views of all tabs. Views that take long to make are made less often."""
 _MAX_SECONDS = 5.0
 """A view is made anew after this time even without a change, because a task that does not start counts as
-trouble only after some seconds."""
+problem only after some seconds."""
 _RETRY_SECONDS = 2.0
 _HEARTBEAT_SECONDS = 20.0
 _MAX_MESSAGE = 4096

@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import aiohttp
@@ -11,8 +12,15 @@ import pytest
 from core.model import UpdateState, UpdateStatus
 from manager.store import Transaction
 from pyswarm.cli.output.progress import Console
+from pyswarm.client.compose.load import load
 from pyswarm.client.compose.names import IMAGE
 from pyswarm.client.connection import Client, Json
+from pyswarm.client.deployment.deploy import deploy_stack
+from pyswarm.client.deployment.desired import DesiredStack, desired_stack
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.plan import plan_stack
+from pyswarm.client.deployment.removal import remove_stack
+from pyswarm.client.deployment.rollback import roll_back_stack
 from pyswarm.client.deployment.sending import send_services
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.daemon.node_api import InitRequest
@@ -179,3 +187,36 @@ async def test_service_is_sent_after_the_managers_have_released_its_port(
     services = [{**old["Spec"], "Name": "new"}, {**old["Spec"], "EndpointSpec": {}}]
     await asyncio.to_thread(send_services, client, services, {"old": old}, {"old": {}, "new": {}}, Console())
     assert calls == ["read", "update", "read", "read", "create"]
+
+
+async def test_another_front_end_gets_all_messages_of_a_stacks_life(cluster: MemoryCluster, socket_path: Path) -> None:
+    client, texts = Client(f"unix://{socket_path}"), []
+    reporter = SimpleNamespace(**dict.fromkeys(("info", "status", "warn", "warn_once"), texts.append))
+    options = DeployOptions(resolve_image="never")
+
+    def with_replicas(number: int) -> DesiredStack:
+        file = f"services: {{web: {{image: busybox, deploy: {{replicas: {number}}}}}}}"
+        return desired_stack(client, load(["-"], {}, file, (), True), "shop", options.prune, reporter)
+
+    def run() -> list[str]:
+        deploy_stack(client, with_replicas(1), options, reporter)
+        planned = plan_stack(client, with_replicas(2), options, reporter)
+        deploy_stack(client, with_replicas(2), options, reporter)
+        roll_back_stack(client, "shop", reporter, wait=False)
+        assert remove_stack(client, "shop", reporter, wait=False) == []
+        return planned
+
+    assert await asyncio.to_thread(run) == [
+        "~ service shop_web: restarts no task",
+        "    Mode.Replicated.Replicas: 1 -> 2",
+    ]
+    assert [text.partition(" (id")[0] for text in texts] == [
+        "Creating network shop_default",
+        "Creating service shop_web",
+        "Updating service shop_web",
+        "~ service shop_web: restarts no task\n    Mode.Replicated.Replicas: 2 -> 1",
+        "Removing service shop_web",
+        "Removing config shop.before-last-change",
+        "Removing network shop_default",
+    ]
+    assert not list(cluster.store.services())

@@ -174,14 +174,14 @@ async def test_failed_task_and_its_successor_show_without_reload(tab: Visit, das
 async def test_home_shows_why_a_task_fits_on_no_node_until_it_runs(tab: Visit, dashboard: Dashboard):
     cluster = dashboard.cluster
     await tab.page.goto("/")
-    troubles = tab.page.locator(".troubles li", has_text="picky").first
+    problems = tab.page.locator(".problems li", has_text="picky").first
     for node in ("vm", "w1"):
-        await expect(troubles).to_contain_text(f"{node}: label disk is not set")
-        await expect(troubles).to_contain_text(f"pyswarm node update --label-add disk=fast {node}")
+        await expect(problems).to_contain_text(f"{node}: label disk is not set")
+        await expect(problems).to_contain_text(f"pyswarm node update --label-add disk=fast {node}")
     label = NodeSpec(labels={"disk": "fast"})
     node = next(node for node in cluster.nodes.values() if node.description.hostname == "w1")
     await cluster.write(lambda tx: tx.update(replace(node, spec=label)))
-    await expect(troubles).to_have_count(0)
+    await expect(problems).to_have_count(0)
     await expect(tab.page.locator("tbody tr", has_text="picky")).to_contain_text("1/1")
     await cluster.write(lambda tx: tx.update(replace(tx.node(node.id), spec=NodeSpec())))
 
@@ -194,8 +194,8 @@ async def test_rolled_back_update_is_named_although_all_tasks_run(tab: Visit, da
     await cluster.write(lambda tx: tx.update(replace(tx.service(service.id), update_status=status)))
     await tab.page.goto("/service/cart")
     await expect(tab.page.locator(".heading")).to_contain_text("1/1")
-    await expect(tab.page.locator(".troubles")).to_contain_text("the last update was rolled back")
-    await expect(tab.page.locator(".troubles")).not_to_contain_text("1 of 1")
+    await expect(tab.page.locator(".problems")).to_contain_text("the last update was rolled back")
+    await expect(tab.page.locator(".problems")).not_to_contain_text("1 of 1")
     await cluster.control.remove_service("cart")
 
 

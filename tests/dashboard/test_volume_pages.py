@@ -57,13 +57,13 @@ async def test_lost_home_and_failed_backup_need_attention_with_their_commands(pa
     await agents.follow_orders()
     await agents.report("w2", copies=(VolumeCopy("data", "c1", CopyKind.SET_ASIDE, MIB, agents.cluster.clock.now()),))
     await agents.follow_orders(error=MARKUP)
-    troubles = page.locator(".troubles")
-    await expect(troubles).to_contain_text(MARKUP)
+    problems = page.locator(".problems")
+    await expect(problems).to_contain_text(MARKUP)
     await agents.set_state("w1", NodeState.DOWN)
     await expect(page.locator("tbody tr", has_text="db")).to_contain_text("0/1")
-    await expect(troubles).to_contain_text("db.1 waits for its data")
-    await expect(troubles.locator("code").first).to_have_text("pyswarm volume restore data --node-is-off")
-    await troubles.get_by_role("link", name="data").click()
+    await expect(problems).to_contain_text("db.1 waits for its data")
+    await expect(problems.locator("code").first).to_have_text("pyswarm volume restore data --node-is-off")
+    await problems.get_by_role("link", name="data").click()
     await expect(page.locator("tbody tr", has_text="set aside")).to_contain_text("1 MiB")
     await expect(page.locator("tbody tr", has_text="4f2a9c1e")).to_contain_text("10 MiB")
     await check_accessibility(page)
@@ -72,7 +72,7 @@ async def test_lost_home_and_failed_backup_need_attention_with_their_commands(pa
     await agents.set_state("w1", NodeState.READY)
     await agents.command(VolumeAction.BACKUP)
     await agents.follow_orders()
-    await expect(troubles).to_have_count(0)
+    await expect(problems).to_have_count(0)
 
 
 async def test_drain_moves_the_volumes_on_request_and_shows_the_progress(page: Page, dashboard: Dashboard):

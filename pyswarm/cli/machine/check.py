@@ -23,7 +23,7 @@ _FINDINGS = Listing(
 )
 
 
-@command("check", "Check whether this machine can join a cluster, and print the commands that mend what is wrong.")
+@command("check", "Check whether this machine can join a cluster, and print the commands that fix what is wrong.")
 @click.argument("remote", metavar="[HOST[:PORT]]", default="")
 @click.option("--state-dir", type=click.Path(path_type=Path), default="/var/lib/pyswarm", show_default=True)
 @click.option("--engine", default="unix:///var/run/docker.sock", show_default=True, help="The Docker Engine's socket.")

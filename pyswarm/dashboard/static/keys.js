@@ -3,7 +3,7 @@
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 
-const ROWS = "#main tbody td:first-child a, #main .troubles strong a";
+const ROWS = "#main tbody td:first-child a, #main .problems strong a";
 const PLACES = { s: "/", n: "/nodes", k: "/stacks", w: "/networks", v: "/volumes" };
 const HELP = [
   ["/", "Find"],

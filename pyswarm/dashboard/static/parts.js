@@ -1,4 +1,4 @@
-// Draws the parts of a view: headings, tables, troubles.
+// Draws the parts of a view: headings, tables, problems.
 
 import { buttons } from "./change.js";
 import { command, withCommands } from "./copy.js";
@@ -54,7 +54,7 @@ function plotted(value, plot) {
   return plot(value, now());
 }
 
-const PARTS = { table, troubles, empty, loading, text, plots, log };
+const PARTS = { table, problems, empty, loading, text, plots, log };
 
 export function part(value) {
   return PARTS[value.kind](value);
@@ -78,17 +78,17 @@ export function heading({ title, heading }) {
   );
 }
 
-function troubles({ items, more }) {
+function problems({ items, more }) {
   return h(
     "section",
-    { key: "troubles", class: "troubles" },
+    { key: "problems", class: "problems" },
     h("h2", {}, "Needs attention"),
-    h("ul", {}, items.map(trouble)),
+    h("ul", {}, items.map(problem)),
     more > 0 && h("p", { class: "dim" }, `${more} more`),
   );
 }
 
-function trouble({ key, title, text, spans, tone, at, reasons, details, logs }) {
+function problem({ key, title, text, spans, tone, at, reasons, details, logs }) {
   const since = at ? time(at) : null;
   // On the page of the object itself, the title is left out.
   return h(

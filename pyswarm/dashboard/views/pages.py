@@ -9,7 +9,7 @@ from pyswarm.dashboard.views.home import home, home_reads
 from pyswarm.dashboard.views.networks import network_page, networks_page
 from pyswarm.dashboard.views.nodes import node_page, nodes_page
 from pyswarm.dashboard.views.parts import Context, Page, cell, link
-from pyswarm.dashboard.views.problems import trouble_reads
+from pyswarm.dashboard.views.problems import problem_reads
 from pyswarm.dashboard.views.service import find_service, service_page, service_reads
 from pyswarm.dashboard.views.services import pinned_image
 from pyswarm.dashboard.views.stacks import stack_page, stack_reads, stacks_page
@@ -54,7 +54,7 @@ def read_page(address: str) -> Page:
 def reads_for(page: Page, cluster: Cluster, now: float) -> list[str]:
     """Return the paths of API calls whose answers the page needs, besides the state that all pages share."""
     own = _READS.get(page.path[0]) if page.path else home_reads
-    return [*(own(cluster, page) if own else []), *trouble_reads(cluster, page, now)]
+    return [*(own(cluster, page) if own else []), *problem_reads(cluster, page, now)]
 
 
 def image_to_look_up(page: Page, cluster: Cluster) -> str:

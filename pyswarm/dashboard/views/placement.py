@@ -6,7 +6,7 @@ from pyswarm.dashboard.views.parts import Column, Context, cell, link, table
 from pyswarm.dashboard.views.reasons import split_reason
 
 
-def verdicts_table(context: Context, explanation: Json) -> Json:
+def placement_table(context: Context, explanation: Json) -> Json:
     """Return a table of the nodes in the API's answer to `explain`."""
     return table(context.page, _COLUMNS, explanation["Nodes"], lambda node: str(node["ID"]), title="Nodes")
 

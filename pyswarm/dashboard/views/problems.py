@@ -24,20 +24,20 @@ from pyswarm.dashboard.views.volume_problems import volume_problems, without_rep
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_on
 
 _SETTLING_SECONDS = 10.0
-"""New tasks may take this long to start before they are shown as trouble."""
+"""New tasks may take this long to start before they are shown as a problem."""
 _RECENT_SECONDS = 300.0
 """Tasks that failed longer ago do not count."""
 _STABLE_SECONDS = 60.0
-"""If tasks have failed repeatedly, their successors must run for this time before the trouble counts as over."""
+"""If tasks have failed repeatedly, their successors must run for this time before the problem counts as over."""
 _EXPLAINED = 10
-"""The maximum number of services whose trouble a page explains. Each explanation costs the manager some work."""
+"""The maximum number of services whose problems a page explains. Each explanation costs the manager some work."""
 _CHECKED = 20
 """The maximum number of other services whose findings a page reads. Each costs a request to a node."""
 _PAUSED = {"paused": "the update is paused", "rollback_paused": "the rollback is paused"}
 
 
 @dataclass(frozen=True)
-class Trouble:
+class Problem:
     key: str
     name: str
     to: str
@@ -53,7 +53,7 @@ class Trouble:
     service_id: str = ""
 
     def show(self, page: Page) -> Json:
-        """Return the trouble for the browser. On the page of the object itself, leave out the name."""
+        """Return the problem for the browser. On the page of the object itself, leave out the name."""
         is_named = self.to != link(*page.path)
         return {
             "key": self.key,
@@ -72,7 +72,7 @@ def explanation_of(service_id: str) -> str:
     return f"/pyswarm/services/{service_id}/explain"
 
 
-def trouble_reads(cluster: Cluster, page: Page, now: float) -> list[str]:
+def problem_reads(cluster: Cluster, page: Page, now: float) -> list[str]:
     """Return the paths of the API's calls that tell what is wrong with the services on the page."""
     services = sorted(cluster.services.values(), key=lambda item: natural_sort_key(item["Spec"]["Name"]))
     kind, name = (*page.path, "", "")[:2]
@@ -83,33 +83,33 @@ def trouble_reads(cluster: Cluster, page: Page, now: float) -> list[str]:
     elif kind:
         return []
     suspects = dict.fromkeys(item["ID"] for item in services if _is_suspect(cluster, item, now))
-    services.sort(key=lambda item: not _may_hide_trouble(cluster, item))
+    services.sort(key=lambda item: not _may_hide_problem(cluster, item))
     others = [item["ID"] for item in services if item["ID"] not in suspects]
     return [*map(explanation_of, list(suspects)[:_EXPLAINED]), *map(_findings_of, others[:_CHECKED])]
 
 
-def troubles(cluster: Cluster, now: float) -> list[Trouble]:
+def all_problems(cluster: Cluster, now: float) -> list[Problem]:
     """Return what needs attention: nodes first, then volumes, then services."""
-    return [*_of_nodes(cluster), *troubles_of_volumes(cluster.volumes.values()), *_of_services(cluster, now)]
+    return [*_of_nodes(cluster), *problems_of_volumes(cluster.volumes.values()), *_of_services(cluster, now)]
 
 
-def troubles_of_services(cluster: Cluster, services: Sequence[Json], now: float) -> list[Trouble]:
-    """Return the troubles of the services, then those of their volumes."""
+def problems_of_services(cluster: Cluster, services: Sequence[Json], now: float) -> list[Problem]:
+    """Return the problems of the services, then those of their volumes."""
     ids = {service["ID"] for service in services}
-    own = [trouble for trouble in _of_services(cluster, now) if trouble.service_id in ids]
-    return [*own, *troubles_of_volumes(volumes_of(cluster, services))]
+    own = [problem for problem in _of_services(cluster, now) if problem.service_id in ids]
+    return [*own, *problems_of_volumes(volumes_of(cluster, services))]
 
 
-def troubles_of_volumes(volumes: Iterable[Json]) -> list[Trouble]:
-    troubled = sorted((item for item in volumes if item["Problems"]), key=lambda item: natural_sort_key(item["Name"]))
+def problems_of_volumes(volumes: Iterable[Json]) -> list[Problem]:
+    affected = sorted((item for item in volumes if item["Problems"]), key=lambda item: natural_sort_key(item["Name"]))
     return [
-        Trouble(f"volume {item['ID']}", item["Name"], link("volume", item["Name"]), first, reasons=others)
-        for item in troubled
+        Problem(f"volume {item['ID']}", item["Name"], link("volume", item["Name"]), first, reasons=others)
+        for item in affected
         for first, *others in [item["Problems"]]
     ]
 
 
-def _of_nodes(cluster: Cluster) -> Iterator[Trouble]:
+def _of_nodes(cluster: Cluster) -> Iterator[Problem]:
     managers = [node for node in cluster.nodes.values() if node.get("ManagerStatus")]
     reachable = sum(node["ManagerStatus"]["Reachability"] == "reachable" for node in managers)
     for node in sorted(cluster.nodes.values(), key=lambda node: natural_sort_key(node_name(cluster.nodes, node["ID"]))):
@@ -119,20 +119,20 @@ def _of_nodes(cluster: Cluster) -> Iterator[Trouble]:
         if is_manager and node["ManagerStatus"]["Reachability"] != "reachable":
             spare = reachable - (len(managers) // 2 + 1)
             effect = f"the cluster can lose {spare} more" if spare > 0 else "one more failure stops all changes"
-            yield Trouble(key, name, to, f"manager cannot be reached; {reachable} of {len(managers)} answer: {effect}")
+            yield Problem(key, name, to, f"manager cannot be reached; {reachable} of {len(managers)} answer: {effect}")
         elif status["State"] != "ready":
             used = (volume for volume in volumes_on(cluster, node["ID"]) if volume["Services"])
             has_waiting = any(Policy(volume["Placement"]).waits for volume in used)
             but = ", except those that stay with its volumes" if has_waiting else ""
             effect = f"its tasks run on other nodes if there is room{but}"
-            yield Trouble(key, name, to, f"node is {status['State']}: {effect}")
+            yield Problem(key, name, to, f"node is {status['State']}: {effect}")
         elif status.get("Message"):
-            yield Trouble(key, name, to, status["Message"], tone="busy")
+            yield Problem(key, name, to, status["Message"], tone="busy")
 
 
-def _of_services(cluster: Cluster, now: float) -> Iterator[Trouble]:
+def _of_services(cluster: Cluster, now: float) -> Iterator[Problem]:
     for service in sorted(cluster.services.values(), key=lambda item: natural_sort_key(item["Spec"]["Name"])):
-        name, since = service["Spec"]["Name"], _trouble_since(cluster, service, now)
+        name, since = service["Spec"]["Name"], _problem_since(cluster, service, now)
         paths = (explanation_of(service["ID"]), _findings_of(service["ID"]))
         response = cluster.answers.get(paths[0] if _is_suspect(cluster, service, now) else paths[1])
         problems = problems_in(findings_of(response)) if response else []
@@ -141,7 +141,7 @@ def _of_services(cluster: Cluster, now: float) -> Iterator[Trouble]:
         else:
             lines = [line for item in problems for line in _lines(item, response)]
         if lines := without_repeats(cluster, service, [*lines, *volume_problems(cluster, service)]):
-            yield Trouble(
+            yield Problem(
                 f"service {service['ID']}",
                 name,
                 link("service", name),
@@ -177,10 +177,10 @@ def _is_suspect(cluster: Cluster, service: Json, now: float) -> bool:
     """Return whether the state that all pages share shows a problem of the service."""
     is_paused = (service.get("UpdateStatus") or {}).get("State") in _PAUSED
     has_error = bool(service.get("Blocked") or service.get("Error"))
-    return is_paused or has_error or _trouble_since(cluster, service, now) is not None
+    return is_paused or has_error or _problem_since(cluster, service, now) is not None
 
 
-def _may_hide_trouble(cluster: Cluster, service: Json) -> bool:
+def _may_hide_problem(cluster: Cluster, service: Json) -> bool:
     """Return whether the service should be checked before others, although no task is missing."""
     tasks = cluster.tasks_of.get(service["ID"], {}).values()
     return (
@@ -195,7 +195,7 @@ def _findings_of(service_id: str) -> str:
     return f"/pyswarm/services/{service_id}/findings"
 
 
-def _trouble_since(cluster: Cluster, service: Json, now: float) -> float | None:
+def _problem_since(cluster: Cluster, service: Json, now: float) -> float | None:
     """Return the time since which tasks of the service fail or do not run; None if all tasks run or are starting."""
     tasks = cluster.tasks_of.get(service["ID"], {}).values()
     failures = [

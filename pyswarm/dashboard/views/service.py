@@ -8,11 +8,11 @@ from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.buttons import service_buttons
 from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
-from pyswarm.dashboard.views.home import show_troubles
+from pyswarm.dashboard.views.home import show_problems
 from pyswarm.dashboard.views.parts import Context, Page, age, cell, facts, link, missing, tabs
-from pyswarm.dashboard.views.placement import verdicts_table
+from pyswarm.dashboard.views.placement import placement_table
 from pyswarm.dashboard.views.ports import service_ports
-from pyswarm.dashboard.views.problems import explanation_of, troubles_of_services
+from pyswarm.dashboard.views.problems import explanation_of, problems_of_services
 from pyswarm.dashboard.views.reasons import with_commands
 from pyswarm.dashboard.views.services import image_of, pinned_image, row_of, show_count
 from pyswarm.dashboard.views.settings import settings_table
@@ -79,7 +79,7 @@ def _tasks(context: Context, service: Json) -> list[Json]:
     tasks = context.cluster.tasks_of.get(service["ID"], {}).values()
     shown = [slot for slot in slots(tasks) if is_wanted(slot.task) or slot.last_failure]
     return [
-        *show_troubles(context, troubles_of_services(context.cluster, [service], context.now)),
+        *show_problems(context, problems_of_services(context.cluster, [service], context.now)),
         *_newer_image(context.cluster, service),
         *plots(context.usage.services.get(service["ID"]), service["ID"]),
         tasks_table(context, shown, title="", empty="The service has no tasks."),
@@ -110,7 +110,7 @@ def _placement(context: Context, service: Json) -> list[Json]:
     if explanation is None:
         return [_LOADING]
     texts = [with_commands(text) for text in (explanation["Message"], *explanation.get("Volumes", ()))]
-    return [*({"kind": "text", **text} for text in texts), verdicts_table(context, explanation)]
+    return [*({"kind": "text", **text} for text in texts), placement_table(context, explanation)]
 
 
 def _history(context: Context, service: Json) -> list[Json]:

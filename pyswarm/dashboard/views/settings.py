@@ -9,7 +9,7 @@ from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, table
 from pyswarm.dashboard.views.ports import ports_text
 from pyswarm.dashboard.views.setting_values import in_words, value_lines
 
-_NOTHING: Json = {"TaskTemplate": {"ContainerSpec": {}}, "Mode": {}, "EndpointSpec": {"Mode": ""}}
+_EMPTY_SPEC: Json = {"TaskTemplate": {"ContainerSpec": {}}, "Mode": {}, "EndpointSpec": {"Mode": ""}}
 """A spec without settings."""
 _CONTAINER = "TaskTemplate.ContainerSpec."
 _NETWORKS = "TaskTemplate.Networks."
@@ -37,9 +37,9 @@ _SECTIONS = {
     "": "",
 }
 """Other sections, and their names in the table. The first section that contains a setting applies."""
-_INNER = re.compile(r"\.(Aliases$|Removed$|DriverOpts(?=\.)|Labels(?=\.))\.?")
-"""Fields that follow a key of the user's choice."""
-_REWRITTEN = (f"{_CONTAINER}Configs.", f"{_CONTAINER}Secrets.", "DependsOn", "EndpointSpec.Ports")
+_SUBFIELD = re.compile(r"\.(Aliases$|Removed$|DriverOpts(?=\.)|Labels(?=\.))\.?")
+"""Matches the field after a user-defined key in a path, such as `Aliases` in `Networks.backend.Aliases`."""
+_SHOWN_SEPARATELY = (f"{_CONTAINER}Configs.", f"{_CONTAINER}Secrets.", "DependsOn", "EndpointSpec.Ports")
 """Fields that `_readable` replaces."""
 _FILE_DEFAULTS = {"UID": "0", "GID": "0", "Mode": 0o444}
 """Settings of secrets and configs that are not shown if they have the default value."""
@@ -55,7 +55,7 @@ def settings_table(context: Context, service: Json) -> Json:
     names = context.cluster.network_names
     spec, previous = service["Spec"], service.get("PreviousSpec")
     changed = {change.field: change for change in _changes(previous, spec, names)} if previous else {}
-    present = [item for item in _changes(_NOTHING, spec, names) if item.field not in changed]
+    present = [item for item in _changes(_EMPTY_SPEC, spec, names) if item.field not in changed]
     present.sort(key=lambda item: _name(item.field))
 
     def show(change: FieldChange, value: Json, tone: Tone = "") -> Json:
@@ -90,7 +90,7 @@ def _changes(before: Json, after: Json, network_names: Mapping[str, str]) -> lis
 
 
 def _is_left_out(path: str) -> bool:
-    return path.startswith(_REWRITTEN) or (path.startswith(_NETWORKS) and path.endswith(".Joined"))
+    return path.startswith(_SHOWN_SEPARATELY) or (path.startswith(_NETWORKS) and path.endswith(".Joined"))
 
 
 def _readable(spec: Json, network_names: Mapping[str, str]) -> dict[str, Json]:
@@ -121,7 +121,7 @@ def _name(path: str) -> str:
     """Return the name of a setting, such as `Update failure action` or `Env PATH`."""
     for section, name in _WITH_KEYS.items():
         if path.startswith(section):
-            return name + _INNER.sub(lambda inner: f": {in_words(inner[1])} ", path.removeprefix(section)).rstrip()
+            return name + _SUBFIELD.sub(lambda inner: f": {in_words(inner[1])} ", path.removeprefix(section)).rstrip()
     section = next(section for section in _SECTIONS if path.startswith(section))
     words = _SECTIONS[section] + in_words(path.removeprefix(section).removesuffix("Bytes"))
     return words[0].upper() + words[1:]

@@ -7,9 +7,9 @@ from urllib.parse import urlencode
 from core.labels import STACK
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
-from pyswarm.dashboard.views.home import show_troubles
+from pyswarm.dashboard.views.home import show_problems
 from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, cell, facts, link, missing, table, tabs
-from pyswarm.dashboard.views.problems import troubles_of_services
+from pyswarm.dashboard.views.problems import problems_of_services
 from pyswarm.dashboard.views.services import row_of, services_table
 from pyswarm.dashboard.views.tasks import log_part
 from pyswarm.dashboard.views.volume_problems import volume_reads
@@ -62,7 +62,7 @@ def stack_page(context: Context) -> Json:
 
 def _services(context: Context, services: list[Json]) -> list[Json]:
     return [
-        *show_troubles(context, troubles_of_services(context.cluster, services, context.now)),
+        *show_problems(context, problems_of_services(context.cluster, services, context.now)),
         services_table(context, services, title=""),
         *volumes_tables(context, volumes_of(context.cluster, services)),
     ]

@@ -6,7 +6,7 @@ from pyswarm.dashboard.views.buttons import task_buttons
 from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
 from pyswarm.dashboard.views.parts import Column, Context, Page, age, cell, facts, link, missing, table, tabs
-from pyswarm.dashboard.views.placement import verdicts_table
+from pyswarm.dashboard.views.placement import placement_table
 from pyswarm.dashboard.views.ports import task_ports
 from pyswarm.dashboard.views.task_table import error_of, show_state
 from pyswarm.dashboard.views.tasks import LIVE, is_running, is_wanted, log_part, name_of, node_name, state_since
@@ -67,7 +67,7 @@ def _state(context: Context, task: Json) -> list[Json]:
         parts.append({"kind": "text", "text": error, "tone": "bad"})
     explanation = context.cluster.answers.get(_explanation_of(task))
     if explanation and _waits(task):
-        parts.append(verdicts_table(context, explanation))
+        parts.append(placement_table(context, explanation))
     parts += plots(context.usage.tasks.get(task["ID"]), task["ID"])
     if history := context.cluster.answers.get(history_of(task["ServiceID"])):
         events = [event for event in history["Events"] if task["ID"] in event.get("Tasks", ())]

@@ -5,9 +5,9 @@ import shlex
 from core.units import format_duration
 from pyswarm.client.formatting import seconds_of
 from pyswarm.dashboard.cluster import Cluster, Json
-from pyswarm.dashboard.views.home import show_troubles
+from pyswarm.dashboard.views.home import show_problems
 from pyswarm.dashboard.views.parts import Column, Context, age, cell, facts, missing, table
-from pyswarm.dashboard.views.problems import troubles_of_volumes
+from pyswarm.dashboard.views.problems import problems_of_volumes
 from pyswarm.dashboard.views.services import services_table
 from pyswarm.dashboard.views.volume_table import show_node, show_runs, show_state, show_volume_size, volumes_tables
 
@@ -26,7 +26,7 @@ _SHORT_ID = 8
 
 def volumes_page(context: Context) -> Json:
     volumes = context.cluster.volumes.values()
-    parts = [*show_troubles(context, troubles_of_volumes(volumes)), *volumes_tables(context, volumes)]
+    parts = [*show_problems(context, problems_of_volumes(volumes)), *volumes_tables(context, volumes)]
     nothing = {"kind": "empty", "text": _NO_VOLUMES, "command": _FIRST_VOLUME}
     return {"title": "Volumes", "area": "volumes", "parts": parts or [nothing]}
 
@@ -42,7 +42,7 @@ def volume_page(context: Context) -> Json:
         "area": "volumes",
         "heading": {"facts": _facts(cluster, volume)},
         "parts": [
-            *show_troubles(context, troubles_of_volumes([volume])),
+            *show_problems(context, problems_of_volumes([volume])),
             services_table(context, users, title="Used by", empty="No service uses this volume."),
             _copies(context, volume),
             _backups(context, volume),

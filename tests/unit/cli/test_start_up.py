@@ -3,17 +3,13 @@
 import os
 import subprocess
 import sys
+from collections.abc import Iterator
 
+import click
 import pytest
 
-from pyswarm.cli.cluster.raft import raft
-from pyswarm.cli.cluster.swarm import swarm
-from pyswarm.cli.main import COMMANDS
-from pyswarm.cli.monitoring.system import system
-from pyswarm.cli.network import network
-from pyswarm.cli.node import node
-from pyswarm.cli.service import service
-from pyswarm.cli.volume import volume
+from pyswarm.cli.main import COMMANDS, cli
+from pyswarm.cli.parsing.commands import Group
 
 _HEAVY = """
     aiodocker aiohttp asyncio cryptography google.protobuf grpc manager multiprocessing prometheus_client psutil
@@ -60,24 +56,38 @@ def test_help_loads_few_modules():
         assert name in shown
 
 
-@pytest.mark.parametrize("name", sorted(COMMANDS.keys() - {"swarm", "network", "node", "raft", "service", "system"}))
-def test_every_command_has_help(name):
-    ((shown, modules),) = loaded_by(f"{name} --help")
-    assert shown.splitlines()[0].split()[:3] == ["Usage:", "pyswarm", name]
-    assert modules.isdisjoint(HEAVY)
+def command_paths(command: click.Command) -> Iterator[str]:
+    """Load `command`'s subcommands at any depth, and yield the words that name each of them."""
+    if isinstance(command, click.Group):
+        for name in command.list_commands(None):
+            yield name
+            yield from (f"{name} {rest}" for rest in command_paths(command.get_command(None, name)))
 
 
-@pytest.mark.parametrize("group", [network, node, raft, service, swarm, system, volume], ids=lambda group: group.name)
-def test_every_group_and_subcommand_has_help(group):
-    verbs = group.list_commands(None)
-    (shown, modules), *helps = loaded_by(group.name, *(f"{group.name} {verb} --help" for verb in verbs))
-    assert shown.startswith(f"Usage: pyswarm {group.name} [OPTIONS] COMMAND [ARGS]...")
-    assert shown.endswith("exit 0")
-    assert modules.isdisjoint(HEAVY)
-    for verb, (helped, modules) in zip(verbs, helps, strict=True):
-        assert verb in shown
-        assert helped.splitlines()[0].split()[:4] == ["Usage:", "pyswarm", group.name, verb]
-        assert modules.isdisjoint(HEAVY)
+@pytest.mark.parametrize("name", sorted(COMMANDS))
+def test_every_command_loads_and_has_help(name):
+    paths = [name, *(f"{name} {rest}" for rest in command_paths(cli.get_command(None, name)))]
+    for path, (shown, modules) in zip(paths, loaded_by(*(f"{path} --help" for path in paths)), strict=True):
+        assert f"{shown.splitlines()[0]} ".startswith(f"Usage: pyswarm {path} ")
+        assert shown.endswith("exit 0")
+        assert modules.isdisjoint(HEAVY), path
+
+
+def test_group_without_a_subcommand_lists_its_subcommands():
+    groups = {name: cli.get_command(None, name) for name in COMMANDS}
+    groups = {name: group for name, group in groups.items() if isinstance(group, Group)}
+    assert {"service", "stack", "swarm"} <= groups.keys()
+    for (name, group), (shown, _) in zip(groups.items(), loaded_by(*groups), strict=True):
+        assert shown.startswith(f"Usage: pyswarm {name} [OPTIONS] COMMAND [ARGS]...")
+        assert shown.endswith("exit 0")
+        assert all(f"  {verb} " in shown for verb in group.list_commands(None))
+
+
+def test_earlier_name_of_dev_reconnect_is_accepted_but_not_listed():
+    (listed, _), (helped, _) = loaded_by("dev --help", "dev mend --help")
+    assert "reconnect" in listed
+    assert "mend" not in listed
+    assert helped.startswith("Usage: pyswarm dev mend [OPTIONS] HOST")
 
 
 def test_call_to_the_daemon_loads_no_heavy_modules():

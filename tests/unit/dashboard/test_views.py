@@ -57,10 +57,10 @@ def test_home_shows_services_with_missing_tasks_first():
     }
 
 
-def test_tasks_that_are_only_starting_are_no_trouble():
+def test_tasks_that_are_only_starting_are_no_problem():
     starting = task("web", 2, "preparing", Status={"State": "preparing", "Timestamp": JUST_NOW})
     found = cluster([WEB], [node("w1")], [task("web", 1), starting])
-    assert "troubles" not in [part["kind"] for part in view(found, "/")["parts"]]
+    assert "problems" not in [part["kind"] for part in view(found, "/")["parts"]]
 
 
 PENDING = task("web", 2, "pending", Status={"State": "pending", "Timestamp": "2026-12-20T04:00:00Z"})
@@ -81,9 +81,9 @@ BOTH = [task("web", 1), task("web", 2)]
 )
 def test_service_needs_attention(fields: Json, tasks: list[Json], text: str):
     found = cluster([{**WEB, **fields}], [node("w1")], tasks)
-    (trouble,) = view(found, "/")["parts"][0]["items"]
-    assert trouble["title"]["text"] == "web"
-    assert trouble["text"] == text
+    (problem,) = view(found, "/")["parts"][0]["items"]
+    assert problem["title"]["text"] == "web"
+    assert problem["text"] == text
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_service_needs_attention(fields: Json, tasks: list[Json], text: str):
     [{"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 2}}, {"GlobalJob": {}}],
     ids=["replicated", "global"],
 )
-def test_finished_job_is_no_trouble(mode: Json):
+def test_finished_job_is_no_problem(mode: Json):
     job = service("report")
     job["Spec"]["Mode"] = mode
     found = cluster([job], [node("w1")], [task("report", 1, "complete"), task("report", 2, "complete")])

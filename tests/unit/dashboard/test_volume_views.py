@@ -25,9 +25,9 @@ def shop(state: str = "ready", **fields: Json) -> Cluster:
     return cluster([db], [node("w1", state), node("w2")], [task("db", 1)], volumes)
 
 
-def troubles(shown: Json) -> dict[str, Json]:
+def problems(shown: Json) -> dict[str, Json]:
     """Return the items under "Needs attention" by their names; the page's own object has an empty name."""
-    items = (item for part in shown["parts"] if part["kind"] == "troubles" for item in part["items"])
+    items = (item for part in shown["parts"] if part["kind"] == "problems" for item in part["items"])
     return {item["title"] and item["title"]["text"]: item for item in items}
 
 
@@ -75,20 +75,20 @@ def test_task_on_a_node_that_is_down_does_not_count_as_running():
     assert rows(home, "Services")["db"]["Running"] == {"text": "0/1", "tone": "bad"}
     assert rows(view(found, "/service/db"))["db.1"]["State"] == {"text": "node is down", "tone": "bad"}
     assert list(rows(view(found, "/volumes"), "Volumes")) == ["data", "attic"]
-    of_node, of_volume, of_service = troubles(home).values()
+    of_node, of_volume, of_service = problems(home).values()
     assert of_node["text"].endswith("except those that stay with its volumes")
     assert of_volume["spans"][1:] == [{"command": "pyswarm volume forget data"}, ", or wait"]
     assert (of_service["at"], of_service["reasons"]) == (NOW - 5, [{"text": "db.1 waits for its data"}])
-    assert list(troubles(view(found, "/service/db"))) == ["", "data"]
+    assert list(problems(view(found, "/service/db"))) == ["", "data"]
 
 
 @pytest.mark.parametrize(("address", "name"), [("/", "db"), ("/stack/shop", "db"), ("/service/db", "")])
 def test_running_service_with_other_driver_options_needs_attention(address: str, name: str):
     found = shop()
-    assert troubles(view(found, address)) == {}
+    assert problems(view(found, address)) == {}
     (path,) = (path for path in reads_for(read_page(address), found, NOW) if path.endswith("/volumes"))
     found.answers[path] = {"Problems": ["volume data has other driver_opts"]}
-    assert troubles(view(found, address))[name]["text"] == "volume data has other driver_opts"
+    assert problems(view(found, address))[name]["text"] == "volume data has other driver_opts"
 
 
 def test_page_of_a_volume_shows_its_copies_and_the_newest_backup_first():

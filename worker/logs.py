@@ -10,8 +10,9 @@ from core.logs import logger
 from core.model import LogLine, LogOptions
 from core.model.logs import in_batches
 from proto import dispatcher_pb2 as pb
-from worker.executor import Controller, TaskError, TemporaryError
+from worker.executor import Controller
 from worker.link import Dispatcher
+from worker.task_errors import TaskError, TemporaryError
 
 QUEUE_MESSAGES = 2
 """The maximum number of messages of a subscription that wait to be sent."""

@@ -7,7 +7,8 @@ from core.clock import Clock
 from core.logs import logger
 from core.model import Task, TaskState, TaskStatus
 from worker import machine
-from worker.executor import Controller, TaskError, TemporaryError, UnhealthyError
+from worker.executor import Controller
+from worker.task_errors import TaskError, TemporaryError, UnhealthyError
 
 RETRY_DELAY = 1.0
 """Seconds between a temporary error and the next attempt."""

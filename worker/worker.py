@@ -10,8 +10,9 @@ from core.logs import logger
 from core.model import Task, TaskStatus
 from worker import machine
 from worker.database import Database
-from worker.executor import Controller, Executor, TemporaryError
+from worker.executor import Controller, Executor
 from worker.reporter import Reporter
+from worker.task_errors import TemporaryError
 from worker.task_manager import RETRY_DELAY, TaskManager
 
 ASSIGNMENT_WAIT = 2.0

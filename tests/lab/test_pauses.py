@@ -14,9 +14,9 @@ from core.model import HealthCheck, TaskState
 from tests.support.engine_node import SLEEP, engine, make_task, node, node_on
 from tests.support.waiting import eventually
 from worker.database import MemoryDatabase
-from worker.executor import TaskError
 from worker.executor.docker.pause_guard import find_freezer, freezer_of
 from worker.executor.docker.pauses import PausingEngine
+from worker.task_errors import TaskError
 
 __all__ = ["engine", "node"]
 pytestmark = pytest.mark.lab

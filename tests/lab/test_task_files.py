@@ -30,10 +30,10 @@ from tests.support.engine import PrivateEngine
 from tests.support.engine_node import node_on
 from tests.support.tasks import make_task
 from worker.dependencies import Dependencies
-from worker.executor import TaskError, TemporaryError
 from worker.executor.docker import tmpfs
 from worker.executor.docker.files import TaskFiles, clear
 from worker.payload import expand_payload
+from worker.task_errors import TaskError, TemporaryError
 
 pytestmark = pytest.mark.lab
 

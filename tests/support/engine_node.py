@@ -16,11 +16,11 @@ from tests.support.engine import PrivateEngine, engine
 from tests.support.waiting import eventually
 from worker.database import Database, MemoryDatabase
 from worker.dependencies import Dependencies
+from worker.executor import VolumeGuard
 from worker.executor.docker import DockerExecutor
 from worker.executor.docker.files import TaskFiles
 from worker.network import Networks
 from worker.reporter import Reporter
-from worker.volumes.engine import VolumeGuard
 from worker.worker import Worker
 
 __all__ = ["SLEEP", "Node", "engine", "make_task", "node", "node_on"]

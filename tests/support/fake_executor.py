@@ -9,8 +9,8 @@ from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 
 from core.model import ContainerStatus, LogLine, LogOptions, NodeDescription, Platform, Resources, Task
-from worker.executor import ExitError, TaskError, TemporaryError, UnhealthyError
 from worker.machine import Observed
+from worker.task_errors import ExitError, TaskError, TemporaryError, UnhealthyError
 
 
 @dataclass(frozen=True, slots=True)

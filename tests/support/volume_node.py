@@ -24,8 +24,8 @@ from tests.support.clock import ManualClock
 from tests.support.engine import PrivateEngine
 from tests.support.engine_node import SLEEP, Node, make_task, node_on
 from tests.support.waiting import eventually
-from worker.executor.docker.volumes import DockerVolumes
 from worker.volumes.claim_guard import ClaimGuard
+from worker.volumes.docker import DockerVolumes
 from worker.volumes.interfaces import RunJob
 from worker.volumes.reconciler import VolumeReconciler
 from worker.volumes.removal import Removal

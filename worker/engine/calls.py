@@ -13,7 +13,7 @@ import aiohttp
 
 from worker.engine.activation import EngineSocket
 from worker.engine.client import DEFAULT_URL, EngineClient, Headers, json_lines
-from worker.executor import TaskError, TemporaryError
+from worker.task_errors import TaskError, TemporaryError
 
 _INFO_TIMEOUT = 5.0
 

@@ -12,26 +12,6 @@ from core.model import LogLine, LogOptions, NodeDescription, Task
 from worker.machine import Observed
 
 
-class TaskError(Exception):
-    """The task has failed. Users see the message as the task's error."""
-
-
-class ExitError(TaskError):
-    """The task's process ended with an exit code other than 0."""
-
-    def __init__(self, code: int, cause: str = "") -> None:
-        super().__init__(f"task: non-zero exit ({code})" + (f": {cause}" if cause else ""))
-        self.code = code
-
-
-class UnhealthyError(TaskError):
-    """The task's process runs, but its health check fails."""
-
-
-class TemporaryError(Exception):
-    """The engine does not answer or is busy. The same call may succeed later."""
-
-
 class Controller(Protocol):
     """Runs one task."""
 
@@ -104,3 +84,23 @@ class Executor(Protocol):
     async def adopted(self) -> Collection[str]:
         """Return the ids of this node's tasks that have a container. Raises TemporaryError."""
         ...
+
+
+class VolumeGuard(Protocol):
+    """Keeps tasks with claims from the wrong data, and from volumes in use. Raises TaskError and TemporaryError."""
+
+    async def before_create(self, task: Task) -> None:
+        """Wait until the task's volumes are in place. Otherwise, the engine would create empty ones."""
+        ...
+
+    async def before_start(self, task: Task) -> Callable[[], None]:
+        """Wait until the task's container may start. Call the result when the engine has answered the start request."""
+        ...
+
+
+class NoVolumeGuard:
+    async def before_create(self, task: Task) -> None:
+        """Return at once."""
+
+    async def before_start(self, task: Task) -> Callable[[], None]:
+        return lambda: None

@@ -16,7 +16,6 @@ from core.model import DNSConfig, DNSService, NetworkAck, NetworkError, NetworkU
 from core.model.ingress import IngressNetwork
 from core.model.network import describe_overlap
 from worker.database import Database
-from worker.executor import TaskError, TemporaryError
 from worker.network import Attachment, Standalone
 from worker.network.dns.container_settings import engine_settings
 from worker.network.dns.resolvers import container_defaults
@@ -32,6 +31,7 @@ from worker.network.probe import IPV6, PUBLISHED_PORTS, features
 from worker.network.routes import host_routes, host_subnets, overlapping_subnet
 from worker.network.state import KnownNetwork, Networks, merged
 from worker.network.storage import load, save
+from worker.task_errors import TaskError, TemporaryError
 
 CHECK_PERIOD = 60.0
 """Seconds between two comparisons of the kernel's state with the wanted state."""

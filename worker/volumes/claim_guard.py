@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager
 
 from core.logs import logger
 from core.model import LocalState, Task, VolumeClaim
-from worker.executor import TaskError, TemporaryError
+from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.engine import EngineUnavailable
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.reconciler import VolumeReconciler
@@ -21,7 +21,7 @@ log = logger("worker.volumes")
 
 
 class ClaimGuard:
-    """Implements `worker.volumes.engine.VolumeGuard`. `find_task` returns the node's task with an id, or None."""
+    """Implements `worker.executor.VolumeGuard`. `find_task` returns the node's task with an id, or None."""
 
     def __init__(
         self, storage: LocalStorage, reconciler: VolumeReconciler, find_task: Callable[[str], Task | None]

@@ -1,10 +1,10 @@
-"""What the node needs from a container engine to keep volumes, and what an executor needs from the node."""
+"""What the node needs from a container engine to keep volumes."""
 
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
-from core.model import Task, VolumeImage
+from core.model import VolumeImage
 from worker.volumes.interfaces import VolumeError
 
 
@@ -72,23 +72,3 @@ class VolumeEngine(Protocol):
         ...
 
     async def close(self) -> None: ...
-
-
-class VolumeGuard(Protocol):
-    """Keeps tasks with claims from the wrong data, and from volumes in use. Raises TaskError and TemporaryError."""
-
-    async def before_create(self, task: Task) -> None:
-        """Wait until the task's volumes are in place. Otherwise, the engine would create empty ones."""
-        ...
-
-    async def before_start(self, task: Task) -> Callable[[], None]:
-        """Wait until the task's container may start. Call the result when the engine has answered the start request."""
-        ...
-
-
-class NoVolumeGuard:
-    async def before_create(self, task: Task) -> None:
-        """Return at once."""
-
-    async def before_start(self, task: Task) -> Callable[[], None]:
-        return lambda: None

@@ -13,9 +13,9 @@ from weakref import WeakValueDictionary
 
 from core import volumes
 from core.model import CopyKind, VolumeJob
-from worker.executor import TaskError, TemporaryError
 from worker.executor.docker.config import TASK_LABEL
 from worker.executor.docker.pauses import PausingEngine
+from worker.task_errors import TaskError, TemporaryError
 from worker.volumes import local_copy, rsync, trees
 from worker.volumes.interfaces import Storage, VolumeError
 

@@ -36,9 +36,9 @@ from pyswarm.daemon.attachments.containers import EngineContainer, EngineContain
 from pyswarm.daemon.manager_calls import call_any_manager
 from pyswarm.daemon.node_api import Attached, AttachRequest
 from worker.engine_calls.local_engine import LocalEngine
-from worker.executor import TaskError, TemporaryError
 from worker.network import Attachment, Networks
 from worker.network.plan import short
+from worker.task_errors import TaskError, TemporaryError
 
 CHECK_PERIOD = 60.0
 """Seconds after which the containers are reported even if no event has arrived."""

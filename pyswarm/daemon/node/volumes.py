@@ -12,9 +12,9 @@ from identity.credentials import Credentials
 from pyswarm.daemon.node.state import StateDir
 from worker.bulk.port import BulkPort
 from worker.executor.docker.pauses import PausingEngine
-from worker.executor.docker.volumes import DockerVolumes
 from worker.volumes.backups import Backups
 from worker.volumes.claim_guard import ClaimGuard
+from worker.volumes.docker import DockerVolumes
 from worker.volumes.interfaces import RunJob
 from worker.volumes.mirror import Mirrors
 from worker.volumes.reconciler import Send, VolumeReconciler

@@ -26,11 +26,11 @@ from core.model import (
 )
 from tests.support.tasks import make_task
 from worker.engine.calls import container_root
-from worker.executor import TaskError
 from worker.executor.docker.config import container_config, ignored_options, published_ports
 from worker.executor.docker.describe import description
 from worker.executor.docker.health import Health, health_of_state, health_of_status, why_unhealthy
 from worker.network import Attachment
+from worker.task_errors import TaskError
 
 HOST = PublishMode.HOST
 

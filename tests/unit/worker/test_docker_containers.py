@@ -9,8 +9,8 @@ import psutil
 import pytest
 
 from worker.engine.calls import EngineGone
-from worker.executor import TaskError, TemporaryError
 from worker.executor.docker.containers import COMPARE_PERIOD, Containers
+from worker.task_errors import TaskError, TemporaryError
 
 LABELS = {"io.pyswarm.cluster": "cluster-1", "io.pyswarm.node": "node-1"}
 

@@ -11,12 +11,12 @@ from core.ids import new_id
 from core.model import ContainerStatus, Task, TaskState, TaskStatus
 from worker.dependencies import Dependencies
 from worker.engine.calls import EngineError
-from worker.executor import ExitError
 from worker.executor.docker.containers import Container
 from worker.executor.docker.controller import DockerController, Shared
 from worker.executor.docker.files import TaskFiles
 from worker.machine import next_step, succeeded
 from worker.network import NoNetworks
+from worker.task_errors import ExitError
 
 LOOP = asyncio.SelectorEventLoop
 

@@ -13,7 +13,7 @@ from aiohttp import ClientSession, web
 
 from worker.engine.activation import EngineSocket
 from worker.engine.calls import Engine, EngineError, EngineGone
-from worker.executor import TemporaryError
+from worker.task_errors import TemporaryError
 
 LOOP = asyncio.SelectorEventLoop
 

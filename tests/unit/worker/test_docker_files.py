@@ -10,10 +10,10 @@ import pytest
 from core.ids import new_id
 from core.model import Config, ConfigReference, ContainerSpec, FileTarget, Task, TaskSpec
 from worker.dependencies import Dependencies
-from worker.executor import TaskError
 from worker.executor.docker import files as module
 from worker.executor.docker import tmpfs
 from worker.executor.docker.files import TaskFiles
+from worker.task_errors import TaskError
 
 LOOP = asyncio.SelectorEventLoop
 

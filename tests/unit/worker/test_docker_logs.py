@@ -1,8 +1,8 @@
 import pytest
 
 from core.model import LogOptions
-from worker.executor import TaskError
 from worker.executor.docker.logs import LONGEST, PART, Entry, entries, parameters
+from worker.task_errors import TaskError
 
 NOON = 1_709_208_000 * 10**9
 

@@ -12,11 +12,11 @@ from core.gotemplate import TemplateError
 from core.ids import new_id
 from core.model import Config, ConfigReference, ConfigSpec, ContainerSpec, Task, TaskSpec
 from worker.dependencies import Dependencies
-from worker.executor import TaskError
 from worker.executor.docker import templates as module
 from worker.executor.docker.controller import DockerController, Shared
 from worker.executor.docker.files import TaskFiles
 from worker.network import NoNetworks
+from worker.task_errors import TaskError
 
 LOOP = asyncio.SelectorEventLoop
 INFO = {"Name": "vm1", "Architecture": "x86_64", "OSType": "linux", "NCPU": 1, "MemTotal": 1, "ServerVersion": "28"}

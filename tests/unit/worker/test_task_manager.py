@@ -9,7 +9,7 @@ from core.model import NetworkAddress, TaskState, TaskStatus
 from tests.support.clock import ManualClock
 from tests.support.fake_executor import FakeExecutor, Script
 from tests.support.tasks import make_task
-from worker.executor import TaskError
+from worker.task_errors import TaskError
 from worker.task_manager import RELEASE_LIMIT, RETRY_DELAY, TaskManager
 
 S = TaskState

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Sequence
 from core.model import GenericResource, NodeDescription, Platform, Task
 from worker.engine.calls import Engine
 from worker.engine.client import DEFAULT_URL
-from worker.executor import TaskError, TemporaryError
+from worker.executor import NoVolumeGuard, VolumeGuard
 from worker.executor.docker.containers import Containers
 from worker.executor.docker.controller import DockerController, Shared
 from worker.executor.docker.describe import description
@@ -15,7 +15,7 @@ from worker.executor.docker.files import TaskFiles
 from worker.executor.docker.images import Images
 from worker.executor.docker.sockets import SocketMounts
 from worker.network import Networks, NoNetworks
-from worker.volumes.engine import NoVolumeGuard, VolumeGuard
+from worker.task_errors import TaskError, TemporaryError
 
 CONCURRENCY_PER_CPU = 4
 """How many containers per CPU are created, started or removed at the same time. With 2 CPUs, the engine started 8.9

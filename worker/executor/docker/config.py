@@ -24,9 +24,9 @@ from core.model import (
     TmpfsOptions,
     VolumeOptions,
 )
-from worker.executor import TaskError
 from worker.executor.docker.health import health_config
 from worker.network import Attachment
+from worker.task_errors import TaskError
 
 CLUSTER_LABEL = "io.pyswarm.cluster"
 NODE_LABEL = "io.pyswarm.node"

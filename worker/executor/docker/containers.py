@@ -17,9 +17,9 @@ import psutil
 from core.clock import SECOND
 from core.logs import logger
 from worker.engine.calls import Engine
-from worker.executor import TaskError, TemporaryError
 from worker.executor.docker.config import CLUSTER_LABEL, NODE_LABEL, TASK_LABEL
 from worker.executor.docker.health import Health, health_of_state, health_of_status, parse_health
+from worker.task_errors import TaskError, TemporaryError
 
 RECONNECT_DELAY = 0.5
 COMPARE_PERIOD = 60.0

@@ -11,7 +11,7 @@ from core.errors import FailedPrecondition
 from core.logs import logger
 from core.model import ContainerStatus, LogLine, LogOptions, Task
 from worker.engine.calls import Engine, EngineError
-from worker.executor import ExitError, TaskError, TemporaryError, UnhealthyError
+from worker.executor import NoVolumeGuard, VolumeGuard
 from worker.executor.docker import logs
 from worker.executor.docker.config import (
     SEVERAL_NETWORKS_API,
@@ -29,7 +29,7 @@ from worker.executor.docker.templates import Templates
 from worker.machine import Observed
 from worker.network import Attachment, Networks
 from worker.network.default_route import corrections, run_inside
-from worker.volumes.engine import NoVolumeGuard, VolumeGuard
+from worker.task_errors import ExitError, TaskError, TemporaryError, UnhealthyError
 
 _NOT_FOUND = 404
 _CONFLICT = 409

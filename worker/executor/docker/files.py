@@ -18,8 +18,8 @@ from core.logs import logger
 from core.model import FileTarget, SecretOrConfig, SecretOrConfigKey, Task
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of, target_of
 from worker.dependencies import Dependencies
-from worker.executor import TaskError
 from worker.executor.docker import tmpfs
+from worker.task_errors import TaskError
 
 T = TypeVar("T")
 Expand = Callable[[SecretOrConfig, Mapping[SecretOrConfigKey, SecretOrConfig]], Awaitable[bytes]]

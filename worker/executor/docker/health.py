@@ -7,7 +7,7 @@ from typing import Any
 
 from core.clock import SECOND
 from core.model import HealthCheck
-from worker.executor import TaskError
+from worker.task_errors import TaskError
 
 _START_INTERVAL_API = (1, 44)
 _TIMED_OUT = "Health check exceeded timeout"

@@ -3,7 +3,7 @@
 import asyncio
 
 from worker.engine.calls import Engine, EngineError
-from worker.executor import TaskError
+from worker.task_errors import TaskError
 
 
 class Images:

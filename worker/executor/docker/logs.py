@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from core.clock import SECOND
 from core.log_frames import STDERR, SYSTEM, FrameParser
 from core.model import LogOptions
-from worker.executor import TaskError
+from worker.task_errors import TaskError
 
 LONGEST = 64 << 10
 """The limit for a line in bytes. Longer lines are yielded in pieces, because their newline may never come."""

@@ -13,10 +13,10 @@ from core.files import make_private_folder
 from core.log_frames import STDERR, FrameParser
 from core.logs import logger
 from worker.engine.calls import Engine, EngineError
-from worker.executor import TaskError
 from worker.executor.docker import pause_guard
 from worker.executor.docker.health import is_in_start_period
 from worker.programs import Program, started
+from worker.task_errors import TaskError
 
 _RESUME_SECONDS = 120.0
 """The time that the guard process has to resume the containers."""

@@ -7,9 +7,9 @@ from core.gotemplate import TemplateError
 from core.model import SecretOrConfig, SecretOrConfigKey, Task
 from core.task_template import expand, has_templates
 from worker.engine.calls import Engine
-from worker.executor import TaskError
 from worker.executor.docker.describe import description
 from worker.payload import expand_payload
+from worker.task_errors import TaskError
 
 
 class Templates:

@@ -12,8 +12,8 @@ import pytest
 from core.model import BindOptions, ContainerSpec, Mount, MountType, Task, TaskSpec
 from pyswarm.daemon.node.task_sockets import SocketHolders
 from tests.support.waiting import eventually
-from worker.executor import TaskError
 from worker.executor.docker.sockets import Kind, SocketMounts
+from worker.task_errors import TaskError
 
 
 @pytest.fixture

@@ -10,8 +10,8 @@ from typing import Any
 from core.model import VolumeImage
 from core.volumes import options_digest
 from worker.engine.calls import Engine, EngineError, container_root
-from worker.executor import TaskError, TemporaryError
 from worker.executor.docker.containers import OVERLAP, task_of
+from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.engine import EngineUnavailable, EngineVolume, VolumeContainer, VolumesFolder
 from worker.volumes.interfaces import VolumeError
 

@@ -1,0 +1,21 @@
+"""The errors of the work on a task: it has failed, or the call must be retried."""
+
+
+class TaskError(Exception):
+    """The task has failed. Users see the message as the task's error."""
+
+
+class ExitError(TaskError):
+    """The task's process ended with an exit code other than 0."""
+
+    def __init__(self, code: int, cause: str = "") -> None:
+        super().__init__(f"task: non-zero exit ({code})" + (f": {cause}" if cause else ""))
+        self.code = code
+
+
+class UnhealthyError(TaskError):
+    """The task's process runs, but its health check fails."""
+
+
+class TemporaryError(Exception):
+    """The engine does not answer or is busy. The same call may succeed later."""

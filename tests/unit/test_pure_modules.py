@@ -40,9 +40,10 @@ PURE_MODULES = {
     "pyswarm/daemon/api/history": "*",
     "pyswarm/daemon/wire": "discovery",
     "pyswarm/tools/monitoring": "*",
+    "pyswarm/client": "log_lines",
     "pyswarm/client/compose": "document interpolation merge mounts names normal output section services shell_words"
     " start_order unsupported",
-    "pyswarm/client/deployment": "existing_networks port_order",
+    "pyswarm/client/deployment": "existing_networks options port_order reporter",
     "pyswarm/client/progress": "*",
     "pyswarm/client/texts": "*",
     "pyswarm/common": "spec_changes",

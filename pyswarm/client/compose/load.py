@@ -12,7 +12,12 @@ from pyswarm.client.compose.document import MAX_LENGTH, Items, Place, Reset, Sta
 from pyswarm.client.compose.environment import with_environment
 from pyswarm.client.compose.interpolation import Interpolation
 from pyswarm.client.compose.merge import merged, without_resets
-from pyswarm.client.compose.normal import normal_definition, normal_service, without_empty_values
+from pyswarm.client.compose.normal import (
+    ignored_volume_options,
+    normal_definition,
+    normal_service,
+    without_empty_values,
+)
 from pyswarm.client.compose.start_order import check_dependencies, dependency_warnings, in_start_order
 from pyswarm.client.inputs.files import read_text
 
@@ -65,6 +70,7 @@ def load(
     check_dependencies(stack.services)
     chosen = {*profiles, *filter(None, environment.get("COMPOSE_PROFILES", "").split(","))}
     stack.services = in_start_order({name: item for name, item in stack.services.items() if _is_chosen(item, chosen)})
+    stack.warnings += dict.fromkeys(loader.warnings)
     stack.warnings += dependency_warnings(stack.services)
     stack.warnings += [
         f"{place}: the variable {name} is not set, so it is empty" for name, place in loader.missing.items()
@@ -92,6 +98,7 @@ class _Loader:
         """The contents of the files to which the key `extends` refers. The keys of this dictionary are paths."""
         self.missing: dict[str, Place] = {}
         """For each unset variable, the first place that uses the variable."""
+        self.warnings: list[str] = []
 
     def load(self, files: Sequence[_File]) -> Stack:
         stack = Stack()
@@ -102,6 +109,8 @@ class _Loader:
     def _merge(self, stack: Stack, document: Table, file: _File) -> None:
         for item in document.get("include") or ():
             self._include(stack, item, document.places["include"], file)
+        if "models" in document:
+            self.warnings.append(f"{document.places['models']}: models: ignored, because a cluster runs no models")
         stack.name = document.get("name", stack.name)
         for name, service in (document.get("services") or {}).items():
             if isinstance(service, Reset):
@@ -148,6 +157,7 @@ class _Loader:
         if not isinstance(services.get(name), Table):
             raise StackError(services.place, f"services.{name}", "there is no such service")
         service = normal_service(services[name], name)
+        self.warnings += ignored_volume_options(services[name], name)
         service = with_environment(service, name, file.folder, file.variables)
         service = _with_volume_paths(service, file.folder, file.variables)
         base = service.pop("extends", None)

@@ -3,7 +3,7 @@
 For example, environment variables become a mapping.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from core.errors import InvalidArgument
@@ -15,7 +15,7 @@ Normalize = Callable[[Any, Place], Any]
 
 _PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
 _RESTRICTIONS = ("ro", "rro", "readonly", "read_only", "read-only", "noexec", "nosuid", "nodev")
-"""Other unknown options of a volume are ignored, as by Docker's command. These must not be."""
+"""Other unknown options of a volume are ignored with a warning. These must not be."""
 _PORT_KEYS = {
     "TargetPort": "target",
     "PublishedPort": "published",
@@ -60,6 +60,19 @@ def _without_nulls(value: Any, inner: set[str]) -> Any:
 def normal_service(service: Table, name: str) -> Table:
     """Raises StackError."""
     return _normalized(service, _SERVICE, f"services.{name}")
+
+
+def ignored_volume_options(service: Table, name: str) -> Iterator[str]:
+    """Yield a warning for each option in a short form, such as `z` in `./a:/a:z`, that `normal_service` drops."""
+    volumes = service.get("volumes")
+    for number, volume in enumerate(volumes if isinstance(volumes, Items) else ()):
+        options = "".join(volume.split(":")[2:]).split(",") if isinstance(volume, str) else ()
+        for option in options:
+            if option not in ("", "ro", "rw", "nocopy", *_PROPAGATIONS):
+                yield (
+                    f"{service['volumes'].places[number]}: services.{name}.volumes[{number}]: the option {option} is "
+                    "ignored, because services support only ro, rw, nocopy and the propagation modes"
+                )
 
 
 def normal_definition(definition: Any, place: Place, path: str) -> Table:

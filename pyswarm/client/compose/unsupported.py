@@ -1,63 +1,55 @@
-"""Finds unsupported keys in the services of a stack."""
+"""Finds unsupported keys in a stack. docs/reference/compose.md is generated from the tables in this module."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from core.volumes import own_labels
 from pyswarm.client.compose.document import StackError, Table
-from pyswarm.client.compose.load import Stack
+from pyswarm.client.compose.load import SECTIONS, Stack
 from pyswarm.client.compose.mounts import unknown_options
+from pyswarm.client.compose.names import is_external
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import HOST_MODE, NO_NEW_PRIVILEGES, is_on_host_network
 
-_IGNORED = frozenset(
-    {
-        "attach",
-        "blkio_config",
-        "build",
-        "cgroup",
-        "cgroup_parent",
-        "cgroupns_mode",
-        "cpu_count",
-        "cpu_percent",
-        "cpu_period",
-        "cpu_quota",
-        "cpu_rt_period",
-        "cpu_rt_runtime",
-        "cpu_shares",
-        "cpuset",
-        "develop",
-        "device_cgroup_rules",
-        "devices",
-        "domainname",
-        "external_links",
-        "ipc",
-        "links",
-        "mac_address",
-        "mem_swappiness",
-        "memswap_limit",
-        "oom_kill_disable",
-        "pid",
-        "platform",
-        "post_start",
-        "pre_stop",
-        "privileged",
-        "pull_policy",
-        "pull_refresh_after",
-        "runtime",
-        "security_opt",
-        "shm_size",
-        "storage_opt",
-        "userns_mode",
-        "uts",
-    }
-)
-_IGNORED_IN_NETWORK = ("interface_name", "ipv4_address", "ipv6_address", "link_local_ips", "mac_address")
-_POINTLESS = {
+_IGNORED_BY_REASON = {
+    "pyswarm does not build images": "build develop",
+    "`stack deploy` shows no output of containers; use `stack logs`": "attach",
+    "a service's spec has no annotations; use `labels`": "annotations",
+    "services find each other by name in their networks": "external_links links",
+    "a service's only CPU settings are a limit and a reservation": (
+        "cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpuset"
+    ),
+    "a service's only memory settings are a limit and a reservation": "mem_swappiness memswap_limit oom_kill_disable",
+    "a service cannot get the host's devices; `cap_add` grants capabilities": "device_cgroup_rules devices privileged",
+    "each task has its own cgroup and namespaces": "cgroup cgroup_parent cgroupns_mode ipc pid userns_mode uts",
+    "each node pulls the image for its own platform when it needs it": "platform pull_policy pull_refresh_after",
+    "tasks have no lifecycle hooks": "post_start pre_stop",
+    "the cluster chooses it": "mac_address",
+    "a service's spec has no such setting": "blkio_config domainname runtime storage_opt",
+    "a service's spec has no such setting; mount a tmpfs at `/dev/shm`": "shm_size",
+    "only `no-new-privileges` is supported; it is used, without a warning": "security_opt",
+}
+IGNORED = {key: reason for reason, keys in _IGNORED_BY_REASON.items() for key in keys.split()}
+"""Keys of a service, with the reasons. One warning lists all that a stack has."""
+IGNORED_PATHS = {
+    **{
+        f"services.*.networks.*.{key}": "the cluster chooses it"
+        for key in ("interface_name", "ipv4_address", "ipv6_address", "link_local_ips", "mac_address")
+    },
+    "services.*.networks.*.priority": "the cluster chooses the order of a task's networks",
+    "services.*.networks.*.gw_priority": "the cluster chooses the network with the default route",
+    "services.*.ports.app_protocol": "published ports forward all application protocols alike",
+    "services.*.volumes.bind.selinux": "the mounts of a service are not relabelled for SELinux",
+    "services.*.volumes.volume.labels": "a volume's labels come from the section `volumes`",
+    "networks.*.ipam.options": "the cluster's address management has no options",
+    "secrets.*.driver_opts": "pyswarm has no drivers for secrets",
+}
+"""Nested keys, with the reasons. `*` stands for any name. A key in a list's items follows the list's key."""
+DEPRECATED = {
     "container_name": "Setting the container name is not supported.",
     "expose": "Exposing ports is unnecessary - services on the same network can access each other's containers on any "
     "port.",
 }
-_REFUSED = {
+REFUSED = {
     "credential_spec": "Windows containers are not supported",
     "gpus": "reserve them with deploy.resources.reservations.generic_resources",
     "label_file": "write the labels into `labels`",
@@ -69,21 +61,51 @@ _REFUSED = {
 
 
 def check(stack: Stack) -> Iterator[str]:
-    """Yield warnings for keys without effect. Raise StackError if a service has a key of `_REFUSED`."""
+    """Yield warnings for keys without effect. Raise StackError if a service has a key of `REFUSED`."""
     used: dict[str, list[str]] = {}
     for name, service in stack.services.items():
         for key in service:
-            if key in _REFUSED:
-                raise StackError(service.places[key], f"services.{name}.{key}", f"not possible here: {_REFUSED[key]}")
+            if key in REFUSED:
+                raise StackError(service.places[key], f"services.{name}.{key}", f"not possible here: {REFUSED[key]}")
             if key != "security_opt" or not NO_NEW_PRIVILEGES.issuperset(service[key]):
                 used.setdefault(key, []).append(str(service.places[key]))
         yield from _ignored_values(service, f"services.{name}", stack)
-    if ignored := sorted(_IGNORED & used.keys()):
+    for section in ("services", *SECTIONS):
+        for name, table in getattr(stack, section).items():
+            yield from _ignored_in(section, Section(table, f"{section}.{name}"))
+    if ignored := sorted(IGNORED.keys() & used.keys()):
         places = ", ".join(f"{key} ({used[key][0]})" for key in ignored)
         yield f"Ignoring unsupported options: {places}\n"
-    if pointless := sorted(_POINTLESS.keys() & used.keys()):
-        lines = "\n\n".join(f"{key}: {_POINTLESS[key]}" for key in pointless)
+    if deprecated := sorted(DEPRECATED.keys() & used.keys()):
+        lines = "\n\n".join(f"{key}: {DEPRECATED[key]}" for key in deprecated)
         yield f"Ignoring deprecated options:\n\n{lines}\n"
+
+
+def _ignored_in(section: str, definition: Section) -> Iterator[str]:
+    """Yield warnings for the nested keys of a service, network, volume, secret or config."""
+    for path, reason in IGNORED_PATHS.items():
+        first, _, *parents, key = path.split(".")
+        for parent in _descendants(definition, parents) if first == section else ():
+            if key in parent:
+                yield _ignored(parent, key, reason)
+    if section != "volumes" and is_external(definition):  # an external volume with such keys is refused
+        for key in definition.table:
+            if key not in ("external", "name") and not key.startswith("x-"):
+                yield _ignored(definition, key, f"the {section.removesuffix('s')} is external")
+
+
+def _descendants(parent: Section, keys: Sequence[str]) -> Iterator[Section]:
+    """Yield the mappings to which `keys` lead. See IGNORED_PATHS."""
+    if not keys:
+        yield parent
+        return
+    for key in parent.table if keys[0] == "*" else keys[:1]:
+        for child in (parent.section(key), *parent.sections(key)):
+            yield from _descendants(child, keys[1:])
+
+
+def _ignored(parent: Section, key: str, reason: str) -> str:
+    return f"{parent.table.place_of(key)}: {parent.path}.{key}: ignored, because {reason}\n"
 
 
 def _ignored_values(service: Table, path: str, stack: Stack) -> Iterator[str]:
@@ -104,10 +126,15 @@ def _ignored_values(service: Table, path: str, stack: Stack) -> Iterator[str]:
             f"{service.places['ports']}: {path}.ports: ignored, because the service uses the nodes' own network, on "
             "which all its ports are open\n"
         )
-    networks = Section(service, path).section("networks")
-    for network in map(networks.section, networks.table):
-        for key in (key for key in _IGNORED_IN_NETWORK if key in network):
-            yield f"{network.table.place_of(key)}: {network.path}.{key}: ignored, because the cluster chooses it\n"
+    if "networks" in service and service.get("network_mode") == HOST_MODE:
+        yield _ignored(Section(service, path), "networks", f"the service has `network_mode: {HOST_MODE}`")
+    for volume in Section(service, path).sections("volumes"):
+        bind, options = volume.section("bind"), volume.section("volume")
+        if bind.text("recursive") == "writable":
+            yield _ignored(bind, "recursive", "the only supported values are enabled and disabled")
+        for key in ("nocopy", "subpath"):
+            if key in options and not volume.text("source"):
+                yield _ignored(options, key, "the volume has no name")
     for host in service.get("extra_hosts") or ():
         if ":" not in host:
             yield (

@@ -77,3 +77,30 @@ def test_ports_are_ignored_on_an_external_network_named_host():
     found, warnings = body_of("networks: [n], ports: ['80:80']", "networks: {n: {external: true, name: host}}")
     assert "services.web.ports: ignored" in warnings
     assert not found["EndpointSpec"].get("Ports")
+
+
+@pytest.mark.parametrize(
+    ("service", "rest", "warning"),
+    [
+        ("annotations: {a: b}", "", "Ignoring unsupported options: annotations (standard input:1)"),
+        ("networks: {default: {priority: 5}}", "", ":1: services.web.networks.default.priority: ignored, because"),
+        ("networks: {default: {gw_priority: 5}}", "", "services.web.networks.default.gw_priority: ignored"),
+        ("networks: {default: {ipv4_address: 10.0.0.9}}", "", "ipv4_address: ignored, because the cluster chooses it"),
+        ("networks: [default], network_mode: host", "", "services.web.networks: ignored"),
+        ("ports: [81, {target: 80, app_protocol: http}]", "", "services.web.ports[1].app_protocol: ignored"),
+        ("volumes: ['/a:/a', '/b:/b:ro,Z']", "", ":1: services.web.volumes[1]: the option Z is ignored, because"),
+        ("volumes: ['/a:/a:rslave,cached']", "", "services.web.volumes[0]: the option cached is ignored"),
+        ("volumes: [{type: bind, source: /a, target: /a, bind: {selinux: z}}]", "", "bind.selinux: ignored"),
+        ("volumes: [{type: bind, source: /a, target: /a, bind: {recursive: writable}}]", "", "recursive: ignored"),
+        ("volumes: [{type: volume, target: /a, volume: {nocopy: true}}]", "", "volume.nocopy: ignored"),
+        ("volumes: [{type: volume, target: /a, volume: {labels: {a: b}}}]", "", "volume.labels: ignored"),
+        ("tty: true", "networks: {default: {ipam: {options: {a: b}}}}", ":2: networks.default.ipam.options: ignored"),
+        ("tty: true", "networks: {n: {external: true, name: m, internal: true}}", "n.internal: ignored, because the"),
+        ("tty: true", "secrets: {a: {file: a, driver_opts: {a: b}}}", "secrets.a.driver_opts: ignored"),
+        ("tty: true", "models: {a: {model: b}}", ":2: models: ignored"),
+    ],
+)
+def test_each_dropped_key_gives_one_warning(service, rest, warning):
+    stack = load(["-"], {}, f"services: {{web: {{image: x, {service}}}}}\n{rest}")
+    (found,) = (*stack.warnings, *check(stack))
+    assert warning in found

@@ -211,7 +211,7 @@ Global___StreamError: _TypeAlias = StreamError  # noqa: Y015
 
 @_typing.final
 class EngineCall(_message.Message):
-    """A call to the node's Docker Engine about the container of one of the node's tasks. pyswarm/daemon/remote/calls.py lists
+    """A call to the node's Docker Engine about the container of one of the node's tasks. worker/engine_calls/allowed.py lists
     the calls. The node sends `answer`, then the answer's body as `data`.
     """
 

@@ -42,7 +42,7 @@ def _escape(text: str) -> str:
     return "\n".join(f"\\&{line}" if line.startswith(".") else line for line in escaped.splitlines())
 
 
-def _contexts(command: click.Command, name: str, parent: click.Context | None = None) -> Iterator[click.Context]:
+def contexts(command: click.Command, name: str, parent: click.Context | None = None) -> Iterator[click.Context]:
     """Yield the contexts of `command` and of all its subcommands."""
     ctx = command.context_class(command, info_name=name, parent=parent, **command.context_settings)
     yield ctx
@@ -50,7 +50,7 @@ def _contexts(command: click.Command, name: str, parent: click.Context | None = 
         for subcommand in command.list_commands(ctx):
             found = command.get_command(ctx, subcommand)
             if found is not None and not found.hidden:
-                yield from _contexts(found, subcommand, ctx)
+                yield from contexts(found, subcommand, ctx)
 
 
 def page(ctx: click.Context) -> str:
@@ -62,7 +62,7 @@ def page(ctx: click.Context) -> str:
 
 
 def main() -> None:
-    for ctx in _contexts(cli, "pyswarm"):
+    for ctx in contexts(cli, "pyswarm"):
         (Path(sys.argv[1]) / f"{ctx.command_path.replace(' ', '-')}.1").write_text(page(ctx))
 
 

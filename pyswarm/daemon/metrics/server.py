@@ -66,7 +66,7 @@ class MetricsServer:
         self._node = node
         self._registry = CollectorRegistry()
         ProcessCollector(registry=self._registry)
-        self._registry.register(_NodeCollector(node))
+        self._registry.register(NodeCollector(node))
         self._runner: web.AppRunner | None = None
         self._listener: asyncio.Server | None = None
 
@@ -126,7 +126,7 @@ def _handler(server: web.Server) -> asyncio.Protocol:
     return server()
 
 
-class _NodeCollector(Collector):
+class NodeCollector(Collector):
     def __init__(self, node: Observed) -> None:
         self._node = node
 

@@ -19,7 +19,7 @@ _OF_RUNS = {
     "failures": "How often in a row the {} has failed",
     "overdue": "Whether the {} is overdue",
 }
-_HELP = {
+HELP = {
     "home_up": "Whether the node with the volume's data is ready",
     "missing": "Whether the volume's home has lost the data",
     "size_bytes": "Size of the volume",
@@ -38,9 +38,14 @@ def volume_metrics(view: View, now: int) -> Iterator[Metric]:
             continue
         for name, value in _values(view, volume, now):
             if name not in families:
-                families[name] = GaugeMetricFamily(f"swarm_volume_{name}", _HELP[name], labels=["volume", "home"])
+                families[name] = family(name)
             families[name].add_metric([volume.spec.name, volume.hostname if volume.node_id else ""], value)
     yield from families.values()
+
+
+def family(name: str) -> GaugeMetricFamily:
+    """Return the metric for a key of HELP, without samples."""
+    return GaugeMetricFamily(f"swarm_volume_{name}", HELP[name], labels=["volume", "home"])
 
 
 def _values(view: View, volume: Volume, now: int) -> Iterator[tuple[str, float]]:

@@ -22,7 +22,7 @@ DEFAULT_AGE = 3600 * SECOND
 
 
 async def service_history(request: web.Request) -> web.Response:
-    """Return the `Events` of a service, even if it has been removed.
+    """Return the `Events` of a service, even if it has been removed. Each has a `Time`, an `Event` and `Details`.
 
     `since` is in seconds since 1970; the default is an hour ago. If older events are missing, `CompleteSince` is the
     time from which the list is complete.

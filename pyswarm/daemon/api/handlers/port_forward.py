@@ -26,13 +26,13 @@ log = logger("pyswarm.engineapi")
 
 
 async def show_tasks(request: web.Request) -> web.Response:
-    """Return the running tasks of a service, in the order in which `connect` tries them."""
+    """Return the `ID` and `Name` of each running task of a service, in the order in which connections try them."""
     tasks = await _tasks(request)
     return answer([{"ID": task.id, "Name": f"{task.service_name}.{task.place}"} for task in tasks])
 
 
 async def connect(request: web.Request) -> web.StreamResponse:
-    """Connect the client to a port of a running task.
+    """Connect the client to a running task, at the TCP port in the parameter `port`.
 
     The request's body is sent to the task while the response returns what the task sends. Both are chunked. A missing
     last chunk means that the connection was reset.

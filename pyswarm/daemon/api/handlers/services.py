@@ -132,9 +132,9 @@ async def rebalance(request: web.Request) -> web.Response:
 
 
 async def check(request: web.Request) -> web.Response:
-    """Check the specs of several services without creating the services, and return warnings about their names.
+    """Check the specs of several services without creating the services, and return `Warnings` about their names.
 
-    Raises InvalidArgument for an invalid spec.
+    The body is a list of specs. An invalid spec gets the status 400.
     """
     cluster = control(request)
     body = await read_body(request)
@@ -151,7 +151,11 @@ async def check(request: web.Request) -> web.Response:
 
 
 async def dry_run(request: web.Request) -> web.Response:
-    """Explain where the tasks of a service would run, without creating the service. The body is the service's spec."""
+    """Explain where the tasks of a service would run, without creating the service.
+
+    The body is the service's spec. The response has a `Message`, and the `Planned` tasks and the `Objections` for each
+    of the `Nodes`.
+    """
     cluster = control(request)
     spec = read_service_spec(await read_body(request))
     return answer(show_explanation(await ask(cluster.dry_run_service(spec))))

@@ -19,9 +19,12 @@ log = logger("pyswarm.engineapi")
 
 
 async def stats(request: web.Request) -> web.StreamResponse:
-    """Send the usage as a JSON object. With `stream`, send a line with a new object every `interval` seconds.
+    """Send the resource usage of `Services`, `Tasks` and `Nodes` as a JSON object.
 
-    With `tasks=0`, leave out tasks. The nodes measure only while a client reads.
+    Each item has `CPU` in cores and `Memory` in bytes. `Missing` lists the nodes without a report, with a `Reason`.
+
+    With `stream`, send a line with a new object every `interval` seconds (1 to 60). `filters` selects tasks by `id`,
+    `node` and `service`. With `tasks=0`, leave out the tasks. The nodes measure only while a client reads.
     """
     node, cluster = request.app[NODE], control(request)
     each_task = flag(request, "tasks") if "tasks" in request.query else True

@@ -20,7 +20,10 @@ from pyswarm.daemon.wire.volumes import read_command, show_unbound, show_volume
 
 
 async def list_volumes(request: web.Request) -> web.StreamResponse:
-    """Return the bound volumes. With `all`, add the other named volumes of each node."""
+    """Return the bound volumes that match `filters`. With `all`, add the other named volumes of each node.
+
+    Those have `Bound: false`, and only `Name`, `NodeID`, `Hostname` and `Services`.
+    """
     view, now = await control(request).read_state()
     volumes, matches = filter_volumes(view, filters(request))
     if flag(request, "all"):
@@ -33,12 +36,25 @@ async def list_volumes(request: web.Request) -> web.StreamResponse:
 
 
 async def inspect(request: web.Request) -> web.Response:
-    """Return a volume with its home, size, copies, snapshots and problems."""
+    """Return a volume.
+
+    Its home is in `NodeID` and `Hostname`. It has a `Size` in bytes, a `Placement`, `Labels`, `Services`, `Copies`,
+    `Snapshots` and `Problems`, and possibly the state of a `Transfer`, a `Backup` and a `Standby` copy.
+    """
     return await _answer_volume(request, request.match_info["ref"])
 
 
 async def command(request: web.Request) -> web.Response:
-    """Store the command that the path's last word names, and return the volume. The work continues afterwards."""
+    """Start the action that the path's last word names, and return the volume. The work continues afterwards.
+
+    The actions are those of `pyswarm volume`; `cancel` is `move --cancel`. The body may have these fields:
+
+    - `update`: `Labels`, `RemovedLabels`
+    - `adopt`: `Node`, `Copy`, `NodeIsOff`
+    - `forget`: `NodeIsOff`
+    - `move`: `Node`
+    - `restore`: `Node`, `Snapshot`, `Target`, `NewName`, `NodeIsOff`
+    """
     cluster, action = control(request), VolumeAction[request.path.rpartition("/")[2].upper()]
     wanted = read_command(action, request.match_info["ref"], await read_body(request))
     await cluster.command_volume(wanted)
@@ -62,13 +78,16 @@ async def remove(request: web.Request) -> web.Response:
 
 
 async def of_service(request: web.Request) -> web.Response:
-    """Return the problems with a service's volumes. This is much cheaper than an explanation."""
+    """Return the `Problems` with a service's volumes. This is much cheaper than an explanation."""
     view, now = await control(request).read_state()
     return answer({"Problems": problems.of_service(view, lookup(view, Service, request.match_info["ref"]), now)})
 
 
 async def of_spec(request: web.Request) -> web.Response:
-    """Return where the volumes of a service with this spec are, and the warnings that its creation would give."""
+    """Return in `Plan` where the volumes of a service are, and the `Warnings` that its creation would give.
+
+    The body is the service's spec.
+    """
     cluster, spec = control(request), read_service_spec(await read_body(request))
     validate_service_spec(spec)
     view, _ = await cluster.read_state()
@@ -76,7 +95,7 @@ async def of_spec(request: web.Request) -> web.Response:
 
 
 async def of_node(request: web.Request) -> web.Response:
-    """Return what a drain of the node means for its volumes."""
+    """Return in `Drain` what a drain of the node means for its volumes."""
     view, _ = await control(request).read_state()
     return answer({"Drain": problems.of_drain(view, lookup(view, Node, request.match_info["ref"]))})
 

@@ -1,0 +1,80 @@
+"""The page of compose keys, from the schema, the client's tables of unsupported keys, and compose_keys.toml."""
+
+import json
+import tomllib
+from collections.abc import Iterator
+from importlib.resources import files
+from pathlib import Path
+from typing import Any
+
+from pyswarm.client.compose.unsupported import DEPRECATED, IGNORED, IGNORED_PATHS, REFUSED
+from scripts.reference.markdown import code, table
+
+_SCHEMA = json.loads((files("pyswarm.client.compose") / "compose-spec.json").read_text("utf-8"))
+_INTRO = """# Compose file reference
+
+What `pyswarm stack deploy` does with each key of the [Compose
+Specification](https://github.com/compose-spec/compose-spec). [Stacks](../stacks.md) describes the commands.
+
+- **used**: the key takes effect. A flag in the description is the equivalent of [`service
+  create`](commands.md#pyswarm-service-create), or of the `create` command of the network, secret or config.
+- **ignored**: the command prints a warning, and deploys the stack without the key.
+- **refused**: the command prints an error with the key's file and line, and changes nothing. So does a key that is not
+  on this page.
+- **no effect**: the key has no meaning for a deployment, so there is no warning.
+
+`*` stands for a name that you choose. In a list such as `ports`, the keys are those of each item's long form.
+
+pyswarm has no `x-` keys of its own. It accepts any key that begins with `x-` wherever the specification does, for
+example to hold YAML anchors. Its own settings are [labels](labels.md)."""
+_SECTIONS = ("services", "networks", "volumes", "secrets", "configs")
+
+
+def schema_keys(node: Any = _SCHEMA, path: str = "") -> Iterator[str]:
+    """Yield the path of each key that the schema allows, such as `services.*.ports.target`. Paths may repeat."""
+    if "$ref" in node:
+        yield from schema_keys(_SCHEMA["definitions"][node["$ref"].rpartition("/")[2]], path)
+    for part in (*node.get("oneOf", ()), *node.get("anyOf", ()), *node.get("allOf", ()), node.get("items")):
+        if part:
+            yield from schema_keys(part, path)
+    for key, child in node.get("properties", {}).items():
+        yield path + key
+        yield from schema_keys(child, f"{path}{key}.")
+    named = [child for pattern, child in node.get("patternProperties", {}).items() if pattern != "^x-"]
+    for child in (*named, node.get("additionalProperties")):
+        if isinstance(child, dict):
+            yield from schema_keys(child, f"{path}*.")
+
+
+def treatments() -> dict[str, tuple[str, str]]:
+    """Return the treatment and its description for each path. What is ignored or refused includes its nested keys."""
+    found = {path: ("ignored", reason) for path, reason in IGNORED_PATHS.items()}
+    for treatment, keys in (("ignored", IGNORED), ("ignored", DEPRECATED), ("refused", REFUSED)):
+        found |= {f"services.*.{key}": (treatment, reason) for key, reason in keys.items()}
+    for prefix, keys in tomllib.loads(Path(__file__).with_name("compose_keys.toml").read_text()).items():
+        for key, text in keys.items():
+            path = f"{prefix}.{key}".lstrip(".")
+            assert path not in found, f"{path} is described twice"
+            treatment, _, rest = text.partition(": ")
+            found[path] = (treatment, rest) if treatment in ("ignored", "refused", "no effect") else ("used", text)
+    return found
+
+
+def blocks() -> Iterator[str]:
+    found = treatments()
+    nested: dict[str, list[str]] = {path: [] for path in sorted(found)}
+    for path in sorted(set(schema_keys()) - found.keys()):
+        parents = [item for item in found if path.startswith(f"{item}.") and found[item][0] != "used"]
+        assert parents, f"describe {path} in scripts/reference/compose_keys.toml"
+        nested[parents[0]].append(path.removeprefix(f"{parents[0]}."))
+    rows: dict[str, list[tuple[str, str, str]]] = {section: [] for section in ("", *_SECTIONS)}
+    for path, children in nested.items():
+        section, _, key = path.partition(".*.")
+        section, key = (section, key) if key else ("", path)
+        treatment, text = found[path]
+        more = f"{text.rstrip('.')}. Nested keys: {code(*children)}" if children else text
+        rows[section].append((code(key), treatment, more))
+    yield _INTRO
+    for section, of_section in rows.items():
+        yield f"## {section.capitalize() or 'Top level'}"
+        yield table(("key", "treatment", "details"), of_section)

@@ -1,0 +1,70 @@
+"""The page of metrics, from the daemon's collectors."""
+
+from collections.abc import Iterable, Iterator
+from types import SimpleNamespace
+from typing import Any
+
+from prometheus_client.metrics_core import Metric
+
+from core.model import Resources
+from manager.store import Store
+from pyswarm.daemon.metrics import volumes
+from pyswarm.daemon.metrics.cluster import LeaderCollector
+from pyswarm.daemon.metrics.containers import SampleCollector
+from pyswarm.daemon.metrics.server import NodeCollector
+from scripts.reference.markdown import code, escaped, table
+from worker.usage.sample import Machine, Sample
+
+_INTRO = """# Metrics
+
+Each daemon serves `/metrics` in Prometheus's text format, on the address in `pyswarm daemon --metrics-addr`.
+[Monitoring](../monitoring.md) describes the dashboard and the alert rules. Besides the metrics below, each daemon has
+the standard `process_` metrics of its own process."""
+
+
+def blocks() -> Iterator[str]:
+    of_worker = _of_node(None)
+    of_manager = _of_node(SimpleNamespace(is_leader=True, store=Store()))[len(of_worker) :]
+    yield _INTRO
+    yield "## Every node"
+    yield _table(of_worker)
+    yield "## Every manager"
+    yield "A task on a node that is down has the state `unknown`."
+    yield _table(of_manager)
+    yield "## The leader"
+    yield "Only the leader serves these metrics, so a sum counts nothing twice. Let Prometheus scrape all managers."
+    yield _table(LeaderCollector(Store(), ()).collect())
+    yield "## Volumes"
+    yield "Every manager serves these metrics. Those of backups and standby copies need a schedule."
+    yield _table(map(volumes.family, volumes.HELP))
+    yield "## Containers"
+    of_containers = list(SampleCollector(Sample(0, Machine(0, 0, 0, 0), (), 0, Resources()), 0).collect())
+    shared = _labels(of_containers[-1])
+    yield (
+        "Every node serves these metrics for the containers of its tasks, with cAdvisor's names. The series with "
+        '`id="/"` are those of the whole node. All `container_` metrics have these labels:'
+    )
+    yield "\n".join(f"- {code(label)}" for label in shared)
+    yield _table(of_containers, without=shared)
+
+
+def _of_node(manager: object) -> list[Metric]:
+    node: Any = SimpleNamespace(manager=manager, connected=True, early_ends={}, repairs={})
+    return list(NodeCollector(node).collect())
+
+
+def _labels(metric: Any) -> tuple[str, ...]:
+    return tuple(metric._labelnames)  # a metric without samples has its labels nowhere else
+
+
+def _table(metrics: Iterable[Metric], without: tuple[str, ...] = ()) -> str:
+    rows = [
+        (
+            code(metric.name + "_total" * (metric.type == "counter")),
+            metric.type,
+            code(*(label for label in _labels(metric) if label not in without)),
+            escaped(metric.documentation),
+        )
+        for metric in metrics
+    ]
+    return table(("metric", "type", "further labels" if without else "labels", "value"), rows)

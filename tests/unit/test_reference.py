@@ -1,0 +1,46 @@
+"""The pages in docs/reference/ agree with the code."""
+
+import re
+
+import pytest
+
+from core import proxy_protocol, socket_mounts, volumes
+from manager.orchestrator.ordered import ORDERED
+from scripts.reference import compose
+from scripts.reference.__main__ import FOLDER, PAGES, page
+
+ROOT = FOLDER.parents[1]
+NO_LABELS = {"pyswarm.internal", "pyswarm.service"}
+"""Constants that look like labels: a DNS domain and a systemd unit."""
+
+
+@pytest.mark.parametrize("name", PAGES)
+def test_generated_page_is_current(name: str) -> None:
+    is_current = (FOLDER / name).read_text() == page(name)  # keeps whole pages out of the error
+    assert is_current, f"docs/reference/{name} is outdated: run scripts/generate and commit the result"
+
+
+def test_every_key_of_the_schema_has_a_treatment() -> None:
+    keys, found = set(compose.schema_keys()), compose.treatments()
+    assert {"services.*.volumes.bind.selinux", "networks.*.ipam.options", "services.*.ulimits.*.hard"} <= keys
+    whole = tuple(f"{path}." for path, (treatment, _) in found.items() if treatment != "used")
+    assert [key for key in keys if key not in found and not key.startswith(whole)] == []
+    assert found.keys() - keys == {"services.*.cgroupns_mode"}, "only Docker's command has this key"
+
+
+def test_flags_on_the_compose_page_exist() -> None:
+    def flags(name: str) -> set[str]:
+        return set(re.findall(r"--[a-z][a-z0-9-]+", (FOLDER / name).read_text()))
+
+    assert flags("compose.md") - flags("commands.md") == set()
+
+
+def test_page_of_labels_has_exactly_the_labels_of_the_code() -> None:
+    packages = ("core", "ingress", "manager", "pyswarm", "worker")
+    source = "".join(path.read_text() for package in packages for path in (ROOT / package).rglob("*.py"))
+    labels = set(re.findall(r'"((?:io\.pyswarm|com\.docker)\.[\w.-]*\w)"', source))
+    labels |= set(re.findall(r'^\w+ = "(pyswarm\.[\w-]+)"$', source, re.MULTILINE)) - NO_LABELS
+    labels |= {value for value in vars(volumes).values() if isinstance(value, str) and value.startswith(volumes.PREFIX)}
+    assert {ORDERED, proxy_protocol.LABEL, socket_mounts.LABEL, volumes.BACKUP} <= labels
+    shown = re.findall(r"`((?:io\.pyswarm|com\.docker|pyswarm)\.[\w.-]*\w)`", (FOLDER / "labels.md").read_text())
+    assert set(shown) == labels - {volumes.PREFIX}

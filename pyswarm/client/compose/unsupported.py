@@ -129,12 +129,12 @@ def _ignored_values(service: Table, path: str, stack: Stack) -> Iterator[str]:
     if "networks" in service and service.get("network_mode") == HOST_MODE:
         yield _ignored(Section(service, path), "networks", f"the service has `network_mode: {HOST_MODE}`")
     for volume in Section(service, path).sections("volumes"):
-        bind, options = volume.section("bind"), volume.section("volume")
+        bind, settings = volume.section("bind"), volume.section("volume")
         if bind.text("recursive") == "writable":
             yield _ignored(bind, "recursive", "the only supported values are enabled and disabled")
         for key in ("nocopy", "subpath"):
-            if key in options and not volume.text("source"):
-                yield _ignored(options, key, "the volume has no name")
+            if key in settings and not volume.text("source"):
+                yield _ignored(settings, key, "the volume has no name")
     for host in service.get("extra_hosts") or ():
         if ":" not in host:
             yield (

@@ -55,7 +55,7 @@ class DispatcherServicer(dispatcher_pb2_grpc.DispatcherServicer):
         reading = anext(requests, None) if second is None or second.done() else second
         reader = asyncio.create_task(_read(term, session, reading, requests))
         del first, second, reading, description  # free their memory, because a session can last for months
-        self._logs.node_came(session)
+        self._logs.session_opened(session)
         try:
             async for message in session.messages(term):
                 yield message
@@ -63,7 +63,7 @@ class DispatcherServicer(dispatcher_pb2_grpc.DispatcherServicer):
         finally:
             reader.cancel()
             term.session_ended(session)
-            self._logs.node_left(session)
+            self._logs.session_closed(session)
 
     async def PublishLogs(
         self, request_iterator: AsyncIterator[pb.PublishLogsRequest], context: Context

@@ -20,9 +20,9 @@ MAX_ENTRIES = 5_000
 class NetworkLog:
     """One network. `settings` is None until the allocator has assigned the network's subnets.
 
-    In the ingress network, each node is an entrance: a peer that forwards connections to containers. Only nodes with
-    containers in this network receive all entrances. The others receive only their own entrance and the shared ones:
-    those on nodes with containers, and those of two sample nodes. So the entrance of a new node is sent to few nodes.
+    In the ingress network, each node is an ingress endpoint: a peer that forwards connections to containers. Only nodes
+    with containers in this network receive all endpoints. The others receive only their own endpoint and the shared
+    ones: those on nodes with containers, and those of two sample nodes. So a new node's endpoint is sent to few nodes.
     """
 
     def __init__(self) -> None:
@@ -30,24 +30,24 @@ class NetworkLog:
         self.set_at = -1
         """The version of the last change of `settings`."""
         self.peers: Log[NetworkPeer] = Log()
-        """The containers, and the shared entrances."""
+        """The containers, and the shared endpoints."""
         self.services: Log[NetworkService] = Log()
-        self.entrances: Log[NetworkPeer] = Log()
-        """All entrances. The keys are node ids."""
+        self.endpoints: Log[NetworkPeer] = Log()
+        """All endpoints. The keys are node ids."""
         self.users: Counter[str] = Counter()
         """Maps node ids to the number of the network's containers on the node."""
         self._samples: set[str] = set()
-        """The two lowest ids in `entrances`. With them, every node knows another node before any task runs, and can
+        """The two lowest ids in `endpoints`. With them, every node knows another node before any task runs, and can
         check its firewall and its link to the other nodes."""
         self._encoded: dict[tuple[int, int | None], list[bytes]] = {}
         """A cache for `changes_since`, because many nodes receive the same changes."""
-        self._encoded_entrances: dict[str, bytes] = {}
-        """Maps node ids to serialized NetworkChanges with only the node's entrance. This cache outlasts changes of the
-        network, because each node receives all entrances with its first published task."""
+        self._encoded_endpoints: dict[str, bytes] = {}
+        """Maps node ids to serialized NetworkChanges with only the node's endpoint. This cache outlasts changes of the
+        network, because each node receives all endpoints with its first published task."""
 
     @property
     def is_unused(self) -> bool:
-        return self.settings is None and not (self.peers or self.services or self.entrances)
+        return self.settings is None and not (self.peers or self.services or self.endpoints)
 
     @property
     def shared_at(self) -> int:
@@ -58,22 +58,22 @@ class NetworkLog:
         """Clear the cache of messages. Call this after each change."""
         self._encoded.clear()
 
-    def set_entrance(self, node_id: str, entrance: NetworkPeer | None, version: int) -> bool:
-        """Set the node's entrance, or remove it if `entrance` is None. Return whether this changes anything."""
-        if entrance == self.entrances.get(node_id):
+    def set_endpoint(self, node_id: str, endpoint: NetworkPeer | None, version: int) -> bool:
+        """Set the node's endpoint, or remove it if `endpoint` is None. Return whether this changes anything."""
+        if endpoint == self.endpoints.get(node_id):
             return False
-        self._encoded_entrances.pop(node_id, None)
-        self.entrances.put(node_id, entrance, version)
+        self._encoded_endpoints.pop(node_id, None)
+        self.endpoints.put(node_id, endpoint, version)
         self._update_sharing(node_id, version)
-        if entrance is not None:
+        if endpoint is not None:
             self._choose_samples({*self._samples, node_id}, version)
         elif node_id in self._samples:
-            self._choose_samples({item.node_id for item in self.entrances.since(-1)[0]}, version)
+            self._choose_samples({item.node_id for item in self.endpoints.since(-1)[0]}, version)
         return True
 
-    def clear_entrances(self, version: int) -> None:
+    def clear_endpoints(self, version: int) -> None:
         self._choose_samples(set(), version)
-        self.entrances.clear()
+        self.endpoints.clear()
 
     def add_user(self, node_id: str, version: int) -> None:
         """Add a container of the node."""
@@ -87,25 +87,25 @@ class NetworkLog:
             del self.users[node_id]
             self._update_sharing(node_id, version)
 
-    def changes_since(self, network_id: str, version: int, entrances: int | None, node_id: str) -> list[bytes]:
+    def changes_since(self, network_id: str, version: int, endpoints: int | None, node_id: str) -> list[bytes]:
         """Return the changes after `version`, or the whole network if necessary, as serialized NetworkUpdates.
 
-        The result also contains the changes of all entrances after the version `entrances`. If `entrances` is None, the
-        only entrances in the result are the node's own and the shared ones.
+        The result also contains the changes of all endpoints after the version `endpoints`. If `endpoints` is None, the
+        only endpoints in the result are the node's own and the shared ones.
 
         Serialized NetworkUpdates can be concatenated to one update with all their changes.
         """
         if version < max(self.set_at, self.peers.forgotten, self.services.forgotten):
-            version, entrances = -1, None if entrances is None else -1
-        elif entrances is not None and -1 < entrances < self.entrances.forgotten:
-            version = entrances = -1
+            version, endpoints = -1, None if endpoints is None else -1
+        elif endpoints is not None and -1 < endpoints < self.endpoints.forgotten:
+            version = endpoints = -1
         found: list[bytes] = []
-        if version < self.shared_at or (entrances is not None and entrances < self.entrances.changed_at):
-            known = version, entrances
+        if version < self.shared_at or (endpoints is not None and endpoints < self.endpoints.changed_at):
+            known = version, endpoints
             if known not in self._encoded:
-                self._encoded[known] = list(map(self._encode, self._changes_since(network_id, version, entrances)))
+                self._encoded[known] = list(map(self._encode, self._changes_since(network_id, version, endpoints)))
             found += self._encoded[known]
-        if entrances is None and (own := self.entrances.changed_after(node_id, version)) is not None:
+        if endpoints is None and (own := self.endpoints.changed_after(node_id, version)) is not None:
             found.append(dump(NetworkUpdate(changes=(NetworkChange(network_id, peers=(own,)),))))
         return found
 
@@ -118,21 +118,21 @@ class NetworkLog:
             self._update_sharing(node_id, version)
 
     def _update_sharing(self, node_id: str, version: int) -> None:
-        """Add the node's entrance to `peers` if it is shared, and otherwise remove it from there."""
-        entrance = self.entrances.get(node_id)
-        wanted = entrance if self._is_shared(node_id) else None
+        """Add the node's endpoint to `peers` if it is shared, and otherwise remove it from there."""
+        endpoint = self.endpoints.get(node_id)
+        wanted = endpoint if self._is_shared(node_id) else None
         if wanted != self.peers.get(node_id):
             self.peers.put(node_id, wanted, version)
-            if wanted is None and entrance is not None:
-                self.entrances.put(node_id, entrance, version)  # nodes that need all entrances must receive it again
+            if wanted is None and endpoint is not None:
+                self.endpoints.put(node_id, endpoint, version)  # nodes that need all endpoints must receive it again
 
-    def _changes_since(self, network_id: str, version: int, entrances_since: int | None) -> Iterator[NetworkChange]:
+    def _changes_since(self, network_id: str, version: int, endpoints_since: int | None) -> Iterator[NetworkChange]:
         peers, removed_peers = self.peers.since(version)
         services, removed_services = self.services.since(version)
-        if entrances_since is not None:
-            entrances, removed_entrances = self.entrances.since(entrances_since)
-            peers += [entrance for entrance in entrances if not self._is_shared(entrance.node_id)]
-            removed_peers += removed_entrances
+        if endpoints_since is not None:
+            endpoints, removed_endpoints = self.endpoints.since(endpoints_since)
+            peers += [endpoint for endpoint in endpoints if not self._is_shared(endpoint.node_id)]
+            removed_peers += removed_endpoints
         if version == -1:
             begin = NetworkChange(network_id, self.settings)
         else:
@@ -146,13 +146,13 @@ class NetworkLog:
     def _encode(self, change: NetworkChange) -> bytes:
         """Return a serialized NetworkUpdate with the change."""
         containers = tuple(peer for peer in change.peers if not peer.is_ingress_endpoint)
-        entrances = [self._encode_entrance(peer) for peer in change.peers if peer.is_ingress_endpoint]
+        endpoints = [self._encode_endpoint(peer) for peer in change.peers if peer.is_ingress_endpoint]
         update = encode(NetworkUpdate(changes=(replace(change, peers=containers),)))
-        update.changes[0].MergeFromString(b"".join(entrances))
+        update.changes[0].MergeFromString(b"".join(endpoints))
         data: bytes = update.SerializeToString(deterministic=True)
         return data
 
-    def _encode_entrance(self, entrance: NetworkPeer) -> bytes:
-        if entrance.node_id not in self._encoded_entrances:
-            self._encoded_entrances[entrance.node_id] = dump(NetworkChange(peers=(entrance,)))
-        return self._encoded_entrances[entrance.node_id]
+    def _encode_endpoint(self, endpoint: NetworkPeer) -> bytes:
+        if endpoint.node_id not in self._encoded_endpoints:
+            self._encoded_endpoints[endpoint.node_id] = dump(NetworkChange(peers=(endpoint,)))
+        return self._encoded_endpoints[endpoint.node_id]

@@ -1,7 +1,7 @@
 """Keeps the cluster's networks, and creates the updates that nodes receive about them.
 
-A peer is a container in one network. In the ingress network, each node is a peer too: an entrance, through which
-clients reach published ports.
+A peer is a container in one network. In the ingress network, each node is a peer too: an ingress endpoint, through
+which clients reach published ports.
 """
 
 from collections.abc import Iterable, Iterator
@@ -83,13 +83,13 @@ class NetworkTable:
                 changed |= self._update_network(event.object, view, version, effect)
         if not self._ingress <= ingress:
             for node in view.nodes():
-                changed |= self._set_entrances(node, version, effect)
+                changed |= self._set_endpoints(node, version, effect)
         for event in events:
             item = event.object
             deleted = event.kind is EventKind.DELETE
             if isinstance(item, Node):
                 tasks = self._update_node(event, item, view)
-                changed |= self._set_entrances(item, version, effect)
+                changed |= self._set_endpoints(item, version, effect)
                 for task in tasks:
                     changed |= self._update_task(task, view, version, effect)
                 for container in view.attached_containers_of_node(item.id):
@@ -126,13 +126,13 @@ class NetworkTable:
         used = self._ingress | self._used.get(node_id, set())
         return [network_id for network_id in sorted(used) if self._is_ready(network_id)]
 
-    def needs_entrances(self, node_id: str, network_id: str) -> bool:
-        """Return whether the node receives all entrances of the network."""
+    def needs_endpoints(self, node_id: str, network_id: str) -> bool:
+        """Return whether the node receives all endpoints of the network."""
         return node_id in self._networks[network_id].users
 
-    def changes_since(self, network_id: str, version: int, entrances: int | None, node_id: str) -> list[bytes]:
+    def changes_since(self, network_id: str, version: int, endpoints: int | None, node_id: str) -> list[bytes]:
         """See NetworkLog.changes_since."""
-        return self._networks[network_id].changes_since(network_id, version, entrances, node_id)
+        return self._networks[network_id].changes_since(network_id, version, endpoints, node_id)
 
     def _network(self, network_id: str) -> NetworkLog:
         network = self._networks.get(network_id)
@@ -161,7 +161,7 @@ class NetworkTable:
             self._ingress.add(item.id)
         else:
             self._ingress.discard(item.id)
-            network.clear_entrances(version)
+            network.clear_endpoints(version)
         settings = None if deleted or not item.subnets else settings_of(item, view.cluster)
         if settings == network.settings and not deleted:
             return set()
@@ -210,14 +210,14 @@ class NetworkTable:
             effect.starting.setdefault(new, []).append(container.id)
         return self._set_peers(container.id, container.node_id, peers, version, effect)
 
-    def _set_entrances(self, node: Node, version: int, effect: Effect) -> set[str]:
-        """Make the node an entrance of the ingress network if it supports networks. Return the ids of changed networks.
+    def _set_endpoints(self, node: Node, version: int, effect: Effect) -> set[str]:
+        """Make the node an endpoint of the ingress network if it supports networks. Return the ids of changed networks.
 
         Clients can connect to published ports through any node.
         """
         supported = node.id in self._nodes
-        entrance = NetworkPeer(node.id, node_id=node.id, node_addr=reach_of(node)[0]) if supported else None
-        changed = {key for key in self._ingress if self._network(key).set_entrance(node.id, entrance, version)}
+        endpoint = NetworkPeer(node.id, node_id=node.id, node_addr=reach_of(node)[0]) if supported else None
+        changed = {key for key in self._ingress if self._network(key).set_endpoint(node.id, endpoint, version)}
         for network_id in changed:
             self._networks[network_id].changed()
             effect.nodes.add(node.id)
@@ -264,8 +264,8 @@ class NodeNetworks:
     def __init__(self, node_id: str) -> None:
         self._node_id = node_id
         self._held: set[str] = set()
-        self._with_entrances: set[str] = set()
-        """The networks for which the node has received all entrances."""
+        self._with_endpoints: set[str] = set()
+        """The networks for which the node has received all endpoints."""
         self._version: int | None = None
         """The version of the last update."""
 
@@ -277,20 +277,20 @@ class NodeNetworks:
         changes = []
         for network_id in needed:
             known = self._version if self._version is not None and network_id in self._held else -1
-            entrances: int | None = None
-            if table.needs_entrances(self._node_id, network_id):
-                entrances = known if network_id in self._with_entrances else -1
-                self._with_entrances.add(network_id)
-            elif network_id in self._with_entrances:
-                known = -1  # send the whole network again, because the node's copy contains all entrances
-                self._with_entrances.discard(network_id)
-            changes += table.changes_since(network_id, known, entrances, self._node_id)
+            endpoints: int | None = None
+            if table.needs_endpoints(self._node_id, network_id):
+                endpoints = known if network_id in self._with_endpoints else -1
+                self._with_endpoints.add(network_id)
+            elif network_id in self._with_endpoints:
+                known = -1  # send the whole network again, because the node's copy contains all endpoints
+                self._with_endpoints.discard(network_id)
+            changes += table.changes_since(network_id, known, endpoints, self._node_id)
         removed = sorted(self._held.difference(needed))
         if not (self._version is None or changes or removed):
             return []
         last = NetworkUpdate(table.version, complete=self._version is None, removed=tuple(removed))
         self._held, self._version = set(needed), table.version
-        self._with_entrances &= self._held
+        self._with_endpoints &= self._held
         return list(_in_parts(last, changes))
 
 

@@ -82,16 +82,16 @@ class LogBroker:
             raise reader_gone()
         await subscription.receive(node_id, first, requests)
 
-    def node_came(self, session: Session) -> None:
+    def session_opened(self, session: Session) -> None:
         """Handle the start of a node's session."""
         for subscription in self._subscriptions.values():
-            subscription.node_came(session)
+            subscription.session_opened(session)
 
-    def node_left(self, session: Session) -> None:
+    def session_closed(self, session: Session) -> None:
         """Handle the end of a node's session."""
         if self._sessions.get(session.node_id) is None:
             for subscription in self._subscriptions.values():
-                subscription.node_left(session.node_id)
+                subscription.session_closed(session.node_id)
 
     def _observe(self, commit: Commit) -> None:
         for subscription in self._subscriptions.values():

@@ -151,11 +151,11 @@ class Subscription:
     def includes(self, node_id: str) -> bool:
         return node_id in self._parts
 
-    def node_left(self, node_id: str) -> None:
+    def session_closed(self, node_id: str) -> None:
         if node_id in self._parts:
             self._give_up(self._parts[node_id], "it disconnected before its log was complete")
 
-    def node_came(self, session: Session) -> None:
+    def session_opened(self, session: Session) -> None:
         """Request a followed log again, because the request has ended with the node's old session.
 
         If the log is incomplete and is not followed, add a warning instead.

@@ -1,6 +1,6 @@
-"""Which nodes receive the entrances of the ingress network.
+"""Which nodes receive the endpoints of the ingress network.
 
-Each node is an entrance: it forwards connections to published ports.
+Each node is an endpoint: it forwards connections to published ports.
 """
 
 from dataclasses import replace
@@ -18,7 +18,7 @@ from tests.support.instructions import count_instructions
 from tests.support.network_world import INGRESS, OVERLAY, World, node, peer, task
 
 SAMPLES = node("m1"), node("m2")
-"""The nodes with the lowest ids, whose entrances all nodes receive."""
+"""The nodes with the lowest ids, whose endpoints all nodes receive."""
 
 
 def test_every_node_that_supports_networks_receives_the_ingress_network() -> None:
@@ -38,7 +38,7 @@ def test_every_node_that_supports_networks_receives_the_ingress_network() -> Non
         assert not world.held[node_id]
 
 
-def test_nodes_with_published_tasks_receive_all_entrances_of_the_ingress_network() -> None:
+def test_nodes_with_published_tasks_receive_all_endpoints_of_the_ingress_network() -> None:
     world = World(*SAMPLES, node("n1"), node("n2"), node("n3"), node("old", NodeDescription("old", level=1)))
     world.put(INGRESS)
     world.put(node("n2", state=NodeState.DOWN), task("a", networks=("ing",)))
@@ -46,7 +46,7 @@ def test_nodes_with_published_tasks_receive_all_entrances_of_the_ingress_network
     assert peer(world, "n2", "ing") == NetworkPeer("n2", node_id="n2", node_addr="addr-n2")
     assert world.held["n1"]["ing"].keys() == {"settings", "a", "m1", "m2", "n1", "n2", "n3"}
     effect = world.put(node("n2", replace(OVERLAY, data_path_addr="192.0.2.7")), node("old"))
-    assert effect == Effect(nodes={"n2", "old"}, others={"n1"}), "n3 needs neither entrance"
+    assert effect == Effect(nodes={"n2", "old"}, others={"n1"}), "n3 needs neither endpoint"
     world.check("n1")
     assert peer(world, "n2", "ing").node_addr == "192.0.2.7"
     assert "old" in world.held["n1"]["ing"]
@@ -55,7 +55,7 @@ def test_nodes_with_published_tasks_receive_all_entrances_of_the_ingress_network
     assert "n2" not in world.held["n1"]["ing"]
 
 
-def test_other_nodes_receive_their_own_entrance_and_those_of_nodes_with_published_tasks() -> None:
+def test_other_nodes_receive_their_own_endpoint_and_those_of_nodes_with_published_tasks() -> None:
     world = World(INGRESS, *SAMPLES, node("n1"), node("n2"), node("n3"))
     for items, received in (
         ((), {"n1"}),
@@ -86,7 +86,7 @@ def test_every_node_knows_another_node_before_any_task_runs() -> None:
             world.check(item)
 
 
-def test_entrances_are_not_encoded_again_for_each_node_with_a_published_task() -> None:
+def test_endpoints_are_not_encoded_again_for_each_node_with_a_published_task() -> None:
     def encoding_work(count: int) -> int:
         world = World(INGRESS, *(node(f"n{number}") for number in range(count)))
         world.put(task("a", "n0", networks=("ing",)))

@@ -24,7 +24,8 @@ class NoRelay:
     """Replaces `ingress.client.RelayPorts`, and publishes no ports."""
 
     unserved: tuple[Any, ...] = ()
-    names = use_network = None
+    dns = use_network = None
+    names = None  # `dns` up to version 0.2.0
 
     @cached_property
     def kernel(self) -> Any:

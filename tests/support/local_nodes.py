@@ -26,7 +26,7 @@ class NoRelay:
     """Replaces `ingress.client.RelayPorts`, and publishes no ports."""
 
     unserved: tuple[PortError, ...] = ()
-    names = use_network = None
+    dns = use_network = None
     kernel = KernelPorts("")
 
     def __init__(self, *_: object, **__: object) -> None: ...

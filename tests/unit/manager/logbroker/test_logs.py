@@ -11,11 +11,12 @@ from dataclasses import dataclass, field, replace
 import grpc
 import pytest
 
-from core.clock import SECOND, ManualClock
+from core.clock import SECOND
 from core.errors import InvalidArgument, Unavailable
 from core.model import LogLine, LogOptions, Node, NodeDescription, Service, Task, TaskState
 from manager.logbroker.subscription import LineBuffer, Timeouts
 from proto import dispatcher_pb2 as pb
+from tests.support.clock import ManualClock
 from tests.support.leading import FakeAgent, Leader, leading, make_service, make_task
 from tests.support.waiting import eventually
 

@@ -26,13 +26,13 @@ async def call_any_manager(
     last error if all calls fail.
     """
     waiting = deque(managers)
-    asked: set[str] = set()
+    tried: set[str] = set()
     last: PyswarmError = Unavailable("this node has no address of a manager")
     while waiting:
         address = waiting.popleft()
-        if address in asked:
+        if address in tried:
             continue
-        asked.add(address)
+        tried.add(address)
         try:
             async with credentials.channel(address, MANAGER_NAME) as channel:
                 return await call(channel)

@@ -109,7 +109,7 @@ class Cleanup:
         try:
             async with (
                 asyncio.timeout(HANG_UP_SECONDS),
-                self._engine.ask("GET", f"/exec/{exec_id}/json", None) as answer,
+                self._engine.request("GET", f"/exec/{exec_id}/json", None) as answer,
             ):
                 return dict(await answer.json()) if answer.status == 200 else {}
         except (aiohttp.ClientError, TimeoutError):

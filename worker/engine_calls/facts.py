@@ -58,7 +58,7 @@ async def _facts(engine: LocalEngine, task: Task) -> ContainerFacts:
 
 async def _inspect(engine: LocalEngine, path: str) -> Mapping[str, Any] | None:
     """Return the engine's description of an object, or None if the object does not exist."""
-    async with engine.ask("GET", path, None) as response:
+    async with engine.request("GET", path, None) as response:
         if response.status == 404:
             return None
         if response.status != 200:

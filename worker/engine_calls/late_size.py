@@ -26,7 +26,7 @@ async def with_size(engine: LocalEngine, container: ContainerStatus, body: bytes
         return body
     if not await asyncio.to_thread(has_programs, container.pid, (SHELL, STTY)):
         return body
-    async with engine.ask("GET", f"/containers/{container.container_id}/json", None) as answer:
+    async with engine.request("GET", f"/containers/{container.container_id}/json", None) as answer:
         if answer.status != 200:
             return body
         try:

@@ -41,7 +41,7 @@ class LocalEngine:
         self._socket = EngineSocket(url)
 
     @asynccontextmanager
-    async def ask(
+    async def request(
         self, method: str, path: str, version: str | None, headers: Headers = (), body: Body = None
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Send a request and yield the engine's response, whose body is not read yet.
@@ -69,7 +69,7 @@ class LocalEngine:
 
         Stop without an error if the connection is lost. Raise EngineGone if the engine does not answer.
         """
-        async with self.ask("GET", path, version) as answer:
+        async with self.request("GET", path, version) as answer:
             with suppress(aiohttp.ClientError):
                 async for line in json_lines(answer):
                     yield line

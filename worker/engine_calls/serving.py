@@ -57,7 +57,7 @@ class EngineCalls:
                 if call.action == "exec":
                     call.body = await with_size(self._engine, container, call.body)
                 body = stream.data() if call.more_body else call.body or None
-                async with self._engine.ask(call.method, path, call.version or None, headers, body) as answer:
+                async with self._engine.request(call.method, path, call.version or None, headers, body) as answer:
                     if _shows_container(call, answer):
                         await self._show_container(answer, stream)
                     else:
@@ -128,7 +128,7 @@ class EngineCalls:
         Yield the raw stream, or None if the engine refuses the call.
         """
         headers = [*headers, ("Connection", "Upgrade"), ("Upgrade", "tcp")]
-        async with self._engine.ask(call.method, path, version or None, headers, call.body) as answer:
+        async with self._engine.request(call.method, path, version or None, headers, call.body) as answer:
             if answer.status != 101 or answer.connection is None or answer.connection.transport is None:
                 await _send_response(answer, stream)
                 yield None
@@ -144,7 +144,7 @@ class EngineCalls:
         """Set the size of the command's terminal. The engine answers when the command has started."""
         query = f"h={size.height}&w={size.width}"
         with suppress(Unavailable):
-            async with self._engine.ask("POST", f"/exec/{exec_id}/resize?{query}", None) as answer:
+            async with self._engine.request("POST", f"/exec/{exec_id}/resize?{query}", None) as answer:
                 await answer.read()
 
     async def _until_ended(self, exec_id: str, has_terminal: bool) -> bytes:
@@ -154,7 +154,7 @@ class EngineCalls:
         """
         pause = _FIRST_CHECK
         while True:
-            async with self._engine.ask("GET", f"/exec/{exec_id}/json", None) as answer:
+            async with self._engine.request("GET", f"/exec/{exec_id}/json", None) as answer:
                 description = await answer.read()
             if answer.status != 200:
                 raise Unavailable("the engine has no record of the command any more, but the command may still run")

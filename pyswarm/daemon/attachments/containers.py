@@ -83,7 +83,7 @@ class EngineContainers:
         """Disconnect the container from the network that the engine calls `network`."""
         body = json.dumps({"Container": container.id, "Force": True}).encode()
         headers = [("Content-Type", "application/json")]
-        async with self._engine.ask("POST", f"/networks/{network}/disconnect", None, headers, body) as answer:
+        async with self._engine.request("POST", f"/networks/{network}/disconnect", None, headers, body) as answer:
             await answer.read()
 
     async def endpoints(self, container: EngineContainer) -> Mapping[str, tuple[NetworkReference, NetworkAddress]]:
@@ -127,7 +127,7 @@ class EngineContainers:
 
     async def _get(self, path: str) -> Any:
         """Return the engine's answer, or None if there is no such object."""
-        async with self._engine.ask("GET", path, None) as answer:
+        async with self._engine.request("GET", path, None) as answer:
             found = await answer.json()
         if answer.status not in (200, 404):
             raise Unavailable(f"the Docker Engine answers GET {path}: {found.get('message')}")

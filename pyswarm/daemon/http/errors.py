@@ -44,7 +44,7 @@ def api_error(error: errors.PyswarmError) -> ApiError:
     return ApiError(_STATUS.get(error.code, 500), error.message)
 
 
-async def ask(call: Awaitable[T]) -> T:
+async def rpc(call: Awaitable[T]) -> T:
     """Return the result of a call to the cluster. Raises ApiError if the call fails."""
     try:
         return await call

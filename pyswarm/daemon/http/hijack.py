@@ -21,9 +21,9 @@ _CHUNK = 1 << 20
 
 def upgrade(request: web.Request, path: str) -> str | None:
     """Return the `Upgrade` header for the engine, or None if the call needs no raw stream."""
-    asked = request.headers.get("Upgrade", "").lower()
-    if asked in _UPGRADES:
-        return asked
+    protocol = request.headers.get("Upgrade", "").lower()
+    if protocol in _UPGRADES:
+        return protocol
     return "tcp" if request.method == "POST" and _STREAMS.fullmatch(path) else None
 
 

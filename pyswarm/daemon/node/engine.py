@@ -17,7 +17,7 @@ async def engine_info(url: str) -> Mapping[str, Any]:
     if not await engine.is_served():
         return {}
     try:
-        async with asyncio.timeout(_SECONDS), engine.ask("GET", "/info", None) as answer:
+        async with asyncio.timeout(_SECONDS), engine.request("GET", "/info", None) as answer:
             found: Mapping[str, Any] = await answer.json() if answer.status == 200 else {}
             return found
     except (EngineGone, aiohttp.ClientError, TimeoutError, ValueError):

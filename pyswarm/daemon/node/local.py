@@ -326,12 +326,12 @@ class LocalNodeApi:
         if self._member is not None or self._error:
             raise AlreadyInSwarm
 
-    async def _start_new_member(self, entering: Awaitable[Member]) -> str:
-        """Start the Member that `entering` returns, and return the node's id. After a failure, delete the state."""
+    async def _start_new_member(self, new_member: Awaitable[Member]) -> str:
+        """Start the Member that `new_member` returns, and return the node's id. After a failure, delete the state."""
         self._pending = True
         try:
             wipe_state(self._state)  # a crash may have left the state of an unfinished attempt
-            member = await entering
+            member = await new_member
             await self._start(member, member.enter())
         except OSError as error:
             wipe_state(self._state)

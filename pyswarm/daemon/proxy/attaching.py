@@ -61,23 +61,23 @@ async def create_container(request: web.Request, path: str, headers: Sequence[tu
             with_mac = version is not None and number(version) < SEVERAL_NETWORKS_API <= newest
             body = json.dumps(with_networks(config, ids, attached, with_mac=with_mac)).encode()
             kept = [(key, value) for key, value in headers if key.lower() != "content-length"]
-            async with request.app[ENGINE].ask("POST", path, version, kept, body) as answer:
+            async with request.app[ENGINE].request("POST", path, version, kept, body) as answer:
                 return web.Response(status=answer.status, body=await answer.read(), content_type=answer.content_type)
     except PyswarmError as error:
         raise attach_error(", ".join(network.spec.name for network in found.values()), error) from error
 
 
-async def connect_container(request: web.Request, network: Network, asked: Json) -> web.Response:
+async def connect_container(request: web.Request, network: Network, options: Json) -> web.Response:
     attachments = request.app[NODE].attachments()
     assert attachments is not None
-    container = await _inspect(request, str(asked.get("Container", "")))
+    container = await _inspect(request, str(options.get("Container", "")))
     if TASK_LABEL in (container["Config"].get("Labels") or {}):
         raise ApiError(
             403,
-            f"container {asked['Container']} belongs to a service: to connect the service, use "
+            f"container {options['Container']} belongs to a service: to connect the service, use "
             f"`docker service update --network-add {network.spec.name}`",
         )
-    endpoint = asked.get("EndpointConfig") or {}
+    endpoint = options.get("EndpointConfig") or {}
     _check_endpoint(endpoint, "EndpointConfig")
     wanted = AttachRequest(
         networks=(_reference(network, endpoint, container["Config"].get("Hostname", "")),),
@@ -94,13 +94,13 @@ async def connect_container(request: web.Request, network: Network, asked: Json)
         raise attach_error(network.spec.name, error) from error
 
 
-async def disconnect_container(request: web.Request, network: Network, asked: Json) -> web.Response:
+async def disconnect_container(request: web.Request, network: Network, options: Json) -> web.Response:
     attachments = request.app[NODE].attachments()
     assert attachments is not None
     name = await _engine_name(request, network)
     if name is None:
-        raise ApiError(404, f"container {asked.get('Container')} is not connected to network {network.spec.name}")
-    answer = await _post(request, network, name, "disconnect", asked)
+        raise ApiError(404, f"container {options.get('Container')} is not connected to network {network.spec.name}")
+    answer = await _post(request, network, name, "disconnect", options)
     await attachments.refresh()
     return answer
 
@@ -194,13 +194,13 @@ async def _find(request: web.Request, attachments: Attachments, ref: str) -> Net
 async def _engine_name(request: web.Request, network: Network) -> str | None:
     """Return the network's name in this node's engine, or None if the engine does not have the network."""
     query = urlencode({"filters": json.dumps({"label": [f"{LABEL}={network.id}"]})})
-    async with request.app[ENGINE].ask("GET", f"/networks?{query}", None) as answer:
+    async with request.app[ENGINE].request("GET", f"/networks?{query}", None) as answer:
         found = await answer.json()
     return found[0]["Name"] if answer.status == 200 and found else None
 
 
 async def _inspect(request: web.Request, container: str) -> Json:
-    async with request.app[ENGINE].ask("GET", f"/containers/{quote(container, safe='')}/json", None) as answer:
+    async with request.app[ENGINE].request("GET", f"/containers/{quote(container, safe='')}/json", None) as answer:
         found: Json = await answer.json()
     if answer.status != 200:
         raise ApiError(answer.status, found.get("message", ""))
@@ -213,7 +213,7 @@ async def _post(request: web.Request, network: Network, engine_name: str, change
     Old API versions ignore MAC addresses. So the request uses the newest version.
     """
     path = f"/networks/{engine_name}/{change}"
-    async with request.app[ENGINE].ask("POST", path, None, _JSON, json.dumps(body).encode()) as answer:
+    async with request.app[ENGINE].request("POST", path, None, _JSON, json.dumps(body).encode()) as answer:
         text = (await answer.read()).replace(engine_name.encode(), network.spec.name.encode())
         return web.Response(status=answer.status, body=text, content_type=answer.content_type)
 

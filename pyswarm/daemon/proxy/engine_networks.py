@@ -80,13 +80,16 @@ async def _read(request: web.Request, path: str) -> Any:
     if not await engine.is_served():
         return None
     try:
-        async with asyncio.timeout(_TIMEOUT), engine.ask("GET", path, request.match_info.get("version")) as asked:
-            found = await asked.json()
+        async with (
+            asyncio.timeout(_TIMEOUT),
+            engine.request("GET", path, request.match_info.get("version")) as engine_response,
+        ):
+            found = await engine_response.json()
     except (EngineGone, aiohttp.ClientError, TimeoutError, ValueError):
         return None
-    if asked.status == 400:
+    if engine_response.status == 400:
         raise ApiError(400, found["message"])
-    return found if asked.status == 200 else None
+    return found if engine_response.status == 200 else None
 
 
 def _matches(network: Json, wanted: Filters) -> bool:

@@ -61,8 +61,8 @@ async def show_containers(request: web.Request) -> web.StreamResponse:
         return await forward(found)
     names = NetworkNames(request.app[NODE].networks())
     path = names.in_filters(found)
-    asked = request.match_info.get("version")
-    async with request.app[ENGINE].ask("GET", path, asked, forwarded_headers(request.headers.items())) as answer:
+    version = request.match_info.get("version")
+    async with request.app[ENGINE].request("GET", path, version, forwarded_headers(request.headers.items())) as answer:
         if answer.status != 200 or answer.headers.get("Content-Encoding"):
             return await _send_response(request, answer)
         body = names.show_in(await answer.read())
@@ -86,7 +86,9 @@ async def _create(request: web.Request, path: str, headers: list[tuple[str, str]
     if created is None:
         if not warnings:
             return await _exchange(request, path, headers, body)
-        async with request.app[ENGINE].ask("POST", path, request.match_info.get("version"), headers, body) as answer:
+        async with request.app[ENGINE].request(
+            "POST", path, request.match_info.get("version"), headers, body
+        ) as answer:
             created = web.Response(status=answer.status, body=await answer.read(), content_type=answer.content_type)
     return with_warnings(created, warnings)
 
@@ -94,15 +96,15 @@ async def _create(request: web.Request, path: str, headers: list[tuple[str, str]
 async def _exchange(
     request: web.Request, path: str, headers: list[tuple[str, str]], body: AsyncIterator[bytes] | bytes | None
 ) -> web.StreamResponse:
-    asked = request.match_info.get("version")
-    async with request.app[ENGINE].ask(request.method, path, asked, headers, body) as answer:
+    version = request.match_info.get("version")
+    async with request.app[ENGINE].request(request.method, path, version, headers, body) as answer:
         return await _send_response(request, answer)
 
 
 async def _open_raw_stream(request: web.Request, path: str, headers: list[tuple[str, str]]) -> web.StreamResponse:
-    body, asked = await request.read(), request.match_info.get("version")
+    body, version = await request.read(), request.match_info.get("version")
     with closing(Hijack(request)) as client:
-        async with request.app[ENGINE].ask(request.method, path, asked, headers, body) as answer:
+        async with request.app[ENGINE].request(request.method, path, version, headers, body) as answer:
             if answer.status == 101:
                 await connect_to_engine(client, answer)
                 return web.Response()

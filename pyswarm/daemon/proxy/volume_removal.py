@@ -37,8 +37,11 @@ async def remove_volumes(request: web.Request, path: str, headers: Headers, name
 
 
 async def _remove(request: web.Request, path: str, headers: Headers, body: bytes | None, name: str) -> web.Response:
-    engine, asked = request.app[ENGINE], request.match_info.get("version")
-    async with request.app[NODE].volume_removal(name), engine.ask(request.method, path, asked, headers, body) as answer:
+    engine, version = request.app[ENGINE], request.match_info.get("version")
+    async with (
+        request.app[NODE].volume_removal(name),
+        engine.request(request.method, path, version, headers, body) as answer,
+    ):
         try:
             content = await answer.read()
         except aiohttp.ClientError:

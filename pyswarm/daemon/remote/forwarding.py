@@ -42,16 +42,16 @@ async def locate(request: web.Request, path: str) -> Remote | str:
         if command is None:
             return path
         return Remote(request, call, command.task, hostname(view, command.task.node_id), command)
-    asked = call or parse_any_container_call(request.method, path)
-    task = await _find_task(request, view, asked.ref) if asked is not None else None
-    if asked is None or task is None:
+    any_call = call or parse_any_container_call(request.method, path)
+    task = await _find_task(request, view, any_call.ref) if any_call is not None else None
+    if any_call is None or task is None:
         return path
     node = hostname(view, task.node_id)
     if task.node_id == request.app[NODE].status().node_id:
-        await _log(request, asked, task, node)
-        if asked.action == "exec" and task.status.container and wants_size_at_start(body := await request.read()):
+        await _log(request, any_call, task, node)
+        if any_call.action == "exec" and task.status.container and wants_size_at_start(body := await request.read()):
             request[CHANGED_BODY] = await with_size(request.app[ENGINE], task.status.container, body)
-        return path.replace(f"/containers/{asked.ref}", f"/containers/{container_of(task.status)}", 1)
+        return path.replace(f"/containers/{any_call.ref}", f"/containers/{container_of(task.status)}", 1)
     if call is None:
         raise FailedPrecondition(
             f"this command works only on the container's node: run it on {node}, with the container name {task.name}. "
@@ -75,7 +75,7 @@ async def _log(request: web.Request, call: Call, task: Task, node: str) -> None:
 async def _local_container(request: web.Request, ref: str) -> str:
     """Return the id of the container `ref` of this node's engine; empty if there is none."""
     with suppress(EngineGone, aiohttp.ClientError):
-        async with request.app[ENGINE].ask("GET", f"/containers/{ref}/json", None) as answer:
+        async with request.app[ENGINE].request("GET", f"/containers/{ref}/json", None) as answer:
             if answer.status == 200:
                 return str((await answer.json())["Id"])
     return ""

@@ -8,7 +8,7 @@ from core.ids import is_id
 from core.model import Config, Secret, SecretOrConfigKind, SecretOrConfigSpec
 from pyswarm.common.http import answer, read_body
 from pyswarm.daemon.api.author import author
-from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, new_request_id, version
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.wire.dependencies import read_config_spec, read_new_data, read_secret_spec
@@ -25,15 +25,15 @@ class _Writes:
     async def create(self, request: web.Request) -> web.Response:
         cluster = control(request)
         spec = self._spec(await read_body(request))
-        return answer({"ID": await ask(cluster.create_secret_or_config(spec, new_request_id()))}, status=201)
+        return answer({"ID": await rpc(cluster.create_secret_or_config(spec, new_request_id()))}, status=201)
 
     async def update(self, request: web.Request) -> web.Response:
         """Change the labels. Nothing else can be changed."""
         cluster, ref = control(request), request.match_info["ref"]
         wanted = version(request, self._noun)
         spec = self._spec(await read_body(request))
-        item_id = ref if is_id(ref) else (await ask(cluster.get_object(self._kind, ref))).id
-        await ask(cluster.update_secret_or_config(item_id, wanted, spec))
+        item_id = ref if is_id(ref) else (await rpc(cluster.get_object(self._kind, ref))).id
+        await rpc(cluster.update_secret_or_config(item_id, wanted, spec))
         return done()
 
     async def add_version(self, request: web.Request) -> web.Response:
@@ -43,7 +43,7 @@ class _Writes:
         """
         cluster, ref = control(request), request.match_info["ref"]
         data, keep_services = read_new_data(await read_body(request))
-        version_id = await ask(
+        version_id = await rpc(
             cluster.add_secret_or_config_version(
                 self._kind, ref, data, new_request_id(), keep_services=keep_services, by=author(request)
             )
@@ -54,11 +54,11 @@ class _Writes:
         """Return in `Same` whether the newest version of a secret or config has the `Data` of the body."""
         cluster = control(request)
         data, _ = read_new_data(await read_body(request))
-        is_same = await ask(cluster.has_data(self._kind, request.match_info["ref"], data))
+        is_same = await rpc(cluster.has_data(self._kind, request.match_info["ref"], data))
         return answer({"Same": is_same})
 
     async def remove(self, request: web.Request) -> web.Response:
-        await ask(control(request).remove_secret_or_config(self._kind, request.match_info["ref"]))
+        await rpc(control(request).remove_secret_or_config(self._kind, request.match_info["ref"]))
         return done(204)
 
 

@@ -17,7 +17,7 @@ from manager.control.api import ControlApi
 from manager.watch import NEVER, Selector
 from pyswarm.common.http import JSON, as_json
 from pyswarm.daemon.api.event_filter import LOCAL, SWARM, EventFilter
-from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import ENGINE, control, filters, moment
 from pyswarm.daemon.node_api import NotManager
 from pyswarm.daemon.wire.events import show_events
@@ -84,7 +84,7 @@ class _Swarm:
 
         Events after `now` are included: the leader's clock sets their times, and may be ahead of this node's clock.
         """
-        found, self.version = await ask(self.control.changes_since(_SELECTORS, since))
+        found, self.version = await rpc(self.control.changes_since(_SELECTORS, since))
         return [
             event
             for changes in found

@@ -5,7 +5,7 @@ from aiohttp import web
 from manager.control.findings import Finding
 from pyswarm.common.http import answer
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
-from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control
 from pyswarm.daemon.wire.explanation import show_explanation, show_findings
 from pyswarm.daemon.wire.json_types import Json
@@ -16,7 +16,7 @@ async def service_findings(request: web.Request) -> web.Response:
 
     Each of the `Findings` has a `Kind`, a `Severity`, a `Message` and possibly a `Remedy`.
     """
-    return answer(await _shown(request, await ask(control(request).service_findings(request.match_info["ref"]))))
+    return answer(await _shown(request, await rpc(control(request).service_findings(request.match_info["ref"]))))
 
 
 async def explain_service(request: web.Request) -> web.Response:
@@ -24,15 +24,15 @@ async def explain_service(request: web.Request) -> web.Response:
 
     The response has a `Message`, the scheduler's `Objections` to each of the `Nodes`, and the service's `Findings`.
     """
-    explanation = await ask(control(request).explain_service(request.match_info["ref"]))
-    findings = await ask(control(request).service_findings(explanation.service_id))
+    explanation = await rpc(control(request).explain_service(request.match_info["ref"]))
+    findings = await rpc(control(request).service_findings(explanation.service_id))
     return answer(show_explanation(explanation) | await _shown(request, findings))
 
 
 async def explain_task(request: web.Request) -> web.Response:
     """Explain why a task does not run. The response has the same fields as for a service."""
-    explanation = await ask(control(request).explain_task(request.match_info["ref"]))
-    findings = await ask(control(request).task_findings(explanation.task_id))
+    explanation = await rpc(control(request).explain_task(request.match_info["ref"]))
+    findings = await rpc(control(request).task_findings(explanation.task_id))
     return answer(show_explanation(explanation) | await _shown(request, findings))
 
 

@@ -12,7 +12,7 @@ from manager.watch import Selector
 from pyswarm.common.http import answer
 from pyswarm.daemon.api.history.entries import Entry
 from pyswarm.daemon.api.history.timeline import Stored, history
-from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, moment
 from pyswarm.daemon.wire.json_types import Json, omit_zero, show_time
 from pyswarm.daemon.wire.network_references import NODE_NETWORKS, network_id
@@ -40,11 +40,11 @@ async def _history(cluster: ControlApi, ref: str, since: int, now: int) -> Json:
         Selector(kinds=frozenset({Task}), service_id=service_id),
         Selector(kinds=frozenset({Node, Volume})),
     ]
-    changes, _ = await ask(cluster.changes_since(selectors, since))
-    tasks = await ask(cluster.list_tasks({"service": [service_id]})) if service is not None else []
-    names = {network.id: network.spec.name for network in await ask(cluster.list_objects(Network, {}))}
+    changes, _ = await rpc(cluster.changes_since(selectors, since))
+    tasks = await rpc(cluster.list_tasks({"service": [service_id]})) if service is not None else []
+    names = {network.id: network.spec.name for network in await rpc(cluster.list_objects(Network, {}))}
     names |= {network_id(name): name for name in NODE_NETWORKS}
-    nodes, volumes = await ask(cluster.list_nodes({})), await ask(cluster.list_objects(Volume, {}))
+    nodes, volumes = await rpc(cluster.list_nodes({})), await rpc(cluster.list_objects(Volume, {}))
     stored = Stored(service, tasks, nodes, volumes, names)
     complete_since = min(await cluster.complete_since(selectors), now)
     return {
@@ -59,7 +59,7 @@ async def _find(cluster: ControlApi, ref: str, since: int) -> tuple[str, Service
         service = await cluster.get_service(ref)
     except NotFound:
         kinds = frozenset[type[Service]]({Service})
-        changes, _ = await ask(
+        changes, _ = await rpc(
             cluster.changes_since([Selector(kinds=kinds, name=ref), Selector(kinds=kinds, id=ref)], since)
         )
         if not changes:

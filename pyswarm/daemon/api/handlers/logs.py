@@ -9,7 +9,7 @@ from core.errors import InvalidArgument, NotFound, PyswarmError
 from core.log_frames import SYSTEM, error_text, framed
 from core.logs import logger
 from core.model import LogLine, LogOptions, Task
-from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, filters, flag, moment
 from pyswarm.daemon.wire.logs import log_data, unframed
 
@@ -22,7 +22,7 @@ _MAX_TAIL = 2**31 - 1
 
 async def service_logs(request: web.Request) -> web.StreamResponse:
     cluster, options = control(request), _read_options(request)
-    service = await ask(cluster.get_service(request.match_info["ref"]))
+    service = await rpc(cluster.get_service(request.match_info["ref"]))
     return await _stream(request, cluster.logs([service.id], [], options), service.spec.task.container.tty)
 
 
@@ -32,7 +32,7 @@ async def logs_of_several_services(request: web.Request) -> web.StreamResponse:
     The other parameters and the format are those of Docker's service logs. Each line has a frame.
     """
     cluster, options = control(request), _read_options(request)
-    service_ids = [service.id for service, _ in await ask(cluster.list_services(filters(request)))]
+    service_ids = [service.id for service, _ in await rpc(cluster.list_services(filters(request)))]
     if not service_ids:
         raise NotFound("no service matches the filters")
     return await _stream(request, cluster.logs(service_ids, [], options))
@@ -40,7 +40,7 @@ async def logs_of_several_services(request: web.Request) -> web.StreamResponse:
 
 async def task_logs(request: web.Request) -> web.StreamResponse:
     cluster, options = control(request), _read_options(request)
-    task = await ask(cluster.get_object(Task, request.match_info["ref"]))
+    task = await rpc(cluster.get_object(Task, request.match_info["ref"]))
     return await _stream(request, cluster.logs([], [task.id], options), task.spec.container.tty)
 
 

@@ -15,7 +15,7 @@ from manager.control.lookup import find_network_in
 from manager.control.networks import uses
 from pyswarm.common.http import answer, parse_json, read_body
 from pyswarm.daemon.api.prune_filter import PruneFilter
-from pyswarm.daemon.http.errors import ApiError, ask
+from pyswarm.daemon.http.errors import ApiError, rpc
 from pyswarm.daemon.http.request import ENGINE, NODE, control, filters, flag, new_request_id
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.node_api import NotManager
@@ -70,18 +70,18 @@ async def create(request: web.Request) -> web.StreamResponse:
     """Create a network. Overlay networks, ingress networks and networks with the scope `swarm` belong to the
     cluster, all others to the engine."""
     body = await request.read()
-    asked = parse_json(body, "the request body")
-    fields = Fields(asked)
+    options = parse_json(body, "the request body")
+    fields = Fields(options)
     name = fields.text("Name")
     if fields.text("Driver") != "overlay" and fields.text("Scope") != "swarm" and not fields.flag("Ingress"):
         existing = await _find(request, name) if name else None
         if existing is not None and existing.spec.name == name:
             raise _name_in_use(name)
         return await proxy_with_body(request, body)
-    cluster, spec = control(request), read_network_spec(asked)
+    cluster, spec = control(request), read_network_spec(options)
     if await _is_local(request, name):
         raise _name_in_use(name)
-    network = await ask(cluster.create_network(spec, new_request_id()))
+    network = await rpc(cluster.create_network(spec, new_request_id()))
     return answer({"Id": network.id, "Warning": ""}, status=201)
 
 
@@ -89,7 +89,7 @@ async def remove(request: web.Request) -> web.StreamResponse:
     network = await _find(request, request.match_info["ref"])
     if network is None:
         return await proxy_request(request)
-    await ask(_remove(request, network.id))
+    await rpc(_remove(request, network.id))
     return done(204)
 
 
@@ -113,14 +113,14 @@ async def connect(request: web.Request) -> web.StreamResponse:
         if (attachments := request.app[NODE].attachments()) is not None:
             await attachments.refresh()
         return response
-    asked = await read_body(request)
-    if not isinstance(asked, dict):
+    options = await read_body(request)
+    if not isinstance(options, dict):
         raise InvalidArgument("the request body must be a JSON object")
     if request.path.endswith("/disconnect"):
-        return await disconnect_container(request, network, asked)
+        return await disconnect_container(request, network, options)
     if not network.spec.attachable:
         raise attach_error(network.spec.name, not_attachable(network))
-    return await connect_container(request, network, asked)
+    return await connect_container(request, network, options)
 
 
 async def prune(request: web.Request) -> web.StreamResponse:
@@ -129,10 +129,10 @@ async def prune(request: web.Request) -> web.StreamResponse:
     # Keep the engine's networks with this label: they are this node's parts of the cluster's networks.
     engine_filters = {**wanted, "label!": [*wanted.get("label!", ()), LABEL]}
     path = f"/networks/prune?{urlencode({'filters': json.dumps(engine_filters)})}"
-    async with request.app[ENGINE].ask("POST", path, request.match_info.get("version")) as asked:
-        result = await asked.json()
-    if asked.status != 200:
-        return answer(result, asked.status)
+    async with request.app[ENGINE].request("POST", path, request.match_info.get("version")) as engine_response:
+        result = await engine_response.json()
+    if engine_response.status != 200:
+        return answer(result, engine_response.status)
     deleted = result.get("NetworksDeleted") or []
     matches = PruneFilter(wanted).matches
     with suppress(Unavailable):
@@ -201,9 +201,9 @@ async def _show_users(request: web.Request, network: Network) -> Json:
             (show_local_endpoints(known) for known in request.app[NODE].networks() if known.id == network.id), {}
         )
     wanted = {"service": [service.id for service in services], "desired-state": ["running"]}
-    tasks = await ask(cluster.list_tasks(wanted)) if services else ()
-    containers = sorted(await ask(cluster.list_objects(AttachedContainer, {})), key=lambda container: container.name)
-    return show_endpoints(network, services, tasks, containers, await ask(cluster.list_nodes({})))
+    tasks = await rpc(cluster.list_tasks(wanted)) if services else ()
+    containers = sorted(await rpc(cluster.list_objects(AttachedContainer, {})), key=lambda container: container.name)
+    return show_endpoints(network, services, tasks, containers, await rpc(cluster.list_nodes({})))
 
 
 async def _find_for_services(request: web.Request, ref: str) -> Json:

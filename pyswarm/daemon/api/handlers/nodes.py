@@ -8,7 +8,7 @@ from core.ids import is_id
 from core.model import Node
 from manager.control.cluster import read_cluster, without_keys
 from pyswarm.common.http import answer, read_body
-from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import JSON_CACHE, NODE, control, filters, flag, version
 from pyswarm.daemon.http.response import answer_list, done
 from pyswarm.daemon.wire.node import read_node_spec, show_node
@@ -16,25 +16,25 @@ from pyswarm.daemon.wire.tls import Roots, roots_of
 
 
 async def list_nodes(request: web.Request) -> web.StreamResponse:
-    nodes = await ask(control(request).list_nodes(filters(request)))
+    nodes = await rpc(control(request).list_nodes(filters(request)))
     return await answer_list(request, nodes, _shower(request))
 
 
 async def inspect(request: web.Request) -> web.Response:
-    node = await ask(control(request).get_node(request.match_info["ref"]))
+    node = await rpc(control(request).get_node(request.match_info["ref"]))
     return answer(_shower(request)(node))
 
 
 async def update(request: web.Request) -> web.Response:
     cluster, ref = control(request), request.match_info["ref"]
     wanted, spec = version(request, "node"), read_node_spec(await read_body(request))
-    node_id = ref if is_id(ref) else (await ask(cluster.get_node(ref))).id
-    await ask(cluster.update_node(node_id, wanted, spec))
+    node_id = ref if is_id(ref) else (await rpc(cluster.get_node(ref))).id
+    await rpc(cluster.update_node(node_id, wanted, spec))
     return done()
 
 
 async def remove(request: web.Request) -> web.Response:
-    await ask(control(request).remove_node(request.match_info["ref"], flag(request, "force")))
+    await rpc(control(request).remove_node(request.match_info["ref"], flag(request, "force")))
     return done()
 
 

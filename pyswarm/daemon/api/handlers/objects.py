@@ -9,7 +9,7 @@ from aiohttp import web
 
 from manager.store import Kind
 from pyswarm.common.http import answer, read_body
-from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, filters, new_request_id
 from pyswarm.daemon.http.response import answer_list, done
 from pyswarm.daemon.wire.kinds import SHOWN, Codec
@@ -22,12 +22,12 @@ class _Handlers:
 
     async def list_all(self, request: web.Request) -> web.StreamResponse:
         """Return the objects that match `filters`."""
-        items = await ask(control(request).list_objects(self._kind, filters(request)))
+        items = await rpc(control(request).list_objects(self._kind, filters(request)))
         return await answer_list(request, items, self._codec.show)
 
     async def inspect(self, request: web.Request) -> web.Response:
         """Return the object with this name or id."""
-        return answer(self._codec.show(await ask(control(request).get_object(self._kind, request.match_info["ref"]))))
+        return answer(self._codec.show(await rpc(control(request).get_object(self._kind, request.match_info["ref"]))))
 
     async def create(self, request: web.Request) -> web.Response:
         """Create an object from the spec in the body, and return its `ID`."""

@@ -15,7 +15,7 @@ from manager.streams import Streams
 from proto.streams_pb2 import PortConnection, StreamRequest
 from pyswarm.common.http import answer
 from pyswarm.daemon.http.audit import log_connection
-from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control
 from pyswarm.daemon.task_lookup import running_tasks
 
@@ -54,7 +54,7 @@ async def connect(request: web.Request) -> web.StreamResponse:
 
 
 async def _tasks(request: web.Request) -> list[Task]:
-    await ask(control(request).get_cluster())  # waits until this manager has the latest changes
+    await rpc(control(request).get_cluster())  # waits until this manager has the latest changes
     view = request.app[NODE].view()
     assert view is not None, "only managers have a control API"
     return running_tasks(view, request.match_info["ref"])

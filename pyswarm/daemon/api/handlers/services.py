@@ -19,7 +19,7 @@ from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.host_addresses import with_host_addresses
 from pyswarm.daemon.api.registry_auth import with_credentials
 from pyswarm.daemon.http.audit import log_change
-from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import JSON_CACHE, NODE, control, filters, flag, new_request_id, version
 from pyswarm.daemon.http.response import answer_list, done, merge
 from pyswarm.daemon.wire.endpoint import stated_host_addresses
@@ -43,7 +43,7 @@ async def list_services(request: web.Request) -> web.StreamResponse:
         data = cache.get(service.id, service, lambda: show_service(service))
         return merge(data, _status(counts)) if with_counts else data
 
-    return await answer_list(request, await ask(control(request).list_services(filters(request))), show)
+    return await answer_list(request, await rpc(control(request).list_services(filters(request))), show)
 
 
 @lru_cache(maxsize=1024)
@@ -55,7 +55,7 @@ def _status(counts: TaskCounts) -> bytes:
 async def create(request: web.Request) -> web.Response:
     cluster = control(request)
     spec = with_credentials(read_service_spec(await read_body(request)), request)
-    service = await ask(cluster.create_service(spec, new_request_id(), by=author(request)))
+    service = await rpc(cluster.create_service(spec, new_request_id(), by=author(request)))
     log_change(request, service.spec.name, "create")
     return answer(
         {"ID": service.id, **omit_zero(Warnings=[*_warnings(request, spec), *_socket_notes(spec)])}, status=201
@@ -63,7 +63,7 @@ async def create(request: web.Request) -> web.Response:
 
 
 async def inspect(request: web.Request) -> web.Response:
-    service = await ask(control(request).get_service(request.match_info["ref"]))
+    service = await rpc(control(request).get_service(request.match_info["ref"]))
     defaults = flag(request, "insertDefaults")
     key = (service.id, "defaults") if defaults else service.id
     return answer(request.app[JSON_CACHE].get(key, service, lambda: show_service(service, defaults=defaults)))
@@ -78,19 +78,19 @@ async def update(request: web.Request) -> web.Response:
         raise InvalidArgument(f"invalid rollback {rollback!r}: use none or previous")
     warnings: list[str] = []
     if rollback == "previous":
-        service_id = ref if is_id(ref) else (await ask(cluster.get_service(ref))).id
-        service = await ask(cluster.rollback_service(service_id, wanted, by=author(request)))
+        service_id = ref if is_id(ref) else (await rpc(cluster.get_service(ref))).id
+        service = await rpc(cluster.rollback_service(service_id, wanted, by=author(request)))
         log_change(request, service.spec.name, "rollback")
     else:
         body = await read_body(request)
         spec = read_service_spec(body)
         # If the service changes after this read, the leader refuses the update.
-        current = await ask(cluster.get_service(ref))
+        current = await rpc(cluster.get_service(ref))
         if not has_dependencies(body):
             spec = replace(spec, depends_on=current.spec.depends_on)
         spec = with_host_addresses(spec, stated_host_addresses(body), current.spec)
         spec = with_credentials(spec, request, current)
-        await ask(cluster.update_service(current.id, wanted, spec, by=author(request)))
+        await rpc(cluster.update_service(current.id, wanted, spec, by=author(request)))
         log_change(request, current.spec.name, "update")
         known = _socket_notes(current.spec)
         warnings = [*_warnings(request, spec), *(note for note in _socket_notes(spec) if note not in known)]
@@ -116,8 +116,8 @@ def _socket_notes(spec: ServiceSpec) -> list[str]:
 
 async def remove(request: web.Request) -> web.Response:
     cluster = control(request)
-    service = await ask(cluster.get_service(request.match_info["ref"]))
-    await ask(cluster.remove_service(service.id, by=author(request)))
+    service = await rpc(cluster.get_service(request.match_info["ref"]))
+    await rpc(cluster.remove_service(service.id, by=author(request)))
     log_change(request, service.spec.name, "remove")
     return done()
 
@@ -126,7 +126,7 @@ async def rebalance(request: web.Request) -> web.Response:
     """Start a rebalance: tasks of the service move until they are spread evenly over the nodes."""
     cluster = control(request)
     max_unavailable, order = read_rebalance(await read_body(request))
-    service = await ask(cluster.rebalance_service(request.match_info["ref"], max_unavailable, order))
+    service = await rpc(cluster.rebalance_service(request.match_info["ref"], max_unavailable, order))
     assert service.rebalance is not None, "a successful call sets `rebalance`"
     return answer(show_rebalance(service.rebalance))
 
@@ -158,4 +158,4 @@ async def dry_run(request: web.Request) -> web.Response:
     """
     cluster = control(request)
     spec = read_service_spec(await read_body(request))
-    return answer(show_explanation(await ask(cluster.dry_run_service(spec))))
+    return answer(show_explanation(await rpc(cluster.dry_run_service(spec))))

@@ -9,7 +9,7 @@ from core.errors import InvalidArgument
 from core.logs import logger
 from pyswarm.common.http import JSON, answer, as_json
 from pyswarm.daemon.api.usage import ClusterUsage
-from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control, filters, flag
 
 _LONGEST = 60
@@ -30,7 +30,7 @@ async def stats(request: web.Request) -> web.StreamResponse:
     each_task = flag(request, "tasks") if "tasks" in request.query else True
     usage = ClusterUsage(node.streams(), cluster, filters(request), each_task, _interval(request))
     async with aclosing(usage.results()) as results:
-        first = await ask(anext(results))
+        first = await rpc(anext(results))
         if not flag(request, "stream"):
             return answer(first)
         response = web.StreamResponse(headers=JSON)

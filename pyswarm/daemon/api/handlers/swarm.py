@@ -6,7 +6,7 @@ from aiohttp import web
 
 from identity.unlock import unlock_key_text
 from pyswarm.common.http import answer, read_body
-from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control, flag, version
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.wire.bootstrap import read_init
@@ -19,12 +19,12 @@ async def init(request: web.Request) -> web.Response:
 
 
 async def inspect(request: web.Request) -> web.Response:
-    return answer(show_swarm(await ask(control(request).get_cluster())))
+    return answer(show_swarm(await rpc(control(request).get_cluster())))
 
 
 async def update(request: web.Request) -> web.Response:
     cluster = control(request)
-    current = (await ask(cluster.get_cluster())).spec
+    current = (await rpc(cluster.get_cluster())).spec
     spec, rotations = read_update(await read_body(request), current)
     rotations = replace(
         rotations,
@@ -32,13 +32,13 @@ async def update(request: web.Request) -> web.Response:
         manager_token=flag(request, "rotateManagerToken"),
         unlock_key=flag(request, "rotateManagerUnlockKey"),
     )
-    await ask(cluster.update_cluster(version(request, "swarm"), spec, rotations))
+    await rpc(cluster.update_cluster(version(request, "swarm"), spec, rotations))
     return done()
 
 
 async def unlock_key(request: web.Request) -> web.Response:
     """Return the unlock key; empty if autolock is off. No other response contains it."""
-    return answer({"UnlockKey": unlock_key_text(await ask(control(request).get_unlock_key()))})
+    return answer({"UnlockKey": unlock_key_text(await rpc(control(request).get_unlock_key()))})
 
 
 async def unlock(request: web.Request) -> web.Response:

@@ -6,19 +6,19 @@ from aiohttp import web
 
 from core.model import Network, Task
 from pyswarm.common.http import answer, as_json
-from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import JSON_CACHE, control, filters
 from pyswarm.daemon.http.response import answer_list, merge
 from pyswarm.daemon.wire.task import show_spec, show_without_spec
 
 
 async def list_tasks(request: web.Request) -> web.StreamResponse:
-    tasks = await ask(control(request).list_tasks(filters(request)))
+    tasks = await rpc(control(request).list_tasks(filters(request)))
     return await answer_list(request, tasks, await _shower(request, tasks))
 
 
 async def inspect(request: web.Request) -> web.Response:
-    task = await ask(control(request).get_object(Task, request.match_info["ref"]))
+    task = await rpc(control(request).get_object(Task, request.match_info["ref"]))
     return answer((await _shower(request, [task]))(task))
 
 
@@ -29,7 +29,7 @@ async def _shower(request: web.Request, tasks: Iterable[Task]) -> Callable[[Task
     """
     cache, networks = request.app[JSON_CACHE], dict[str, Network]()
     if any(task.addresses for task in tasks):
-        networks = {network.id: network for network in await ask(control(request).list_objects(Network, {}))}
+        networks = {network.id: network for network in await rpc(control(request).list_objects(Network, {}))}
 
     def show(task: Task) -> bytes:
         key = (task.service_id, task.spec_version)

@@ -12,7 +12,7 @@ from core.model import Task
 from manager.store import EventKind
 from manager.watch import NEVER, Changes, Selector
 from pyswarm.common.http import JSON, as_json
-from pyswarm.daemon.http.errors import ask
+from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, flag
 from pyswarm.daemon.wire.json_types import Json, omit_zero
 from pyswarm.daemon.wire.kinds import SHOWN
@@ -32,8 +32,8 @@ async def watch(request: web.Request) -> web.StreamResponse:
     must begin again with a new stream.
     """
     cluster = control(request)
-    _, version = await ask(cluster.changes_since(_SELECTORS, NEVER))
-    tasks = await ask(cluster.list_tasks({}))
+    _, version = await rpc(cluster.changes_since(_SELECTORS, NEVER))
+    tasks = await rpc(cluster.list_tasks({}))
     response = web.StreamResponse(headers=JSON)
     await response.prepare(request)
     try:

@@ -4,14 +4,20 @@ Tests in tests/lab mostly wait, and all other tests mostly compute. So half of t
 half with the other tests. Otherwise the lab tests would run last, and all workers would wait at the same time.
 """
 
+from collections import Counter
+from collections.abc import Iterator
+from itertools import chain
 from typing import Any
 
 import pytest
 
+_SLOW_SECONDS = 20
+_SHARED = "all other files that use the shared cluster"
 FIRST = (
     "tests/lab/test_examples.py",
     "tests/lab/test_recovery.py",
-    # These files share a cluster, so they follow one another. The first one creates it.
+    # These files share a cluster, and the first one creates it. They follow one another, because a file with hosts of
+    # its own removes the shared cluster.
     "tests/lab/test_form.py",
     "tests/lab/test_rolling.py",
     "tests/lab/test_faults.py",
@@ -24,9 +30,7 @@ FIRST = (
     "tests/lab/test_exec.py",
     "tests/lab/test_service_flags.py",
     "tests/lab/test_jobs.py",
-    "tests/lab/test_placement.py",
-    "tests/lab/test_volume_placement.py",
-    "tests/lab/test_proxy_protocol.py",
+    _SHARED,
     # These files need hosts of their own.
     "tests/lab/test_log_cuts.py",
     "tests/lab/test_log_kills.py",
@@ -50,6 +54,37 @@ They include the slowest files, so that no worker still runs a slow file when th
 """
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.option.loadscopereorder = False  # keep the order of the collection
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
+    """In a worker, sort the files: those in FIRST, then those with most tests."""
+    yield
+    if not hasattr(config, "workerinput"):
+        return
+    sizes = Counter(map(_file, items))
+    ranks = {_file(item): FIRST.index(_SHARED) for item in items if "shared" in getattr(item, "fixturenames", ())}
+    ranks |= {file: rank for rank, file in enumerate(FIRST)}
+    items.sort(key=lambda item: (ranks.get(_file(item), len(FIRST)), -sizes[_file(item)], _file(item)))
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """List the slow files."""
+    seconds: Counter[str] = Counter()
+    for report in chain.from_iterable(terminalreporter.stats.values()):
+        if isinstance(report, pytest.TestReport):
+            seconds[_file(report)] += report.duration
+    for file, total in seconds.most_common():
+        if total >= _SLOW_SECONDS:
+            terminalreporter.write_line(f"took {total:4.0f} s: {file}")
+
+
+def _file(test: pytest.Item | pytest.TestReport) -> str:
+    return test.nodeid.partition("::")[0]
+
+
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
     if config.getvalue("dist") != "loadfile":
@@ -59,12 +94,8 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
     class Schedule(LoadFileScheduling):
         def _assign_work_unit(self, node: Any) -> None:
             begins_with_lab = self.nodes.index(node) % 2 == 0
-
-            def order(file: str) -> tuple[bool, int]:
-                other_kind = file.startswith("tests/lab/") != begins_with_lab
-                return other_kind, FIRST.index(file) if file in FIRST else len(FIRST)
-
-            self.workqueue.move_to_end(min(self.workqueue, key=order), last=False)
+            first = min(self.workqueue, key=lambda file: file.startswith("tests/lab/") != begins_with_lab)
+            self.workqueue.move_to_end(first, last=False)
             super()._assign_work_unit(node)
 
     return Schedule(config, log)

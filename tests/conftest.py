@@ -4,16 +4,19 @@ import gc
 import signal
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
+pytest_plugins = ["tests.quick"]
 collect_ignore = ["acceptance"]
 """Slow tests, which run only if their folder or file is named, as by `scripts/test --volumes`."""
 
-# Disable Hypothesis's time limit for each example, because tests must also pass on a slow machine.
-settings.register_profile("patient", deadline=None)
+# Disable Hypothesis's time limits, because tests must also pass on a slow machine.
+settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("patient")
 # Handle SIGINT even if pytest runs as a background job. Otherwise the programs that tests start would ignore SIGINT.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+gc.set_threshold(20_000, 20, 100)  # the default of 700 objects costs the simulations a fifth of their time
+gc.disable()  # until the tests are collected: imports leave little garbage
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -30,4 +33,4 @@ def pytest_collection_finish() -> None:
     """Exclude the modules and the collected tests from garbage collection, which would visit them again and again."""
     gc.collect()
     gc.freeze()
-    gc.set_threshold(20_000, 20, 100)  # the default of 700 objects costs the simulations a fifth of their time
+    gc.enable()

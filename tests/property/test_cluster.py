@@ -10,7 +10,7 @@ from hypothesis.stateful import RuleBasedStateMachine, rule
 from tests.support.cluster_sim.run import ACTS, Simulation
 
 # After a failure, Hypothesis needs this time to find the shortest example.
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 seeds = st.integers(0, 1_000)
 

@@ -34,6 +34,7 @@ from raft.storage.seal import DataKey, DecryptionError
 from tests.support.lone_member import LoneMember, load
 from tests.support.wire import messages
 
+pytestmark = pytest.mark.slow
 CLUSTER, NODE = new_id(), new_id()
 KEY = bytes(range(32))
 

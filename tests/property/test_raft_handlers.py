@@ -23,7 +23,7 @@ from tests.support.waiting import PATIENCE
 from tests.support.wire import messages
 from tests.unit.raft.test_cluster import HASTY, commit
 
-pytestmark = pytest.mark.filterwarnings("ignore:Do not use the `random` module")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Do not use the `random` module")]
 """Members use `random` for election time-outs, which causes this warning of Hypothesis."""
 
 SERVICE = "/pyswarm.v1.Raft/"

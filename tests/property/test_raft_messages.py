@@ -7,6 +7,7 @@ import tempfile
 from pathlib import Path
 from random import Random
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -100,6 +101,7 @@ senders = st.sampled_from([OTHER, THIRD, STRANGER])
 
 @settings(max_examples=200)
 @given(st.integers(0, 4), st.lists(st.tuples(senders, wires, st.sampled_from([0, 0.1, 3])), max_size=12))
+@pytest.mark.slow
 def test_S11_random_messages_leave_a_readable_log(entries: int, sent: list[tuple[str, pb.RaftMessage, float]]) -> None:
     with tempfile.TemporaryDirectory() as temporary:
         folder = Path(temporary) / "raft"

@@ -14,6 +14,7 @@ from core.model import TransferStep
 from tests.support.cluster_sim.run import ACTS, run_seed
 from tests.support.cluster_sim.volume_run import VolumeSimulation
 
+pytestmark = pytest.mark.slow
 DEFAULT_SEEDS = "0-59"
 DEFAULT_VOLUME_SEEDS = "0-14"
 SEEDS_FOR_ALL_ACTIONS = 50

@@ -21,6 +21,7 @@ from manager.store import Commit, EventKind
 from tests.support.large_cluster import ADDRESSES, Costs, LargeCluster
 from tests.support.programs import ProgramLoop
 
+pytestmark = pytest.mark.slow
 NODES = int(os.environ.get("SIM_NODES", "500"))
 SLOW = Costs(connection=2 / NODES, registration=8 / NODES, message=0.4 / NODES, entry=0.008, byte=8e-7)
 LIMIT = 240.0

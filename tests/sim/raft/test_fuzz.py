@@ -10,6 +10,7 @@ import pytest
 from tests.support.raft_sim.faults import KINDS
 from tests.support.raft_sim.fuzz import RULES, SEEDS_FOR_ALL_FAULTS, run_seed
 
+pytestmark = pytest.mark.slow
 DEFAULT_SEEDS = "0-29"
 FAULTS: Counter[str] = Counter()
 FIRED: Counter[str] = Counter()

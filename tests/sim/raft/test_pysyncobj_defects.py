@@ -67,12 +67,14 @@ def test_stock_pysyncobj_has_the_defect(scenario: Scenario, tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("rule", RULES)
+@pytest.mark.slow
 def test_defect_returns_if_its_correction_is_disabled(rule: str, tmp_path: Path) -> None:
     with without(RULES[rule]):
         assert any(finds_defect(scenario, tmp_path / scenario.__name__) for scenario in scenarios_of(rule))
 
 
 @pytest.mark.parametrize("patches", FUZZED_RULES.values(), ids=FUZZED_RULES.keys())
+@pytest.mark.slow
 def test_fuzz_test_fails_if_a_rule_is_disabled(patches: tuple[Patch, ...], tmp_path: Path) -> None:
     with without(patches):
         assert any(fails(seed, tmp_path / str(seed)) for seed in SEEDS)

@@ -2,17 +2,21 @@
 
 from pathlib import Path
 
+import pytest
+
 from pyswarm.cli.main import cli
 from pyswarm.tools.check import machine, peer
 from pyswarm.tools.check.findings import Port, Reply, Status
 
 
+@pytest.mark.programs("ip")
 def test_disk_error_is_a_finding_if_no_file_can_be_written():
     *_, finding = machine.slow_findings(Path("/proc"))  # nobody can create a file there
     assert (finding.check, finding.status) == ("disk", Status.ERROR)
     assert finding.details.startswith("cannot write a file in /proc (")
 
 
+@pytest.mark.root
 def test_check_uses_the_given_data_path_port(monkeypatch, tmp_path):
     checked, tried = [], []
 

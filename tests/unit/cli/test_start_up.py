@@ -65,6 +65,7 @@ def command_paths(command: click.Command) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("name", sorted(COMMANDS))
+@pytest.mark.slow
 def test_every_command_loads_and_has_help(name):
     paths = [name, *(f"{name} {rest}" for rest in command_paths(cli.get_command(None, name)))]
     for path, (shown, modules) in zip(paths, loaded_by(*(f"{path} --help" for path in paths)), strict=True):
@@ -73,6 +74,7 @@ def test_every_command_loads_and_has_help(name):
         assert modules.isdisjoint(HEAVY), path
 
 
+@pytest.mark.slow
 def test_group_without_a_subcommand_lists_its_subcommands():
     groups = {name: cli.get_command(None, name) for name in COMMANDS}
     groups = {name: group for name, group in groups.items() if isinstance(group, Group)}

@@ -5,6 +5,7 @@ import time
 from contextlib import asynccontextmanager
 
 import grpc
+import pytest
 from structlog.testing import capture_logs
 
 from core import event_loop
@@ -66,6 +67,7 @@ def test_warning_is_logged_only_if_the_private_method_of_grpc_is_missing(monkeyp
     assert [(event["log_level"], event["version"]) for event in events] == [("warning", grpc.__version__)]
 
 
+@pytest.mark.slow
 async def test_catching_up_handles_the_messages_that_have_arrived():
     async with open_streams() as (streams, received):
         writing = asyncio.gather(*(stream.write(b"heartbeat") for stream in streams))

@@ -31,6 +31,7 @@ def test_commands_contain_only_the_differences() -> None:
     assert changes(old, new) == "flush chain inet test db\nadd rule inet test db drop"
 
 
+@pytest.mark.root
 class TestKernel:
     """Each test changes the packet filter of its own network namespace."""
 

@@ -16,6 +16,7 @@ from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon import launch
 from tests.support.waiting import PATIENCE, wait_for
 
+pytestmark = pytest.mark.slow
 UNIT = Path(launch.__file__).with_name("pyswarm.service")
 # Runs a command as systemd does: SYSTEMD_EXEC_PID is the process id of the service's main process.
 AS_SYSTEMD = ["sh", "-c", 'SYSTEMD_EXEC_PID=$$ exec "$@"', "sh"]

@@ -37,6 +37,7 @@ def test_apparmor_is_required_if_the_kernel_enables_it(tmp_path, monkeypatch, en
     assert lab.missing_packages() == missing
 
 
+@pytest.mark.root
 def test_hosts_are_removed_after_an_interruption(tmp_path):
     root = tmp_path / "lab"
     root.mkdir()

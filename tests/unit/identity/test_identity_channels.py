@@ -3,6 +3,7 @@
 import asyncio
 
 import grpc
+import pytest
 
 from identity.channels import CHANNEL_OPTIONS, SERVER_OPTIONS
 from tests.support.ports import free_port
@@ -11,6 +12,7 @@ CALLS = 3_500
 """Without the server's options, gRPC cancels many of these calls."""
 
 
+@pytest.mark.slow
 async def test_thousands_of_calls_can_wait_for_a_busy_manager():
     async def answer(request, context):
         return request

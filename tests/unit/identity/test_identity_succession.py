@@ -125,6 +125,7 @@ async def connect_relays(client: Credentials, server: Credentials) -> None:
 
 
 @pytest.mark.parametrize("successor", SUCCESSORS, ids=["generated", "user's", "user's, RSA"])
+@pytest.mark.slow
 async def test_CA_06_nodes_trust_each_other_during_the_replacement(
     successor: Root | None,
 ) -> None:

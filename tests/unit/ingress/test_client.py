@@ -30,6 +30,8 @@ from tests.support.ports import free_port
 from tests.support.relays import Relays, Server, ask, pid_of, published, relays, runs
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def cluster() -> AsyncIterator[Relays]:

@@ -20,6 +20,7 @@ from tests.support.ports import free_port
 from tests.support.relays import Relays, relays
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
 GATEWAY, OTHER_GATEWAY = "127.0.0.70", "127.0.0.71"
 CONTAINER, OTHER_CONTAINER, STRANGER = "127.0.0.80", "127.0.0.81", "127.0.0.82"
 LIMIT = 30.0

@@ -15,6 +15,7 @@ from ingress.control import Settings
 from tests.support.ports import free_port
 from tests.support.relays import Relays, Server, relays
 
+pytestmark = pytest.mark.slow
 ADDRESSES = ("127.0.0.2", "127.0.0.3", "::1")
 
 

@@ -13,6 +13,7 @@ from ingress.relay.proxy_protocol import proxy_header
 from tests.support.ports import free_port
 from tests.support.relays import Relays, Server, echoed, published, relays
 
+pytestmark = pytest.mark.slow
 SIGNATURE = bytes.fromhex("0d0a0d0a000d0a515549540a")
 CLIENT = "127.0.0.9"
 

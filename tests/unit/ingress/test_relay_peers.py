@@ -20,6 +20,8 @@ from tests.support.ports import free_port
 from tests.support.relays import Peer, Relays, Server, ask, published, relays
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def cluster() -> AsyncIterator[Relays]:

@@ -29,6 +29,8 @@ from tests.support.relays import Peer, Relays, Server, ask, published, relays
 from tests.support.versions import FIRST_RELEASE, unpack
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def cluster() -> AsyncIterator[Relays]:

@@ -23,6 +23,7 @@ from raft.storage.snapshot import FILE as SNAPSHOT
 from raft.storage.snapshot import SnapshotWriter
 from tests.support.managers import STEADY, cluster, commit, until, wait_until_applied
 
+pytestmark = pytest.mark.slow
 HASTY = Timing(
     heartbeat=50 * MILLISECOND,
     election_min=300 * MILLISECOND,

@@ -38,6 +38,7 @@ def own_restics() -> list[psutil.Process]:
     return [child for child in psutil.Process().children() if child.name() == "restic"]
 
 
+@pytest.mark.programs("restic")
 async def test_repository_is_created_only_for_a_backup(tmp_path):
     repository = Repository(str(tmp_path / "new/volume"), CREDENTIALS, tmp_path / "cache")
     with pytest.raises(VolumeError, match="there is no repository: check the names"):
@@ -47,6 +48,7 @@ async def test_repository_is_created_only_for_a_backup(tmp_path):
     assert (tmp_path / "new/volume/config").exists()
 
 
+@pytest.mark.programs("restic")
 async def test_snapshots_are_listed_and_restored(repository, tmp_path):
     with pytest.raises(VolumeError, match="has no snapshots"):
         await repository.find(LATEST)
@@ -61,6 +63,7 @@ async def test_snapshots_are_listed_and_restored(repository, tmp_path):
     assert (tmp_path / "restored/data/file").read_text() == "old"
 
 
+@pytest.mark.programs("restic")
 async def test_retention_covers_all_paths_but_only_one_tag(repository, tmp_path):
     other = await back_up(repository, tmp_path / "w1", tag="earlier")
     await back_up(repository, tmp_path / "w1", at=AT + SECOND)
@@ -69,6 +72,7 @@ async def test_retention_covers_all_paths_but_only_one_tag(repository, tmp_path)
     assert [snapshot.id for snapshot in await repository.snapshots()] == [other, newest]
 
 
+@pytest.mark.programs("restic")
 async def test_lock_of_a_killed_process_is_removed_but_not_that_of_a_running_one(repository, tmp_path):
     with start_restic(tmp_path / "repository", "backup", "--stdin", stdin=PIPE) as other:
         await eventually("a lock", lambda: list((tmp_path / "repository/locks").glob("?" * 64)))
@@ -78,6 +82,7 @@ async def test_lock_of_a_killed_process_is_removed_but_not_that_of_a_running_one
     await repository.forget("a", {"last": 1})
 
 
+@pytest.mark.programs("restic")
 async def test_snapshot_that_lacks_a_file_is_discarded(repository, tmp_path, monkeypatch):
     good = await back_up(repository, tmp_path)
     (tmp_path / "data/unreadable").touch(mode=0)
@@ -89,6 +94,7 @@ async def test_snapshot_that_lacks_a_file_is_discarded(repository, tmp_path, mon
     assert (await repository.find(LATEST)).id == good
 
 
+@pytest.mark.programs("restic")
 async def test_damaged_data_fails_the_restore(repository, tmp_path):
     snapshot = await back_up(repository, tmp_path, os.urandom(50_000).hex())
     pack = max((tmp_path / "repository/data").glob("*/*"), key=lambda path: path.stat().st_size)
@@ -98,6 +104,7 @@ async def test_damaged_data_fails_the_restore(repository, tmp_path):
         await repository.restore(snapshot, tmp_path / "restored")
 
 
+@pytest.mark.programs("restic")
 async def test_wrong_password_is_named_and_changes_nothing(repository, tmp_path):
     config = (tmp_path / "repository/config").read_bytes()
     with pytest.raises(VolumeError, match="the password does not fit the repository"):
@@ -106,6 +113,7 @@ async def test_wrong_password_is_named_and_changes_nothing(repository, tmp_path)
 
 
 @pytest.mark.parametrize("call", [Repository.open, Repository.snapshots])
+@pytest.mark.programs("restic")
 async def test_server_that_hangs_fails_the_call_and_no_secret_is_visible(call, tmp_path, monkeypatch):
     monkeypatch.setattr(restic, "ANSWER_SECONDS", 0.5)
     monkeypatch.setattr(restic, "PROBE_SECONDS", 0.1)
@@ -127,6 +135,7 @@ async def test_server_that_hangs_fails_the_call_and_no_secret_is_visible(call, t
         ("/backups/data", b"", "add a line RESTIC_PASSWORD"),
     ],
 )
+@pytest.mark.programs("restic")
 def test_unusable_target_is_refused(url, credentials, message, tmp_path):
     with pytest.raises(VolumeError, match=message):
         Repository(url, credentials, tmp_path)

@@ -196,6 +196,7 @@ class Network:
                 await writer.drain()
 
 
+@pytest.mark.slow
 async def test_AGT_08_agent_leaves_a_paused_manager(host):
     paused, successor = Leader(make_task()), Leader(make_task())
     addr, _ = await host.serve(paused)
@@ -208,6 +209,7 @@ async def test_AGT_08_agent_leaves_a_paused_manager(host):
             await successor.until(Leader.all_running)
 
 
+@pytest.mark.slow
 async def test_AGT_08_agent_keeps_its_session_on_a_slow_network(host):
     leader = Leader(make_task(), secrets=12)
     addr, _ = await host.serve(leader)

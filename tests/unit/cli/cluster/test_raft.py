@@ -210,6 +210,7 @@ def test_S8_bad_sector_is_reported_with_file_and_byte(
 
 
 @pytest.mark.parametrize("verb", ["check", "dump"])
+@pytest.mark.slow
 def test_exit_code_is_1_for_a_damaged_log(tmp_path: Path, verb: str) -> None:
     new_log(tmp_path).close()
     command = [sys.executable, "-m", "pyswarm", "raft", verb, "--state-dir", str(tmp_path)]

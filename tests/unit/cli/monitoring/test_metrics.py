@@ -5,8 +5,10 @@ import re
 import subprocess
 import sys
 
+import pytest
 import yaml
 
+pytestmark = pytest.mark.programs("promtool")
 VOLUME_GAUGES = [
     ("home_up", 1, 0),
     ("missing", 0, 1),

@@ -112,6 +112,7 @@ def test_invalid_mount_is_refused_with_a_hint(text, message):
 
 
 @given(st.text())
+@pytest.mark.slow
 def test_any_text_is_parsed_or_refused(text):
     for parse in (parse_publish, parse_mount):
         with suppress(InvalidArgument):

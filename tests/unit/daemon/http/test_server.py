@@ -29,6 +29,7 @@ async def test_socket_has_mode_660_and_is_removed_when_the_server_stops(path):
     assert not path.exists()
 
 
+@pytest.mark.root
 async def test_socket_belongs_to_the_configured_group(path):
     group = getgrgid(1)
     server = Server(make_app(FakeNode()), path, group=group.gr_name)

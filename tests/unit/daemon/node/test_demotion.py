@@ -15,6 +15,8 @@ from core.model import Role
 from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
+
 
 async def set_role(by: LocalNode, node_id: str, role: Role) -> None:
     control = by.api.control()

@@ -123,6 +123,7 @@ async def test_node_waits_while_the_manager_gets_too_many_requests() -> None:
     assert len(bootstrap.requests) == 2
 
 
+@pytest.mark.slow
 async def test_node_reports_a_manager_that_stays_too_busy() -> None:
     issuer = Issuer()
     bootstrap = FakeBootstrap(issuer)
@@ -259,6 +260,7 @@ async def test_join_waits_for_a_leader() -> None:
     assert len(bootstrap.requests) == 3
 
 
+@pytest.mark.slow
 async def test_join_without_a_leader_raises_the_error_from_the_manager() -> None:
     issuer = Issuer()
     bootstrap = FakeBootstrap(issuer)

@@ -18,6 +18,7 @@ from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 from worker import node_watch
 
+pytestmark = pytest.mark.slow
 TEXT = "internal error (KeyError: 'eth0:1')"
 
 

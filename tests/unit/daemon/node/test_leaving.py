@@ -29,6 +29,7 @@ from tests.support.fake_engine import FakeEngine
 from tests.support.ports import free_port
 from worker.executor.docker import controller, tmpfs
 
+pytestmark = pytest.mark.slow
 UNLOCK_KEY = os.urandom(32)
 TASK = "1" * 25
 NAME = f"/web.1.{TASK}"

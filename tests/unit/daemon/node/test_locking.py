@@ -22,6 +22,8 @@ from raft import inspect_log
 from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[list[LocalNode]]:

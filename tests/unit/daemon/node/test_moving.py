@@ -11,6 +11,7 @@ from pyswarm.daemon.node_api import JoinRequest
 from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
 Interfaces = dict[str, list[str]]
 
 

@@ -27,6 +27,7 @@ from tests.support.local_nodes import LocalNode, local_nodes
 from tests.support.saved_credentials import load_credentials
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.slow
 PASSPHRASE = "correct horse battery staple"
 
 

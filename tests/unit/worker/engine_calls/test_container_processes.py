@@ -7,6 +7,8 @@ import pytest
 
 from worker.engine_calls.container_processes import has_programs
 
+pytestmark = pytest.mark.root
+
 
 @pytest.fixture
 def process(tmp_path):

@@ -28,6 +28,7 @@ def with_peers(first: int, last: int, *services: NetworkService) -> Plan:
     return plan(known(network(1, *peers, services=services)), HERE)
 
 
+@pytest.mark.root
 def test_entries_change_without_a_process(host):
     before, after = with_peers(10, 150, SERVICES[0]), with_peers(11, 250, SERVICES[1])
     links = Links()
@@ -38,6 +39,7 @@ def test_entries_change_without_a_process(host):
     assert host.call(read) == after
 
 
+@pytest.mark.root
 def test_refused_changes_and_other_commands_are_returned(host):
     wanted = with_peers(10, 10)
     assert host.call(Links().apply, wanted) == {}

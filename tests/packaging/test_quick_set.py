@@ -1,0 +1,84 @@
+"""The whole run divides the tests into the quick ones, which the user nobody runs, and the others."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+TESTS = Path(__file__).parents[1]
+UNIT = """
+import os, pytest
+def test_plain(): pass
+def test_unmarked(): os.chroot("/")
+@pytest.mark.root
+def test_root(): os.chroot("/")
+@pytest.mark.slow
+def test_slow(): pass
+@pytest.mark.programs("sh", "no-such-program")
+def test_program(): pass
+"""
+LAB = """
+def test_own_hosts(): pass
+def test_more(): pass
+"""
+NOBODY = (sys.executable, "-m", "tests.unprivileged")
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Path:
+    """Return a project with a few tests, in a folder that only its owner can enter."""
+    tmp_path.chmod(0o700)
+    for folder in ("unit", "lab"):
+        (tmp_path / "tests" / folder).mkdir(parents=True)
+    for name in ("quick.py", "run.py", "schedule.py", "strict.py", "unprivileged.py"):
+        shutil.copy(TESTS / name, tmp_path / "tests")
+    (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = -p tests.quick -rA\n")
+    (tmp_path / "tests/unit/test_a.py").write_text(UNIT)
+    (tmp_path / "tests/lab/test_b.py").write_text(LAB)
+    return tmp_path
+
+
+def run(project: Path, *arguments: str, prefix: tuple[str, ...] = ()) -> subprocess.CompletedProcess[str]:
+    environment = {"PATH": os.environ["PATH"], "CI": "1", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    command = [*prefix, sys.executable, "-m", "tests.run", *arguments]
+    return subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True)
+
+
+def test_each_test_is_in_exactly_one_part(project):
+    def collected(part: str) -> list[str]:
+        done = run(project, "--collect-only", "-q", part)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return sorted(re.findall(r"::test_(\w+)", done.stdout))
+
+    assert collected("--quick") == ["plain", "unmarked"]
+    assert collected("--not-quick") == ["more", "own_hosts", "program", "root", "slow"]
+
+
+@pytest.mark.root
+def test_quick_test_that_needs_root_fails_twice_as_nobody(project):
+    done = run(project, "--quick", prefix=NOBODY)
+    assert done.returncode == 1, done.stdout + done.stderr
+    assert "PASSED tests/unit/test_a.py::test_plain" in done.stdout
+    assert "PermissionError: [Errno 1] Operation not permitted" in done.stdout
+    assert done.stdout.endswith("failed twice: tests/unit/test_a.py::test_unmarked\n")
+    assert project.stat().st_mode & 0o777 == 0o700
+
+
+@pytest.mark.root
+def test_skipped_tests_say_what_they_need_and_fail_the_run_in_ci(project):
+    done = run(project, "--not-quick", prefix=NOBODY)
+    assert done.returncode == 1, done.stdout + done.stderr
+    assert "3 passed, 2 skipped" in done.stdout
+    assert ": needs root\n" in done.stdout
+    assert ": needs no-such-program: run scripts/setup --dev as root\n" in done.stdout
+
+
+def test_users_of_the_shared_cluster_run_before_files_with_their_own_hosts(project):
+    sharing = "import pytest\n@pytest.fixture\ndef shared(): pass\ndef test_sharing(shared): pass\n"
+    (project / "tests/lab/test_c.py").write_text(sharing)
+    done = run(project, "-p", "xdist", "-n", "1", "--dist", "loadfile", "tests/lab")
+    assert re.findall(r"^PASSED .*::test_(\w+)", done.stdout, re.MULTILINE) == ["sharing", "own_hosts", "more"]

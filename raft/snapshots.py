@@ -6,11 +6,12 @@ Runs on the event loop. Worker threads do the disk access and the encryption.
 import asyncio
 import itertools
 from collections.abc import AsyncIterator, Callable, Coroutine
+from pathlib import Path
 from typing import Any
 
 import grpc
 
-from core.errors import PyswarmError, ResourceExhausted, UnknownOutcome
+from core.errors import PyswarmError, ResourceExhausted, Unavailable, UnknownOutcome
 from core.logs import logger
 from proto import raft_pb2 as pb
 from raft.algorithm.events import Event, Freeze, SendSnapshot, SnapshotArrived, SnapshotReady, SnapshotSent
@@ -47,6 +48,8 @@ class Snapshots:
         self._post = post
         self._spawn = spawn
         self._receiving = False
+        self._transfer: asyncio.Timeout | None = None
+        """Set while the parts of a snapshot arrive."""
 
     def freeze(self, at: Freeze) -> None:
         """Write the state to disk in the background. Must be called right after `at.entry` is applied."""
@@ -99,14 +102,19 @@ class Snapshots:
         self._post(SnapshotSent(to.node_id, to.term, 0))
 
     async def receive(self, sender: str, parts: AsyncIterator[pb.RaftSnapshotPart]) -> pb.RaftSnapshotInstalled:
-        """Receive a snapshot from the leader. Return when the snapshot is installed or found to be unnecessary."""
+        """Receive a snapshot from the leader. Return when the snapshot is installed or found to be unnecessary.
+
+        A second snapshot is refused, but ends the transfer of the first one, whose sender may have lost its power. So
+        the second sender's next attempt succeeds.
+        """
         if self._receiving:
+            if self._transfer is not None and not self._transfer.expired():
+                self._transfer.reschedule(asyncio.get_running_loop().time())
             raise ResourceExhausted("a snapshot is being received already")
         self._receiving = True
         path = self._state.folder / f"{FILE}.{next(_NUMBERS)}"
         try:
-            arriving = self._applier.snapshot_progress.receive(parts, sender)
-            term = await receive_snapshot(arriving, path, self._state.owner, self._state.keys.current)
+            term = await self._store_parts(sender, parts, path)
             loop = asyncio.get_running_loop()
             answer: asyncio.Future[pb.RaftSnapshotInstalled] = loop.create_future()
 
@@ -121,6 +129,17 @@ class Snapshots:
             raise UnknownOutcome("the snapshot was not installed in time; it may still be installed later") from None
         finally:
             self._receiving = False
+
+    async def _store_parts(self, sender: str, parts: AsyncIterator[pb.RaftSnapshotPart], path: Path) -> int:
+        """Write the snapshot to `path`, and return the sender's term."""
+        arriving = self._applier.snapshot_progress.receive(parts, sender)
+        try:
+            async with asyncio.timeout(None) as self._transfer:
+                return await receive_snapshot(arriving, path, self._state.owner, self._state.keys.current)
+        except TimeoutError:
+            raise Unavailable("another snapshot has replaced this one") from None
+        finally:
+            self._transfer = None
 
 
 def _resolve(answer: "asyncio.Future[pb.RaftSnapshotInstalled]", installed: pb.RaftSnapshotInstalled) -> None:

@@ -64,8 +64,8 @@ class IngressChange:
     removed: tuple[str, ...] = ()
     """The ids of items without ports."""
     nodes: tuple[str, ...] = ()
-    """The ids of added nodes. In large clusters, only nodes with published tasks receive them. Other nodes accept
-    no connections from relays."""
+    """The ids of added nodes. Only nodes with published tasks receive them. Other nodes accept no connections
+    from relays."""
     removed_nodes: tuple[str, ...] = ()
 
 

@@ -79,8 +79,8 @@ class Elections:
 def election_delay(own_id: str, voters: Iterable[str], longest: float, share: float) -> float:
     """Return a delay in seconds, so that members rarely start elections together. `share` is a random number below 1.
 
-    After a crash of the leader, the member with the lowest id usually begins. In large clusters, the agents connect to
-    this member first. After the loss of the leader's host, the random time-out often ends earlier.
+    After a crash of the leader, the member with the lowest id usually begins. The agents connect to this member
+    first. After the loss of the leader's host, the random time-out often ends earlier.
     """
     ids = sorted(voters)
     turn = (ids.index(own_id) + share) / len(ids)

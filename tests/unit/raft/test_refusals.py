@@ -110,6 +110,24 @@ async def test_S11_snapshot_with_a_wrong_incarnation_is_refused(tmp_path: Path) 
         assert one.leadership.term < 99
 
 
+async def test_snapshot_whose_sender_is_silent_does_not_block_the_next_snapshot(tmp_path: Path) -> None:
+    """A sender without power closes no connection, and the server pings it only after a minute."""
+    async with cluster(tmp_path, 2) as group:
+        one, two = group.managers
+        greeting = pb.RaftSnapshotPart(hello=hello(one, two.raft.own.incarnation).hello)
+        state = pb.RaftSnapshotState(entry=pb.RaftEntry(index=99, term=99))
+        async with two.credentials.channel(one.addr, MANAGER_NAME) as channel:
+            silent = RaftStub(channel).Install(timeout=PATIENCE)
+            await silent.write(greeting)
+            await silent.write(pb.RaftSnapshotPart(term=99, state=state, size=1))
+            await until(lambda: one.raft.snapshot_progress.total > 0)
+            refused = await install(two.credentials, one, greeting)
+            assert refused.code() == grpc.StatusCode.RESOURCE_EXHAUSTED
+            assert "another snapshot" in (await refusal(lambda: silent)).details()
+        refused = await install(two.credentials, one, greeting)
+        assert refused.details() == "a snapshot must begin with its state"
+
+
 async def test_S11_snapshot_of_a_removed_member_is_refused(tmp_path: Path) -> None:
     async with cluster(tmp_path, 3) as group:
         leader = await group.leader()

@@ -21,11 +21,11 @@ from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
 from identity.root import issue
 from tests.support.fake_executor import FakeExecutor
+from tests.support.no_published_ports import NoPublishedPorts
 from worker.agent import Agent
 from worker.connections import Connections
 from worker.database import MemoryDatabase
 from worker.link import Connect
-from worker.published import NoPublishedPorts
 
 _DAY = 24 * 3600 * SECOND
 

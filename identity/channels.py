@@ -13,14 +13,14 @@ Option = tuple[str, int | str]
 MAX_REQUEST_SIZE = 16 << 20
 MAX_RESPONSE_SIZE = 64 << 20
 MAX_BOOTSTRAP_SIZE = 64 << 10
-_MILLISECONDS = 1000
+_SECOND_IN_MS = 1000
 _MAX_CONNECTIONS = 1 << 16
 
 _KEEPALIVE: tuple[Option, ...] = (
     # If a connection with open calls is silent for `keepalive_time`, gRPC sends a ping. The other host's kernel must
     # acknowledge the ping within two seconds, and the other process must answer within a minute, which is gRPC's
     # default. Otherwise gRPC closes the connection.
-    ("grpc.keepalive_timeout_ms", 2 * _MILLISECONDS),
+    ("grpc.keepalive_timeout_ms", 2 * _SECOND_IN_MS),
     ("grpc.http2.max_pings_without_data", 0),
 )
 _HANDSHAKE_TIMEOUT = "grpc.server_handshake_timeout_ms"
@@ -46,42 +46,42 @@ SERVER_OPTIONS: tuple[Option, ...] = (
     # 100 ms.
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", 4 << 20),
-    (_HANDSHAKE_TIMEOUT, 30 * _MILLISECONDS),  # thousands of nodes can connect to a new leader at the same time
+    (_HANDSHAKE_TIMEOUT, 30 * _SECOND_IN_MS),  # thousands of nodes can connect to a new leader at the same time
     # Pings to all nodes would cost much CPU time, and even among 10,000 nodes, each sends a heartbeat or a ping within
     # this time. These pings only free the connections of lost nodes: no recovery may wait for them.
-    ("grpc.keepalive_time_ms", 60 * _MILLISECONDS),
+    ("grpc.keepalive_time_ms", 60 * _SECOND_IN_MS),
     # Nodes keep spare connections. Those of lost nodes would stay open without this limit.
-    ("grpc.max_connection_idle_ms", 3600 * _MILLISECONDS),
+    ("grpc.max_connection_idle_ms", 3600 * _SECOND_IN_MS),
     _max_connections(share=4, most=_MAX_CONNECTIONS, reserved=5000),
     # Calls that a busy manager has not accepted yet: one from each node. By default, gRPC cancels some calls if 1,000
     # are waiting, and each call after 30 s. The nodes would then call again and again.
     ("grpc.server.max_pending_requests", _MAX_CONNECTIONS),
     ("grpc.server.max_pending_requests_hard_limit", _MAX_CONNECTIONS),
     ("grpc.server_max_unrequested_time_in_server", 300),  # seconds
-    ("grpc.http2.min_ping_interval_without_data_ms", 1 * _MILLISECONDS),
+    ("grpc.http2.min_ping_interval_without_data_ms", 1 * _SECOND_IN_MS),
     ("grpc.http2.max_ping_strikes", 0),
     ("grpc.so_reuseport", 0),  # fail if another process uses the port
     ("grpc.max_receive_message_length", MAX_REQUEST_SIZE),
     ("grpc.max_send_message_length", MAX_RESPONSE_SIZE),
 )
 BOOTSTRAP_SERVER_OPTIONS: tuple[Option, ...] = (
-    (_HANDSHAKE_TIMEOUT, 10 * _MILLISECONDS),
+    (_HANDSHAKE_TIMEOUT, 10 * _SECOND_IN_MS),
     _max_connections(share=16, most=1 << 12),
     ("grpc.so_reuseport", 0),
     ("grpc.max_receive_message_length", MAX_BOOTSTRAP_SIZE),
     ("grpc.max_metadata_size", 8 << 10),
     ("grpc.max_concurrent_streams", 4),
-    ("grpc.max_connection_age_ms", 60 * _MILLISECONDS),
+    ("grpc.max_connection_age_ms", 60 * _SECOND_IN_MS),
 )
 CHANNEL_OPTIONS: tuple[Option, ...] = (
     *_KEEPALIVE,
-    ("grpc.keepalive_time_ms", 2 * _MILLISECONDS),
+    ("grpc.keepalive_time_ms", 2 * _SECOND_IN_MS),
     ("grpc.enable_http_proxy", 0),  # ignore the environment's proxy settings
     ("grpc.service_config_disable_resolution", 1),
     ("grpc.use_local_subchannel_pool", 1),  # never reuse a connection that has an old certificate
     ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.min_reconnect_backoff_ms", 2 * _MILLISECONDS),
-    ("grpc.max_reconnect_backoff_ms", 2 * _MILLISECONDS),
+    ("grpc.min_reconnect_backoff_ms", 2 * _SECOND_IN_MS),
+    ("grpc.max_reconnect_backoff_ms", 2 * _SECOND_IN_MS),
     ("grpc.max_receive_message_length", MAX_RESPONSE_SIZE),
     ("grpc.max_send_message_length", MAX_REQUEST_SIZE),
 )

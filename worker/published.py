@@ -38,10 +38,3 @@ class PortsFollower:
                 self._wake.set()
             else:
                 on_ack(ack)
-
-
-class NoPublishedPorts:
-    """Acknowledges every state without applying it, for simulated nodes."""
-
-    async def apply(self, state: IngressState) -> IngressAck:
-        return IngressAck(version=state.version)

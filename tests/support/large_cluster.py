@@ -27,11 +27,11 @@ from manager.store import Store
 from raft import Leadership, Member
 from tests.support.direct import DirectStream, Message
 from tests.support.fake_executor import FakeExecutor
+from tests.support.no_published_ports import NoPublishedPorts
 from tests.support.one_manager import LoneConsensus
 from tests.support.programs import Program, ProgramLoop
 from worker.agent import Agent
 from worker.database import MemoryDatabase
-from worker.published import NoPublishedPorts
 
 ADDRESSES = ("m1:2377", "m2:2377", "m3:2377")
 _START = 1_800_000_000 * SECOND

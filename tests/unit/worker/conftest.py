@@ -10,10 +10,10 @@ import pytest
 from tests.support.clock import ManualClock
 from tests.support.dispatcher import FakeManagers
 from tests.support.fake_executor import FakeExecutor
+from tests.support.no_published_ports import NoPublishedPorts
 from tests.support.warp import WarpLoop
 from worker.agent import Agent
 from worker.database import MemoryDatabase
-from worker.published import NoPublishedPorts
 
 StartAgent = Callable[..., Agent]
 LoopFactory = Callable[[], asyncio.AbstractEventLoop]

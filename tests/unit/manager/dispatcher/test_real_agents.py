@@ -30,12 +30,12 @@ from manager.distribution import acks
 from manager.distribution.ingress_state import IngressTable
 from tests.support.fake_executor import FakeExecutor
 from tests.support.leading import WEB, Leader, leading, make_service, make_task
+from tests.support.no_published_ports import NoPublishedPorts
 from tests.support.waiting import eventually
 from worker.agent import Agent
 from worker.connections import Connections
 from worker.database import MemoryDatabase
 from worker.network import Networks, NoNetworks
-from worker.published import NoPublishedPorts
 
 
 class SlowNetworks(NoNetworks):

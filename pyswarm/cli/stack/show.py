@@ -36,9 +36,9 @@ def list_stacks(client: Client, template: str) -> None:
 @listing_flags
 @click.pass_obj
 def services(client: Client, stack: str, filters: tuple[tuple[str, str], ...], template: str, quiet: bool) -> None:
-    selection = filters_of(filters)
-    selection.setdefault("label", {})[f"{STACK}={stack}"] = True
-    found = client.get("/services", {"status": True, "filters": selection})
+    query = filters_of(filters)
+    query.setdefault("label", {})[f"{STACK}={stack}"] = True
+    found = client.get("/services", {"status": True, "filters": query})
     if found:
         print_services(found, template, quiet)
     else:
@@ -50,11 +50,11 @@ def services(client: Client, stack: str, filters: tuple[tuple[str, str], ...], t
 @task_flags
 @click.pass_obj
 def ps(client: Client, /, stack: str, filters: tuple[tuple[str, str], ...], **shown: Any) -> None:
-    selection = filters_of(filters)
-    if "node" in selection:
-        selection["node"] = {resolve_node(client, reference): True for reference in selection["node"]}
+    query = filters_of(filters)
+    if "node" in query:
+        query["node"] = {resolve_node(client, reference): True for reference in query["node"]}
     ids = {service["ID"]: True for service in objects_of(client, "services", stack)}
-    tasks = client.get("/tasks", {"filters": {**selection, "service": ids}}) if ids else []
+    tasks = client.get("/tasks", {"filters": {**query, "service": ids}}) if ids else []
     if not tasks:
         raise click.ClickException(f"nothing found in stack: {stack}")
     print_tasks(client, tasks, **shown)

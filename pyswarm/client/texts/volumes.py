@@ -9,9 +9,9 @@ from pyswarm.client.formatting import ago
 
 _NODE_STATES = {"down": "node down", "drain": "node drained", "removed": "node removed", "": "no node"}
 _WAITS = re.compile(r"(\S+) waits for its data: (.+)", re.DOTALL)
-_LONGEST_LIST = 60
+_LONGEST_TASK_LIST = 60
 """The maximum length of a list of tasks, in bytes."""
-_LONGEST_LIST = 200
+_LONGEST_NODE_LIST = 200
 """The maximum length of a list of nodes, in bytes."""
 
 
@@ -58,7 +58,7 @@ def _subject(tasks: list[str]) -> str:
     if not tasks:
         return ""
     verb = "waits for its" if len(tasks) == 1 else "wait for their"
-    return f"{shortened(', '.join(tasks), _LONGEST_LIST)} {verb} data: "
+    return f"{shortened(', '.join(tasks), _LONGEST_TASK_LIST)} {verb} data: "
 
 
 def set_aside(volume: Json) -> str:
@@ -74,5 +74,5 @@ def kept_volumes(volumes: Sequence[Json]) -> Iterator[str]:
     """Yield a line for each volume that stays after the removal of its services."""
     for name in sorted({volume["Name"] for volume in volumes}):
         hosts = sorted(volume["Hostname"] for volume in volumes if volume["Name"] == name)
-        if listed := shortened(", ".join(hosts), _LONGEST_LIST):
+        if listed := shortened(", ".join(hosts), _LONGEST_NODE_LIST):
             yield f"Volume {name} stays on {listed}. To delete its data: pyswarm volume rm {name}"

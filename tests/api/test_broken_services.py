@@ -220,7 +220,7 @@ async def dashboard(session: aiohttp.ClientSession, world: Breakage) -> str:
     page, now = read_page("/"), world.cluster.clock.now() / SECOND
     cluster.answers = {path: await get(session, path) for path in reads_for(page, cluster, now)}
     parts = view_of(Context(page, cluster, now))["parts"]
-    return texts([part["items"] for part in parts if part["kind"] == "troubles"])
+    return texts([part["items"] for part in parts if part["kind"] == "problems"])
 
 
 def texts(shown: Json) -> str:

@@ -12,7 +12,7 @@ from pyswarm.cli.main import COMMANDS, cli
 from pyswarm.cli.parsing.commands import Group
 
 _HEAVY = """
-    aiodocker aiohttp asyncio cryptography google.protobuf grpc manager multiprocessing prometheus_client psutil
+    aiohttp asyncio cryptography google.protobuf grpc manager multiprocessing prometheus_client psutil
     pysyncobj raft rich structlog uvloop worker
 """
 HEAVY = frozenset(_HEAVY.split())

@@ -1,8 +1,9 @@
-"""pyswarm's API with the unmodified client library docker-py."""
+"""pyswarm's API with the unmodified client libraries docker-py and aiodocker."""
 
 import asyncio
 from contextlib import closing
 
+import aiodocker
 import docker as docker_py
 import pytest
 from docker.errors import APIError, NotFound
@@ -21,6 +22,7 @@ from core.model import LogLine, MountType, Role, UpdateOrder
 from core.model import ServiceMode as Mode
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.fake_node import FakeNode
+from tests.support.waiting import eventually
 
 
 @pytest.fixture
@@ -211,6 +213,25 @@ async def test_docker_py_lists_objects_of_the_engine(with_docker_py, manager, en
             client.containers.get("nosuch")
 
     await with_docker_py(use)
+
+
+async def test_aiodocker_follows_events(session, socket_path, manager, engine):
+    async with aiodocker.Docker(url=f"unix://{socket_path}") as client:
+        events = client.events.subscribe()
+        await eventually("the API reads new events of the cluster and the engine", lambda: engine.open == 1)
+        await manager.cluster.run("web", replicas=0)
+        event = await asyncio.wait_for(events.get(), 20)
+        assert (event["Type"], event["Action"]) == ("service", "create")
+        await client.events.stop()
+
+
+async def test_aiodocker_manages_a_service(session, socket_path, manager):
+    async with aiodocker.Docker(url=f"unix://{socket_path}") as client:
+        created = await client.services.create({"ContainerSpec": {"Image": "busybox"}}, name="web", mode={"Global": {}})
+        assert [service["ID"] for service in await client.services.list()] == [created["ID"]]
+        assert len(await client.tasks.list(filters={"service": created["ID"]})) == 2
+        assert len(await client.nodes.list()) == 2
+        assert await client.services.delete("web")
 
 
 async def test_docker_py_creates_a_service_with_a_secret_and_a_config(with_docker_py, manager):

@@ -35,6 +35,7 @@ FIRST = (
     "tests/lab/test_log_cuts.py",
     "tests/lab/test_log_kills.py",
     "tests/lab/test_networks.py",
+    "tests/lab/test_tutorial.py",
     "tests/lab/test_log_disks.py",
     "tests/lab/test_demo.py",
     "tests/lab/test_versions.py",

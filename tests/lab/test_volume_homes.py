@@ -1,14 +1,17 @@
-"""A task in a cluster starts only on its data, and only after its predecessor has ended."""
+"""A task in a cluster starts only on its data, and only after its predecessor has ended. It follows a moved volume."""
 
 import pytest
 
 from core.errors import PyswarmError
+from tests.support.file_trees import describe, fill
 from tests.support.lab import HOST_NETWORK, PATIENT, new_hosts
+from tests.support.moves import data_folder, inspect
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.lab
 
 WRITER = "echo start >> /data/log; trap 'sleep 1; echo stop >> /data/log; exit' TERM; sleep 1000 & wait"
+WRITE_AT_STOP = "trap 'hostname >> /data/stopped; exit' TERM; sleep 10000 & wait"
 
 
 @pytest.fixture(scope="module")
@@ -72,3 +75,22 @@ def test_two_unknown_copies_need_an_adoption(hosts):
     wait_for_explanation(hosts, "twice", "volume adopt")
     hosts.pyswarm("m1", "volume", "adopt", "twice", "--node", "w1")
     wait_for_log(hosts, "twice", "earlier", "start")
+
+
+def test_move_takes_the_task_and_its_last_write_to_the_other_node(hosts):
+    flags = ("--name", "app", "--mount", "source=data,target=/data", "--hostname", "{{.Node.Hostname}}")
+    hosts.pyswarm("m1", "service", "create", "-d", *flags, *HOST_NETWORK, "busybox", "sh", "-c", WRITE_AT_STOP)
+    hosts.wait_running("app", 1)
+    source, target = sorted(hosts.hosts, key=lambda host: not hosts.containers(host.name, volume=["data"]))
+    (data_folder(source, "data") / "files").mkdir()
+    fill(data_folder(source, "data") / "files")
+    files = describe(data_folder(source, "data") / "files")
+
+    hosts.pyswarm("m1", "volume", "move", "data", "--to", target.name)
+
+    wait_for("the task runs on the target", lambda: hosts.containers(target.name, volume=["data"]))
+    assert not hosts.containers(source.name, volume=["data"])
+    assert describe(data_folder(target, "data") / "files") == files
+    assert (data_folder(target, "data") / "stopped").read_text() == f"{source.name}\n"
+    (copy,) = wait_for("the source's data is set aside", lambda: inspect(hosts, "data")["Copies"])
+    assert copy["Hostname"] == source.name

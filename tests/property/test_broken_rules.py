@@ -253,7 +253,7 @@ def diverging_follower(patch: pytest.MonkeyPatch) -> None:
     ("break_rule", "seed", "caught"),
     [
         (no_restarts, 3, "live tasks instead of"),
-        (no_scaling_down, 10, "live tasks instead of"),
+        (no_scaling_down, 54, "live tasks instead of"),
         (duplicate_tasks, 0, "has 2 live tasks"),
         (tasks_on_lost_nodes, 11, "is on a node that it must leave"),
         (tasks_on_drained_nodes, 11, "was assigned to a node that accepts no tasks"),

@@ -18,6 +18,8 @@ from raft.transport.link import Link
 from tests.support.managers import Cluster, Manager, Notebook, cluster, until
 from tests.unit.raft.test_cluster import SMALL, commit, wait_until_applied
 
+pytestmark = pytest.mark.slow
+
 
 class Gate:
     """A TCP relay that forwards only its first connection until `opened` is set.

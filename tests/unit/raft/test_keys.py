@@ -136,6 +136,7 @@ def test_RFT_08_received_snapshot_with_a_deleted_key_is_refused(tmp_path: Path) 
 
 @pytest.mark.parametrize("crash", ["killed process", "power loss"])
 @pytest.mark.parametrize("lock", [None, KEY], ids=["rotation", "lock"])
+@pytest.mark.slow
 def test_RFT_08_crash_during_a_rotation_loses_no_data(tmp_path: Path, crash: str, lock: bytes | None) -> None:
     """A power loss deletes all unsynced data and file names."""
     member = new_member(tmp_path / "0")

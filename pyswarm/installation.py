@@ -5,9 +5,12 @@ Every command runs this check before it imports these packages. So this module u
 """
 
 import os
+import re
 from importlib.util import find_spec
 
 PACKAGES = ("core", "identity", "ingress", "manager", "proto", "pyswarm", "raft", "worker")
+_PACKAGE_FILE = re.compile(f"\n({'|'.join(PACKAGES)})/".encode())
+"""Matches a line of a distribution's list of files that names a file in one of the packages."""
 _OWN_METADATA = "pyswarm_orchestrator-"
 _ADVICE = (
     "pyswarm needs a Python environment of its own. Install the Debian package, or install pyswarm's wheel or source "
@@ -36,8 +39,7 @@ def _shared(root: str) -> list[str]:
         problems += [
             f"{entry.removesuffix('.dist-info')} is installed in the same folder as pyswarm's package `{name}`: "
             f"{os.path.join(root, name)}"
-            for name in PACKAGES
-            if f"\n{name}/".encode() in files
+            for name in sorted({found.decode() for found in _PACKAGE_FILE.findall(files)})
         ]
     return problems
 

@@ -37,7 +37,8 @@ FIRST_RELEASE, LAST_RELEASE = RELEASES[0], RELEASES[-1]
 def unpack(release: Release, folder: Path) -> Path:
     """Unpack a released version, and return the folder to set as PYTHONPATH."""
     with tarfile.open(RELEASED / f"{release.commit}.tar.xz") as archive:
-        archive.extractall(folder, filter="data")
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2 of Debian 12 has no filters
+        archive.extractall(folder)
     return folder
 
 

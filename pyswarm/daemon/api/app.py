@@ -54,6 +54,20 @@ class _Dispatcher:
         self._cancelled_with_client: Collection[Handler] = ()
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
+        if request.method not in ("GET", "HEAD"):
+            # A change must finish even if the client closes its connection, also while the routes are being loaded.
+            response = await asyncio.shield(asyncio.ensure_future(self._change(request)))
+            if response is not None:
+                return response
+        handler = await self._find_handler(request)
+        return await handler(request)
+
+    async def _change(self, request: web.Request) -> web.StreamResponse | None:
+        """Call the request's handler. Return None instead if a closed connection must cancel this handler."""
+        handler = await self._find_handler(request)
+        return None if handler in self._cancelled_with_client else await handler(request)
+
+    async def _find_handler(self, request: web.Request) -> Handler:
         match = await self._router.resolve(request)
         if match.http_exception is not None and not self._has_all_routes:
             await self._load_all_routes()
@@ -61,10 +75,7 @@ class _Dispatcher:
         request.match_info.update(match)
         if "version" in match:
             check(match["version"])
-        if request.method in ("GET", "HEAD") or match.handler in self._cancelled_with_client:
-            return await match.handler(request)
-        # A change must finish even if the client closes its connection.
-        return await asyncio.shield(asyncio.ensure_future(match.handler(request)))
+        return match.handler
 
     async def _load_all_routes(self) -> None:
         await import_late("pyswarm.daemon.api.routes")

@@ -8,6 +8,7 @@ import pytest
 from pyswarm.cli.service.change import change_spec
 from pyswarm.cli.service.create import create, service_spec
 from pyswarm.cli.service.update import update
+from pyswarm.client.inputs.env_file import EnvFileError
 
 CURRENT = {
     "Name": "web",
@@ -143,5 +144,5 @@ def test_env_flag_overrides_env_file(tmp_path, monkeypatch):
     file.write_text("# a comment\n\nA=1\n  B=two words\nHERE\nNOWHERE\n")
     container = created(f"--env-file={file}", "--env=A=2", "busybox")["TaskTemplate"]["ContainerSpec"]
     assert container["Env"] == ["A=2", "B=two words", "HERE=mine"]
-    with pytest.raises(click.ClickException, match="cannot read"):
+    with pytest.raises(EnvFileError, match="cannot read"):
         created("--env-file=/nowhere/none", "busybox")

@@ -21,6 +21,8 @@ from raft.membership import Change, ChangePending
 from tests.support.managers import STEADY, Manager, cluster, commit, until, wait_until_applied
 from tests.support.waiting import PATIENCE
 
+pytestmark = pytest.mark.slow
+
 
 async def test_RFT_02_second_join_only_updates_the_address(tmp_path: Path) -> None:
     async with cluster(tmp_path, 3) as group:

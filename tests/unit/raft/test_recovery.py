@@ -16,6 +16,7 @@ from raft.storage.frame import MAX_FRAME
 from tests.support.managers import STEADY, Cluster, Manager, Notebook, cluster, until
 from tests.unit.raft.test_cluster import SMALL, commit, wait_until_applied
 
+pytestmark = pytest.mark.slow
 LAST = b"remove the other members"
 
 

@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.report import summary
-from benchmarks.sides import Measure, compare
+from benchmarks.sides import Bound, Measure, compare
 from benchmarks.target import Target
+from core.clock import SECOND
 from pyswarm.client.connection import Client
 from pyswarm.tools.dev import Host
 
@@ -123,6 +124,26 @@ def worker_lost(target: Target) -> dict[str, Any]:
     return {"s": summary(seconds)}
 
 
+def worker_lost_same_heartbeat(target: Target) -> dict[str, Any]:
+    """Measure `worker_lost` with a heartbeat period of 1 s, which is pyswarm's default. Docker's default is 5 s."""
+    default = _set_heartbeat_period(target, SECOND)
+    try:
+        time.sleep(2 * default / SECOND)  # a node learns the new period with its next heartbeat
+        return worker_lost(target)
+    finally:
+        _set_heartbeat_period(target, default)
+
+
+def _set_heartbeat_period(target: Target, nanoseconds: int) -> int:
+    """Set the cluster's heartbeat period, and return the previous one."""
+    api = target.api(target.leader())
+    cluster = api.get("/swarm")
+    previous: int = cluster["Spec"]["Dispatcher"]["HeartbeatPeriod"]
+    cluster["Spec"]["Dispatcher"]["HeartbeatPeriod"] = nanoseconds
+    api.post("/swarm/update", cluster["Spec"], {"version": cluster["Version"]["Index"]})
+    return previous
+
+
 def leader_killed(target: Target) -> dict[str, Any]:
     """Measure the seconds from kill -9 of the leader until another manager accepts a write."""
     seconds = []
@@ -151,11 +172,11 @@ def footprint(target: Target) -> dict[str, Any]:
     idle = {pid: (_cpu_seconds(pid) - used) / 20 * 100 for pid, used in before.items()}
     memory = {}
     for host in target.hosts:
-        memory[host.name] = [round(_pss_mb(pid), 1) for pid in target.pids(host)]
+        memory[host.name] = round(sum(map(_pss_mb, target.pids(host))), 1)
     return {
         "pss_mb": memory,
         "leader": leader.name,
-        "leader_idle_cpu_percent": [round(percent, 2) for percent in idle.values()],
+        "leader_idle_cpu_percent": round(sum(idle.values()), 2),
         "processes": target.processes,
     }
 
@@ -188,9 +209,14 @@ MEASURES: dict[str, Measure] = {
     "label_updates": label_updates,
     "eight_creating": eight_creating,
     "worker_lost": worker_lost,
+    "worker_lost_same_heartbeat": worker_lost_same_heartbeat,
     "leader_killed": leader_killed,
 }
-
+BOUNDS = (
+    Bound("label_updates", "ms.median", limit=4),
+    Bound("label_updates", "per_s", limit=250, at_least=True),
+    Bound("eight_creating", "per_s", limit=334, at_least=True),
+)
 
 if __name__ == "__main__":
-    compare("cluster", __doc__, MEASURES)
+    compare("cluster", __doc__, MEASURES, BOUNDS)

@@ -7,18 +7,15 @@ proxies.
 
 import argparse
 import asyncio
-import json
 import os
-import platform
 import shutil
-import sys
 import tempfile
-import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 from benchmarks.proxies import haproxy_pair, haproxy_plain, relay_pair
+from benchmarks.report import publish
 from benchmarks.traffic import Address, bulk, bulk_meanwhile, server, short_requests
 from core import logs
 
@@ -104,10 +101,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=4.0, help="length of each measurement (default: %(default)s)")
     seconds = parser.parse_args().seconds
     logs.configure(level="warning")
-    machine = {"cpus": os.cpu_count(), "kernel": platform.release(), "python": platform.python_version()}
-    report = {"benchmark": "relay", "date": time.strftime("%Y-%m-%d"), "machine": machine}
-    json.dump({**report, "results": asyncio.run(run(seconds))}, sys.stdout, indent=2)
-    print()
+    publish("relay", asyncio.run(run(seconds)))
 
 
 if __name__ == "__main__":

@@ -7,7 +7,6 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-from benchmarks.cluster import eight_creating, label_updates
 from benchmarks.report import summary
 from benchmarks.sides import Bound, compare
 from benchmarks.target import Target
@@ -135,22 +134,13 @@ def _containers(engine: Client) -> list[str]:
     return [container["Id"] for container in engine.get("/containers/json")]
 
 
-MEASURES = {
-    "rolling_update": rolling_update,
-    "scale": scale,
-    "crash": crash,
-    "label_updates": label_updates,
-    "eight_creating": eight_creating,
-}
+MEASURES = {"rolling_update": rolling_update, "scale": scale, "crash": crash}
 BOUNDS = (
     Bound("rolling_update", "all_new_s.median", limit=9),
     Bound("rolling_update", "all_old_again_s.median", limit=9),
     Bound("scale", "up_s.median", of_docker=1.1),
     Bound("scale", "down_s.median", of_docker=1.1),
     Bound("crash", "s.median", of_docker=1.0),
-    Bound("label_updates", "ms.median", limit=4),
-    Bound("label_updates", "per_s", limit=250, at_least=True),
-    Bound("eight_creating", "per_s", limit=334, at_least=True),
 )
 
 if __name__ == "__main__":

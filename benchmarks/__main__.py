@@ -1,0 +1,91 @@
+"""Runs the benchmarks, and writes their figures to docs/performance.md and to the README.
+
+`python -m benchmarks` needs root, and a machine on which nothing else runs. The page's text is in
+benchmarks/performance.md.in. The results of each benchmark are kept in .benchmarks/.
+"""
+
+import argparse
+import json
+import shlex
+import shutil
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from benchmarks.page import FigureError, render, with_headlines
+from benchmarks.report import report_progress
+
+PROJECT = Path(__file__).parents[1]
+RESULTS = PROJECT / ".benchmarks"
+TEMPLATE = PROJECT / "benchmarks/performance.md.in"
+PROGRAMS = {
+    "docker": "docker.io",
+    "etcd": "etcd-server",
+    "haproxy": "haproxy",
+    "nginx": "nginx-light",
+    "pgbench": "postgresql",
+    "wrk": "wrk",
+}
+"""The programs that the benchmarks need, and their packages in Debian."""
+RUNS = {
+    "cluster": "cluster",
+    "takeover_2500": "takeover --agents 2500 --processes 2",
+    "takeover_10000": "takeover --agents 10000 --processes 2",
+    "rolling": "rolling",
+    "fleet": "fleet --only one_replica --only many_replicas --only published_replicas",
+    "lists": "lists --rounds 1 --only 'docker node ls' --only 'docker service ls' --only 'service ps large'",
+    "scheduler": "scheduler --rounds 3 --only '1k nodes, 100k services of one task'"
+    " --only '10k nodes, one service of 10k'",
+    "store": "store",
+    "changes": "changes",
+    "networks": "networks --rounds 3",
+    "relay": "relay --seconds 2",
+    "raft": "raft --rounds 3 --seconds 2 --kills 10 --only one_client --only many_clients --only fail_over",
+    "volumes": "volumes --link 1000",
+    "stacks": "stacks",
+    "execs": "execs",
+    "logs": "logs --rounds 3",
+}
+"""For each name in the template: the benchmark's module, and its arguments."""
+
+
+def run(name: str) -> None:
+    """Run one benchmark, and store its results."""
+    module, *arguments = shlex.split(RUNS[name])
+    begin = time.monotonic()
+    command = [sys.executable, "-m", f"benchmarks.{module}", *arguments]
+    done = subprocess.run(command, cwd=PROJECT, stdout=subprocess.PIPE)
+    if done.returncode == 0:
+        (RESULTS / f"{name}.json").write_bytes(done.stdout)
+    report_progress(f"== {name}: {'FAILED' if done.returncode else 'done'} after {time.monotonic() - begin:.0f} s")
+
+
+def write_pages() -> None:
+    reports = {name: json.loads(file.read_text()) for name in RUNS if (file := RESULTS / f"{name}.json").exists()}
+    page, readme = render(TEMPLATE.read_text(), reports), PROJECT / "README.md"
+    readme.write_text(with_headlines(readme.read_text(), page))
+    (PROJECT / "docs/performance.md").write_text(page)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
+    parser.add_argument("--resume", action="store_true", help="run only the benchmarks without results in .benchmarks/")
+    options = parser.parse_args()
+    if missing := [package for program, package in PROGRAMS.items() if not shutil.which(program)]:
+        sys.exit(f"programs are missing: run `apt install {' '.join(missing)}`")
+    RESULTS.mkdir(exist_ok=True)
+    if not options.resume:
+        for file in RESULTS.glob("*.json"):
+            file.unlink()
+    for name in RUNS:
+        if not (RESULTS / f"{name}.json").exists():
+            run(name)
+    try:
+        write_pages()
+    except FigureError as error:
+        sys.exit(f"no page was changed: {error}")
+
+
+if __name__ == "__main__":
+    main()

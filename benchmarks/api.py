@@ -80,11 +80,11 @@ async def serve_api(
     """Serve the API and `routes`. Yield the path of the socket."""
     constant = b""
 
-    async def answer(request: web.Request) -> web.Response:
+    async def respond(request: web.Request) -> web.Response:
         return web.Response(body=constant, headers={"Content-Type": "application/json"})
 
     app = make_app(_Node(manager, engine_url))  # type: ignore[arg-type]
-    app.router.add_routes([web.get("/constant", answer), *routes])
+    app.router.add_routes([web.get("/constant", respond), *routes])
     with TemporaryDirectory() as folder:
         path = Path(folder) / "api.sock"
         server = Server(app, path)
@@ -116,7 +116,7 @@ def _send(connection: Any, work: Callable[..., Any], arguments: Sequence[Any]) -
 
 
 async def get_for(path: Path, target: str, seconds: float, connections: int = 4) -> tuple[float, int]:
-    """Return the answers per second, and the size of an answer in bytes."""
+    """Return the responses per second, and the size of a response in bytes."""
     count, size = 0, 0
 
     async def ask(client: aiohttp.ClientSession, end: float) -> None:
@@ -134,7 +134,7 @@ async def get_for(path: Path, target: str, seconds: float, connections: int = 4)
 
 
 async def poll_for(path: Path, service: str, seconds: float) -> float:
-    """Poll like the waiting commands. Return the answers per second."""
+    """Poll like the waiting commands. Return the responses per second."""
     filters = json.dumps({"_up-to-date": {"true": True}, "service": {service: True}})
     targets = (f"/services/{service}?insertDefaults=false", f"/tasks?filters={filters}", "/nodes")
     count = 0

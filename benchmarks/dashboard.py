@@ -81,8 +81,8 @@ async def tab(token: str) -> AsyncIterator[None]:
     """Keep the dashboard's start page open during the block."""
     base = f"http://127.0.0.1:{PORT}"
     async with aiohttp.ClientSession() as session:
-        async with session.post(f"{base}/session", json={"token": token}) as answer:
-            key = (await answer.json())["key"]
+        async with session.post(f"{base}/session", json={"token": token}) as response:
+            key = (await response.json())["key"]
         async with session.ws_connect(f"{base}/live", headers={"Origin": base}) as socket:
             await socket.send_str(json.dumps({"key": key, "page": "/"}))
 

@@ -4,7 +4,7 @@
 with 100 tasks each, and the service `large` with a tenth of all tasks. There are no agents: the benchmark writes all
 nodes and tasks to the log.
 
-`longest_hold_ms` is the longest time for which the answer blocks the manager's event loop. This and the values with
+`longest_hold_ms` is the longest time for which the response blocks the manager's event loop. This and the values with
 `cpu` in their names are CPU time, so other programs hardly change them.
 """
 
@@ -69,7 +69,7 @@ LARGE = "large"
 FOLLOWER_PORT = PORT + 10
 _PER_ENTRY = 500
 _PATIENCE = 20
-"""Multiplies the managers' time-outs, because other programs can delay the managers. An election would change the
+"""Multiplies the managers' timeouts, because other programs can delay the managers. An election would change the
 results."""
 _PLUGINS = {
     "Log": "awslogs fluentd gcplogs gelf journald json-file local splunk syslog",
@@ -259,7 +259,7 @@ async def measure_command(path: Path, command: Sequence[str], rounds: int) -> di
 
     `s` is the duration in seconds; `client_cpu_s` and `manager_cpu_s` are the CPU time of the command and the manager.
     `longest_hold_ms` is the longest time that a callback blocked the manager's event loop. For curl, `first_byte_s` is
-    the time until the first byte of the answer, and `mb` is the size of the answer in megabytes.
+    the time until the first byte of the response, and `mb` is the size of the response in megabytes.
     """
     results: list[dict[str, float]] = []
     for _ in range(rounds):

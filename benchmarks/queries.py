@@ -7,7 +7,7 @@ import sys
 import time
 
 AT_ONCE = 32
-"""The number of queries that wait for an answer at the same time."""
+"""The number of queries that wait for a response at the same time."""
 
 
 def queries(server: str, name: str, seconds: float) -> float:
@@ -29,8 +29,8 @@ def queries(server: str, name: str, seconds: float) -> float:
         if not ready:
             raise TimeoutError(f"{server} does not answer")
         for fd, _ in ready:
-            answer = sockets[fd].recv(4096)
-            if answer[3] & 15 or answer[6:8] == b"\0\0":
+            response = sockets[fd].recv(4096)
+            if response[3] & 15 or response[6:8] == b"\0\0":
                 raise LookupError(f"{server} has no address of {name}")
             sockets[fd].send(query)
             answered += 1

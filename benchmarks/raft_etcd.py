@@ -44,9 +44,9 @@ class Etcd(Target):
         return Endpoint(self._clients[member], "/etcdserverpb.KV/Put", self._bundle, HOST)
 
     async def status(self, member: int) -> tuple[bool, int]:
-        answer = _fields(await self.ask(member, "/etcdserverpb.Maintenance/Status"))
-        own_id = _fields(answer[1])[2]
-        return answer.get(4) == own_id, answer[7]
+        response = _fields(await self.ask(member, "/etcdserverpb.Maintenance/Status"))
+        own_id = _fields(response[1])[2]
+        return response.get(4) == own_id, response[7]
 
     def start(self, member: int) -> None:
         client = f"https://{self._clients[member]}"

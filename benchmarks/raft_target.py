@@ -13,7 +13,7 @@ from benchmarks.raft_load import Call, Endpoint
 HOST = "127.0.0.1"
 MEMBERS = range(3)
 TIMEOUT = 600.0
-"""The time-out of waits, in seconds. It is long, because a busy machine is slow."""
+"""The timeout of waits, in seconds. It is long, because a busy machine is slow."""
 _PAUSE = 0.05
 _ASK_TIMEOUT = 10.0
 

@@ -102,7 +102,7 @@ async def measure(arguments: argparse.Namespace) -> dict[str, Any]:
         write_files(Path(folder), arguments.services)
         engine = FakeEngine(Path(folder, "engine.sock"))
         digest = {"mediaType": "application/vnd.oci.image.index.v1+json", "digest": f"sha256:{'0' * 64}", "size": 1}
-        engine.answers = {
+        engine.responses = {
             "/networks": [],
             "/distribution/busybox:latest/json": {"Descriptor": digest, "Platforms": []},
         }

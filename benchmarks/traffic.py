@@ -1,7 +1,7 @@
 """A small, fast TCP server, and clients that measure proxies in front of this server.
 
-A request that begins with `S` gets a short answer, and the server closes the connection. `K` gets the same answer on a
-connection that stays open. `B` gets data until the client disconnects. `C` gets the server's CPU time.
+A request that begins with `S` gets a short response, and the server closes the connection. `K` gets the same response
+on a connection that stays open. `B` gets data until the client disconnects. `C` gets the server's CPU time.
 """
 
 import multiprocessing
@@ -27,7 +27,7 @@ class Short(NamedTuple):
     seconds: float
     failed: int
     latencies: list[float]
-    """The times from connecting to the end of the answer, in seconds, sorted."""
+    """The times from connecting to the end of the response, in seconds, sorted."""
 
     @property
     def rate(self) -> float:

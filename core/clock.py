@@ -14,7 +14,7 @@ class Clock(Protocol):
 class SteadyClock:
     """Starts at the system's time, then follows the monotonic clock.
 
-    Use it for delays and time-outs: changes of the system's clock do not affect it.
+    Use it for delays and timeouts: changes of the system's clock do not affect it.
     """
 
     def __init__(self) -> None:

@@ -52,7 +52,7 @@ async def abort(context: "grpc.aio.ServicerContext[object, object]", error: erro
 
 
 def error_of(failure: grpc.aio.AioRpcError) -> errors.PyswarmError:
-    """Return the error that the server raised, or an error with the reason why there was no answer."""
+    """Return the error that the server raised, or an error with the reason why there was no response."""
     metadata = failure.trailing_metadata()
     if metadata is not None and LEADER_KEY in metadata:
         return errors.NotLeader(str(metadata[LEADER_KEY]))

@@ -28,7 +28,7 @@ class Timeouts(NamedTuple):
     """How long gRPC tries to open the connection. A later session can use a connection that opens late."""
     ping: float
     """After this time without data, gRPC sends a ping."""
-    ping_answer: float
+    ping_response: float
     """gRPC closes the connection if a ping is not answered within this time."""
 
 
@@ -52,7 +52,7 @@ class AgentTiming(NamedTuple):
             connection=connection,
             attempt=max(connection + 1, min(15 * self.jitter, 30.0)),
             ping=max(shortest, 2 * self.jitter) * backoff_factor,
-            ping_answer=max(shortest * backoff_factor, 3 * self.jitter),
+            ping_response=max(shortest * backoff_factor, 3 * self.jitter),
         )
 
     @property

@@ -21,7 +21,7 @@ from proto.access_pb2 import Access
 Context: TypeAlias = "grpc.aio.ServicerContext[Any, Any]"
 Handler: TypeAlias = "grpc.RpcMethodHandler[Any, Any]"
 _FIRST_ANSWER = 5.0
-"""Seconds in which a cancelled stream can finish writing its first answer."""
+"""Seconds in which a cancelled stream can finish writing its first response."""
 
 Authorize = Callable[[NodeIdentity, Access.ValueType], None]
 """Checks the caller's identity and the method's access option. Raises PermissionDenied to refuse the call."""
@@ -57,7 +57,7 @@ class AccessInterceptor(grpc.aio.ServerInterceptor):
         self._clock = clock or WallClock()
         self._root = root
         self._streams: dict[asyncio.Timeout, Context] = {}
-        """Maps the time-outs of open streams to their calls."""
+        """Maps the timeouts of open streams to their calls."""
         self._checked_root = b""
         """The root with which `end_outdated_streams` has checked the open streams."""
 
@@ -151,39 +151,39 @@ def _peer_certificate(context: Context) -> bytes:
 def _wrap(handler: Handler, admitted: Callable[[Context], AbstractAsyncContextManager[None]]) -> Handler:
     make, behaviour = _parts(handler)
 
-    async def answer_once(request: Any, context: Context) -> Any:
+    async def respond_once(request: Any, context: Context) -> Any:
         try:
             async with admitted(context):
                 return await behaviour(request, context)
         except PyswarmError as error:
             await abort(context, error)
 
-    async def answer_many(request: Any, context: Context) -> None:
+    async def respond_many(request: Any, context: Context) -> None:
         try:
             async with admitted(context):
-                answers = behaviour(request, context)
-                if not inspect.isasyncgen(answers):
-                    await answers  # the handler writes its answers to the context
+                responses = behaviour(request, context)
+                if not inspect.isasyncgen(responses):
+                    await responses  # the handler writes its responses to the context
                     return
-                async with aclosing(answers):
+                async with aclosing(responses):
                     begun = False
-                    async for answer in answers:
-                        await (context.write(answer) if begun else _write_first(context, answer))
+                    async for response in responses:
+                        await (context.write(response) if begun else _write_first(context, response))
                         begun = True
-                        del answer  # free its memory while the stream waits
+                        del response  # free its memory while the stream waits
         except PyswarmError as error:
             await abort(context, error)
 
-    wrapped = answer_many if handler.response_streaming else answer_once
+    wrapped = respond_many if handler.response_streaming else respond_once
     return make(wrapped, handler.request_deserializer, handler.response_serializer)
 
 
-async def _write_first(context: Context, answer: Any) -> None:
-    """Write a stream's first answer, even if the stream is cancelled meanwhile.
+async def _write_first(context: Context, response: Any) -> None:
+    """Write a stream's first response, even if the stream is cancelled meanwhile.
 
     gRPC accepts no status before the first write is finished. Without a status, the caller would wait forever.
     """
-    writing = asyncio.ensure_future(context.write(answer))
+    writing = asyncio.ensure_future(context.write(response))
     try:
         await asyncio.shield(writing)
     except asyncio.CancelledError:

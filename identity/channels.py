@@ -119,7 +119,7 @@ def secure_channel(
 ) -> grpc.aio.Channel:
     """Return a channel that accepts only a server whose certificate names `server`. `addr` is host:port.
 
-    `options` replace default options of the same name. `timeout_factor` multiplies the connection's time-outs.
+    `options` replace default options of the same name. `timeout_factor` multiplies the connection's timeouts.
     """
     merged = {**dict(CHANNEL_OPTIONS), **dict(options), "grpc.ssl_target_name_override": server}
     longer = with_longer_timeouts(merged.items(), timeout_factor)

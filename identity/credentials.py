@@ -37,7 +37,7 @@ class Credentials:
         self._leaf = _check_bundle(self._bundle)
         self._subscribers: list[Callable[[], None]] = []
         self.timeout_factor = 1
-        """Multiplies the time-outs of connections to other nodes. Slow networks need a higher factor."""
+        """Multiplies the timeouts of connections to other nodes. Slow networks need a higher factor."""
 
     def __repr__(self) -> str:
         return f"Credentials({self._leaf})"

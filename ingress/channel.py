@@ -11,7 +11,7 @@ from core.errors import DeadlineExceeded, FailedPrecondition, InvalidArgument, U
 from ingress.control import LENGTH_SIZE, Message, body_length, pack, unpack
 
 CALL_LIMIT = 10.0
-"""The time-out of a call to the relay, in seconds."""
+"""The timeout of a call to the relay, in seconds."""
 
 _CREDENTIALS = struct.Struct("iII")
 
@@ -44,19 +44,19 @@ class Channel:
         return cls(*await asyncio.open_unix_connection(path), on_event, timeout_factor)
 
     async def call(self, name: str, **arguments: object) -> Message:
-        """Call the relay and return its answer.
+        """Call the relay and return its response.
 
         Raises FailedPrecondition if the relay refuses, and Unavailable or DeadlineExceeded if it does not answer.
         """
         if self.closed.done():
             raise Unavailable("the relay has ended")
-        answer: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
-        self._calls.append(answer)
+        response: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
+        self._calls.append(response)
         self._writer.write(pack({"call": name, **arguments}))
         limit = self._timeout_factor * CALL_LIMIT
         try:
             async with asyncio.timeout(limit):
-                message = await answer
+                message = await response
         except TimeoutError:
             self.close()
             raise DeadlineExceeded(f"the relay has not answered for {limit:.0f} s") from None

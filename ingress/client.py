@@ -280,9 +280,9 @@ class RelayPorts:
             raise Unavailable("the relay is not running")
         applied, self._applied = self._applied, None
         base = applied.version if applied is not None else None
-        answer = await channel.call("plan", base=base, change=to_json(difference(applied or EMPTY, wanted)))
+        response = await channel.call("plan", base=base, change=to_json(difference(applied or EMPTY, wanted)))
         self._applied = wanted
-        self._update_unbound(answer)
+        self._update_unbound(response)
         return wanted.version
 
     def _on_event(self, event: Message) -> None:

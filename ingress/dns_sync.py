@@ -48,7 +48,7 @@ class RelayDNS:
                 await self._send()
 
     def errors_changed(self, message: Message) -> None:
-        """Store and log the errors in an answer or event of the relay."""
+        """Store and log the errors in a response or event of the relay."""
         texts: Mapping[str, str] = message["errors"]
         errors = tuple(NetworkError(network_id, text) for network_id, text in sorted(texts.items()))
         for error in errors:
@@ -69,6 +69,6 @@ class RelayDNS:
         base = self._version if applied is not None else None
         self._version += 1
         change = dns_change_to_json(dns_difference(applied or EMPTY_TABLE, wanted))
-        answer = await channel.call("names", base=base, version=self._version, change=change)
+        response = await channel.call("names", base=base, version=self._version, change=change)
         self._applied = wanted
-        self.errors_changed(answer)
+        self.errors_changed(response)

@@ -15,7 +15,7 @@ TIMING = Timing(
     election_max=1800 * MILLISECOND,
     check_quorum=3 * SECOND,
 )
-"""The Raft timing. The time-outs are longer than the defaults, because a manager shares its machine with Docker. While
+"""The Raft timing. The timeouts are longer than the defaults, because a manager shares its machine with Docker. While
 many containers start, a process can wait half a second for the processor or the disk. This must not cause an
 election."""
 

@@ -82,7 +82,7 @@ class StreamFrame(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     USAGE_FIELD_NUMBER: _builtins.int
-    ANSWER_FIELD_NUMBER: _builtins.int
+    RESPONSE_FIELD_NUMBER: _builtins.int
     SIZE_FIELD_NUMBER: _builtins.int
     EXIT_FIELD_NUMBER: _builtins.int
     FACTS_FIELD_NUMBER: _builtins.int
@@ -103,7 +103,7 @@ class StreamFrame(_message.Message):
     @_builtins.property
     def usage(self) -> _usage_pb2.UsageReport: ...
     @_builtins.property
-    def answer(self) -> Global___EngineAnswer: ...
+    def response(self) -> Global___EngineResponse: ...
     @_builtins.property
     def size(self) -> Global___TerminalSize: ...
     @_builtins.property
@@ -119,16 +119,16 @@ class StreamFrame(_message.Message):
         error: Global___StreamError | None = ...,
         data: _builtins.bytes = ...,
         usage: _usage_pb2.UsageReport | None = ...,
-        answer: Global___EngineAnswer | None = ...,
+        response: Global___EngineResponse | None = ...,
         size: Global___TerminalSize | None = ...,
         exit: Global___ExecExit | None = ...,
         facts: Global___ContainerFacts | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "body", b"body", "data", b"data", "end", b"end", "error", b"error", "exit", b"exit", "facts", b"facts", "request", b"request", "size", b"size", "ticket", b"ticket", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "data", b"data", "end", b"end", "error", b"error", "exit", b"exit", "facts", b"facts", "request", b"request", "response", b"response", "size", b"size", "ticket", b"ticket", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answer", b"answer", "body", b"body", "data", b"data", "end", b"end", "error", b"error", "exit", b"exit", "facts", b"facts", "request", b"request", "size", b"size", "ticket", b"ticket", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "data", b"data", "end", b"end", "error", b"error", "exit", b"exit", "facts", b"facts", "request", b"request", "response", b"response", "size", b"size", "ticket", b"ticket", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["ticket", "request", "end", "error", "data", "usage", "answer", "size", "exit", "facts"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["ticket", "request", "end", "error", "data", "usage", "response", "size", "exit", "facts"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -212,7 +212,7 @@ Global___StreamError: _TypeAlias = StreamError  # noqa: Y015
 @_typing.final
 class EngineCall(_message.Message):
     """A call to the node's Docker Engine about the container of one of the node's tasks. worker/engine_calls/allowed.py lists
-    the calls. The node sends `answer`, then the answer's body as `data`.
+    the calls. The node sends `answer`, then the response's body as `data`.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -290,7 +290,7 @@ class Header(_message.Message):
 Global___Header: _TypeAlias = Header  # noqa: Y015
 
 @_typing.final
-class EngineAnswer(_message.Message):
+class EngineResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     STATUS_FIELD_NUMBER: _builtins.int
@@ -313,7 +313,7 @@ class EngineAnswer(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___EngineAnswer: _TypeAlias = EngineAnswer  # noqa: Y015
+Global___EngineResponse: _TypeAlias = EngineResponse  # noqa: Y015
 
 @_typing.final
 class TerminalSize(_message.Message):

@@ -66,8 +66,8 @@ class Timing:
     election_max: int = 1000 * MILLISECOND
     heartbeat: int = 100 * MILLISECOND
     check_quorum: int = 2 * SECOND
-    """A leader steps down after this time without answers from a quorum."""
-    answer: int = 150 * MILLISECOND
+    """A leader steps down after this time without responses from a quorum."""
+    response: int = 150 * MILLISECOND
     """Members that do not answer a pre-vote within this time count as unreachable."""
     hand_over: int = SECOND
     """If no other member takes over within this time, the leader continues to lead."""
@@ -98,7 +98,7 @@ class Timing:
             election_min=factor * self.election_min,
             election_max=factor * self.election_max,
             check_quorum=factor * self.check_quorum,
-            answer=factor * self.answer,
+            response=factor * self.response,
             hand_over=factor * self.hand_over,
         )
 
@@ -108,7 +108,7 @@ class Timing:
         The replacement of a crashed leader takes no longer, because its connections break.
         """
         longer = self.with_longer_timeouts(factor)
-        return replace(longer, answer=self.answer, hand_over=self.hand_over, request=factor * self.request)
+        return replace(longer, response=self.response, hand_over=self.hand_over, request=factor * self.request)
 
     @property
     def lease(self) -> int:
@@ -122,7 +122,7 @@ class Timing:
 
 
 class Consensus(Protocol):
-    """Every call has a time-out and raises the errors of core.errors."""
+    """Every call has a timeout and raises the errors of core.errors."""
 
     @property
     def leadership(self) -> Leadership: ...

@@ -71,7 +71,7 @@ class ClusterView:
             return self.no_quorum()
         return NotLeader("" if self.status.leader == self.own.node_id else self.leadership.leader_addr)
 
-    def no_answer(self) -> PyswarmError:
+    def no_response(self) -> PyswarmError:
         """Return why a read was not confirmed in time."""
         self.check_running()
         if self.status.is_leader or self.count_reachable() < self.configuration.quorum():

@@ -101,7 +101,7 @@ def decode_entry(entry: pb.RaftEntry) -> m.Entry:
 
 
 def is_reply(message: m.Message) -> bool:
-    """Return whether the message is an answer. An answer is sent on the stream of its request."""
+    """Return whether the message is a response. A response is sent on the stream of its request."""
     return isinstance(message, m.AppendReply | m.VoteReply | m.PreVoteReply | m.StaleTerm | m.ReadReply)
 
 

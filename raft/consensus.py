@@ -131,7 +131,7 @@ class RaftNode:
         asking.add_done_callback(lambda _: self._view.notify())
         try:
             # The manager at `addr` may stop before it answers. So the wait also ends when this node becomes a voter. If
-            # the node was a voter before this call, only the answer ends the wait.
+            # the node was a voter before this call, only the response ends the wait.
             await self._view.until(
                 lambda: asking.done() or (new and self._is_voter()), 2 * self._timing.catch_up, self._applier.progress
             )
@@ -163,7 +163,7 @@ class RaftNode:
     async def read_barrier(self) -> None:
         self._view.check_running()
         if not self._view.status.leader or self._view.lacks_quorum():
-            raise self._view.no_answer()
+            raise self._view.no_response()
         await self._proposals.confirm_read()
 
     @property
@@ -209,7 +209,7 @@ class RaftNode:
         self._algorithm.post(ev.SnapshotSettings(every, older))
 
     def set_timing(self, timing: Timing) -> None:
-        """Replace the time-outs. `timing` must have the same heartbeat."""
+        """Replace the timeouts. `timing` must have the same heartbeat."""
         if timing != self._timing:
             self._timing = self._proposals.timing = timing
             self._mailbox.stuck_after = timing.silence

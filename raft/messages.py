@@ -104,7 +104,7 @@ class TimeoutNow(Message):
 
 @dataclass(frozen=True, slots=True)
 class StaleTerm(Message):
-    """The answer to a message whose term is outdated."""
+    """The response to a message whose term is outdated."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -130,7 +130,7 @@ class Proposals:
             async with asyncio.timeout(self.timing.silence / SECOND):
                 await readable
         except TimeoutError:
-            raise self._view.no_answer() from None
+            raise self._view.no_response() from None
         finally:
             del self._reads[ticket]
 

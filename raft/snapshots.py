@@ -88,7 +88,7 @@ class Snapshots:
                 raise ConnectionResetError("the stream ended")
             snapshot = await asyncio.to_thread(self._state.open_snapshot)
             log.info("sending a snapshot", node=to.node_id, index=snapshot.index)
-            answer = await send_snapshot(connection, snapshot, to.term, _TIMEOUT)
+            response = await send_snapshot(connection, snapshot, to.term, _TIMEOUT)
         except (grpc.aio.AioRpcError, ConnectionResetError, TimeoutError) as error:
             reason = error.details() if isinstance(error, grpc.aio.AioRpcError) else str(error)
             log.info("sending a snapshot failed", node=to.node_id, reason=reason)
@@ -96,7 +96,7 @@ class Snapshots:
             log.error("a snapshot cannot be sent", node=to.node_id, reason=error.message)
         else:
             log.info("sent a snapshot", node=to.node_id, index=snapshot.index)
-            self._post(SnapshotSent(to.node_id, answer.term, answer.next_index))
+            self._post(SnapshotSent(to.node_id, response.term, response.next_index))
             return
         await asyncio.sleep(_RETRY_AFTER)
         self._post(SnapshotSent(to.node_id, to.term, 0))
@@ -116,15 +116,15 @@ class Snapshots:
         try:
             term = await self._store_parts(sender, parts, path)
             loop = asyncio.get_running_loop()
-            answer: asyncio.Future[pb.RaftSnapshotInstalled] = loop.create_future()
+            response: asyncio.Future[pb.RaftSnapshotInstalled] = loop.create_future()
 
             def done(own_term: int, next_index: int) -> None:
                 installed = pb.RaftSnapshotInstalled(term=own_term, next_index=next_index)
-                loop.call_soon_threadsafe(_resolve, answer, installed)
+                loop.call_soon_threadsafe(_resolve, response, installed)
 
             self._post(SnapshotArrived(sender, term, path, done))
             async with asyncio.timeout(_TIMEOUT):
-                return await answer
+                return await response
         except TimeoutError:
             raise UnknownOutcome("the snapshot was not installed in time; it may still be installed later") from None
         finally:
@@ -142,6 +142,6 @@ class Snapshots:
             self._transfer = None
 
 
-def _resolve(answer: "asyncio.Future[pb.RaftSnapshotInstalled]", installed: pb.RaftSnapshotInstalled) -> None:
-    if not answer.done():
-        answer.set_result(installed)
+def _resolve(response: "asyncio.Future[pb.RaftSnapshotInstalled]", installed: pb.RaftSnapshotInstalled) -> None:
+    if not response.done():
+        response.set_result(installed)

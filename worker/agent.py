@@ -109,7 +109,7 @@ class Agent:
         self._connected = False
         self._keeper.timing = database.timing()
         self._timeouts = self._keeper.timing.timeouts()
-        """The time-outs of the last session."""
+        """The timeouts of the last session."""
         self._rng = rng
         self._welcomed = asyncio.Event()
 
@@ -249,7 +249,7 @@ class Agent:
         if timing != self._keeper.timing:
             self._keeper.timing = timing
             self._database.put_timing(timing)
-        if self._session is not None and timing.timeouts().ping_answer > TOLERANCE * self._timeouts.ping_answer:
+        if self._session is not None and timing.timeouts().ping_response > TOLERANCE * self._timeouts.ping_response:
             self._session.end_within(self._rng.uniform(0, _RENEWAL_TIME))
         managers = [manager.addr for manager in info.managers if manager.addr]
         self.set_managers(managers)

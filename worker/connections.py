@@ -22,9 +22,9 @@ _UNUSED_LIMIT = 1800
 
 
 def are_similar(timeouts: Timeouts, wanted: Timeouts, tolerance: float) -> bool:
-    """Return whether a connection's time-outs for pings differ from the wanted ones at most by `tolerance`."""
+    """Return whether a connection's timeouts for pings differ from the wanted ones at most by `tolerance`."""
     has_similar_pings = wanted.ping / tolerance <= timeouts.ping <= wanted.ping * tolerance
-    return has_similar_pings and wanted.ping_answer / tolerance <= timeouts.ping_answer
+    return has_similar_pings and wanted.ping_response / tolerance <= timeouts.ping_response
 
 
 class Connections:
@@ -97,10 +97,10 @@ class _Connection:
             # gRPC also gives up a connection attempt after this time.
             ("grpc.min_reconnect_backoff_ms", int(1000 * timeouts.attempt)),
             ("grpc.keepalive_time_ms", int(1000 * timeouts.ping)),
-            ("grpc.http2.ping_timeout_ms", int(1000 * timeouts.ping_answer)),
+            ("grpc.http2.ping_timeout_ms", int(1000 * timeouts.ping_response)),
             # Spare connections need pings too. Otherwise, a firewall could forget them.
             ("grpc.keepalive_permit_without_calls", 1),
-            # These probes are pings too, and may take longer than the time-out on a slow network.
+            # These probes are pings too, and may take longer than the timeout on a slow network.
             ("grpc.http2.bdp_probe", 0),
             # Without this limit, gRPC would try forever to open a spare connection to a removed manager.
             ("grpc.client_idle_timeout_ms", 1000 * _UNUSED_LIMIT),
@@ -114,8 +114,8 @@ class _Connection:
         if self._log_channel is None:
             self._log_channel = self._open_channel(self.addr)
         stub: Any = DispatcherStub(self._log_channel)
-        answer: Awaitable[pb.PublishLogsResponse] = stub.PublishLogs(requests)
-        return answer
+        response: Awaitable[pb.PublishLogsResponse] = stub.PublishLogs(requests)
+        return response
 
     @property
     def is_open(self) -> bool:
@@ -127,7 +127,7 @@ class _Connection:
         return self._channel.get_state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE
 
     def suits(self, wanted: Timeouts) -> bool:
-        """Return whether the time-outs are similar, and the last attempt to connect has not failed.
+        """Return whether the timeouts are similar, and the last attempt to connect has not failed.
 
         Agents double the times when a session breaks early. One broken session is no reason to give up all spare
         connections.

@@ -16,7 +16,7 @@ PERIOD = 20.0
 DOWN_PERIOD = 1.0
 """Seconds between two checks while the engine does not answer."""
 ENGINE_GRACE = 15.0
-"""The engine counts as down after this many seconds without an answer. A restart of the engine takes less time, so the
+"""The engine counts as down after this many seconds without a response. A restart of the engine takes less time, so the
 node keeps its tasks."""
 
 log = logger("worker.node")

@@ -20,7 +20,7 @@ from worker.connections import are_similar
 from worker.link import Connect, Dispatcher
 
 _TOLERANCE = 1.25
-"""Standby sessions whose time-outs differ by more than this factor are replaced, because the cluster has grown."""
+"""Standby sessions whose timeouts differ by more than this factor are replaced, because the cluster has grown."""
 
 log = logger("worker.session")
 
@@ -153,14 +153,14 @@ class _Standby:
         self.is_open = False
         """Whether the registration is sent."""
         self.least_term = 0
-        """A leader of an earlier term has been replaced, so its answer is refused."""
+        """A leader of an earlier term has been replaced, so its response is refused."""
         self.ended = asyncio.Event()
-        self._answer: asyncio.Task[Any] | None = None
+        self._response: asyncio.Task[Any] | None = None
         """Reads the manager's first message. None after `read` has returned this message."""
 
     @property
     def is_answered(self) -> bool:
-        return self._answer is not None and self._answer.done()
+        return self._response is not None and self._response.done()
 
     @asynccontextmanager
     async def opened(self, dispatcher: Dispatcher) -> AsyncIterator[None]:
@@ -176,11 +176,11 @@ class _Standby:
         registration.standby = registration.has_tasks = True
         await self._call.write(pb.AgentMessage(register=registration))
         self.is_open = True
-        answer = self._answer = asyncio.create_task(self._call.read())
-        await asyncio.wait([answer])
-        if answer.cancelled() or answer.exception() or not isinstance(answer.result(), pb.DispatcherMessage):
+        response = self._response = asyncio.create_task(self._call.read())
+        await asyncio.wait([response])
+        if response.cancelled() or response.exception() or not isinstance(response.result(), pb.DispatcherMessage):
             return 0
-        term: int = answer.result().welcome.term
+        term: int = response.result().welcome.term
         return term
 
     def Session(self) -> "_Standby":
@@ -198,16 +198,16 @@ class _Standby:
                 await self._call.write(pb.AgentMessage(heartbeat=pb.Heartbeat()))
 
     async def read(self) -> Any:
-        answer, self._answer = self._answer, None
-        if answer is None:
+        response, self._response = self._response, None
+        if response is None:
             return await self._call.read()
-        first = await answer
+        first = await response
         if isinstance(first, pb.DispatcherMessage) and first.welcome.term < self.least_term:
             raise Unavailable("this manager is no longer the leader")
         return first
 
     def cancel(self) -> bool:
         self.ended.set()
-        if self._answer is not None:
-            self._answer.cancel()
+        if self._response is not None:
+            self._response.cancel()
         return self._call.cancel()

@@ -105,7 +105,7 @@ class Connections:
         try:
             yield self._socket
         except BaseException:
-            self.close()  # the socket can still contain a part of an answer
+            self.close()  # the socket can still contain a part of a response
             raise
 
 

@@ -19,7 +19,7 @@ class Table(NamedTuple):
     name: str
     """The family and the name, like `inet pyswarm`."""
     sets: Mapping[str, str]
-    """The declarations of sets, maps and connection time-outs, by name. Example: `map { type mark : verdict; }`."""
+    """The declarations of sets, maps and connection timeouts, by name. Example: `map { type mark : verdict; }`."""
     hooks: Mapping[str, str]
     """The declarations of the chains that the kernel calls, by chain name."""
     chains: Mapping[str, Sequence[str]]

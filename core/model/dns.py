@@ -19,7 +19,7 @@ class DNSZone:
     gateway: str = ""
     """The network's containers send their DNS queries to this address. Empty if the zone is not a network's."""
     records: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Maps names in lower case to addresses. Queries for a name without addresses get an empty answer.
+    """Maps names in lower case to addresses. Queries for a name without addresses get an empty response.
 
     The value for a reverse lookup, such as of `3.1.0.10.in-addr.arpa`, is one name that ends with a dot.
     """
@@ -31,14 +31,14 @@ class DNSClient:
 
     address: str = ""
     zone_ids: tuple[str, ...] = ()
-    """The first of these zones that has a name gives the answer. Zones that do not exist are skipped."""
+    """The first of these zones that has a name gives the response. Zones that do not exist are skipped."""
     nameservers: tuple[str, ...] | None = None
     """The DNS servers for all other names; None for the host's servers. If empty, no query is forwarded."""
 
 
 class DNSService(Protocol):
     async def apply(self, zones: tuple[DNSZone, ...], clients: tuple[DNSClient, ...]) -> tuple[NetworkError, ...]:
-        """Replace all zones and clients, and wait until queries get the new answers.
+        """Replace all zones and clients, and wait until queries get the new responses.
 
         Return an error for each network whose DNS server cannot start.
         """

@@ -24,24 +24,24 @@ queue = redis.Redis("queue", socket_timeout=5)
 
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
-        self.answer(200, "Cats or dogs?")
+        self.respond(200, "Cats or dogs?")
 
     def do_POST(self) -> None:
         form = parse_qs(self.rfile.read(int(self.headers.get("Content-Length", 0))).decode())
         choice = form.get("vote", [""])[0]
         if choice not in CHOICES:
-            self.answer(400, "Vote for cats or dogs.")
+            self.respond(400, "Vote for cats or dogs.")
             return
         cookie = SimpleCookie(self.headers.get("Cookie"))
         voter = cookie["voter"].value if "voter" in cookie else secrets.token_hex(8)
         try:
             queue.rpush("votes", json.dumps({"voter": voter, "choice": choice}))
         except redis.RedisError:
-            self.answer(503, "Your vote was not counted. Please try again.")
+            self.respond(503, "Your vote was not counted. Please try again.")
             return
-        self.answer(200, f"You voted for {choice}.", voter)
+        self.respond(200, f"You voted for {choice}.", voter)
 
-    def answer(self, status: int, message: str, voter: str = "") -> None:
+    def respond(self, status: int, message: str, voter: str = "") -> None:
         buttons = "".join(f'<button name="vote" value="{choice}">{choice}</button>' for choice in CHOICES)
         self.send_response(status)
         self.send_header("Content-Type", "text/html; charset=utf-8")

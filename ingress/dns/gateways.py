@@ -27,7 +27,7 @@ class Gateways:
     """The sockets of all networks. They are in a ServerNamespace, except for loopback addresses, which no link reaches.
 
     `respond` is called for each query with the container's address, the query, whether it arrived over TCP, and a
-    function that sends the answer. If a socket cannot be bound, it is tried again later. If a retry changes
+    function that sends the response. If a socket cannot be bound, it is tried again later. If a retry changes
     `errors`, `changed` is called with the new `errors`.
     """
 

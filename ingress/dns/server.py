@@ -1,4 +1,4 @@
-"""The DNS server for this node's containers. It decides the answer to each query."""
+"""The DNS server for this node's containers. It decides the response to each query."""
 
 from collections.abc import Callable
 from random import random
@@ -18,7 +18,7 @@ from ingress.dns.wire import (
     Malformed,
     Query,
     Records,
-    answer,
+    encode_response,
     encoded_name,
     encoded_records,
     error,
@@ -28,7 +28,7 @@ from ingress.io.capacity import SourceCapacity
 from ingress.io.loop import Loop
 
 MAX_FORWARDED = 4096
-"""The maximum number of forwarded queries that wait for an answer."""
+"""The maximum number of forwarded queries that wait for a response."""
 MAX_FORWARDED_PER_CONTAINER = 1024
 _SEARCH_DOMAIN = encoded_name(SEARCH_DOMAIN) or b""
 
@@ -86,7 +86,7 @@ class DNSServer:
         self._gateways.close()
 
     def respond(self, source: str, message: bytes, tcp: bool, respond: Respond) -> None:
-        """Call `respond` with the answer, now or later."""
+        """Call `respond` with the response, now or later."""
         self.queries += 1
         try:
             query = parse(message)
@@ -103,7 +103,7 @@ class DNSServer:
         found = self._find(client, name) if query.internet else None
         if found is not None:
             limit = MAX_TCP if tcp else query.udp_size
-            respond(answer(message, query, found, limit, random()))
+            respond(encode_response(message, query, found, limit, random()))
         elif is_searched:
             respond(error(message, NO_SUCH_NAME, query))
         else:

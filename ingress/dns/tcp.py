@@ -1,4 +1,4 @@
-"""Answers DNS queries of containers over TCP. Containers use TCP if an answer is too long for UDP."""
+"""Answers DNS queries of containers over TCP. Containers use TCP if a response is too long for UDP."""
 
 import socket
 import struct
@@ -21,7 +21,7 @@ _CHUNK = 4096
 
 Respond = Callable[[str, bytes, bool, Callable[[bytes], None]], None]
 """Answers a query. The arguments are the container's address, the query, whether it arrived over TCP, and a
-function that sends the answer."""
+function that sends the response."""
 
 
 class TcpListener:
@@ -108,7 +108,7 @@ class _Client:
             self._unanswered += 1
             self._timer.cancel()
             self._timer = self._loop.call_later(IDLE_LIMIT, self.abort)
-            self._respond(self.source, message, True, self._answer)
+            self._respond(self.source, message, True, self._send_response)
         try:
             if self._unsent:
                 self._unsent = self._unsent[self._sock.send(self._unsent) :]
@@ -122,7 +122,7 @@ class _Client:
             self._watched = wanted
             self._loop.change(self._sock, wanted)
 
-    def _answer(self, message: bytes) -> None:
+    def _send_response(self, message: bytes) -> None:
         self._unanswered -= 1
         self._unsent += _LENGTH.pack(len(message)) + message
         self._loop.at_end_of_turn(self._continue)

@@ -6,13 +6,13 @@ import struct
 from collections.abc import Callable, Sequence
 
 from core.clock import SECOND
-from ingress.dns.wire import NOT_IMPLEMENTED, REFUSED, SERVER_FAILURE, Query, answers, response_code
+from ingress.dns.wire import NOT_IMPLEMENTED, REFUSED, SERVER_FAILURE, Query, is_response_to, response_code
 from ingress.io.loop import READ, Loop, Timer
 from ingress.io.sockets import Dial
 
-# A query should end before the client's time-out of 4 or 5 seconds.
+# A query should end before the client's timeout of 4 or 5 seconds.
 SERVER_LIMIT = 1 * SECOND
-"""Time without an answer after which the next server is also asked, in nanoseconds."""
+"""Time without a response after which the next server is also asked, in nanoseconds."""
 ATTEMPTS = 3
 """The maximum number of requests for one query. If there are more servers than this, each server gets one request."""
 AVOIDED_TIME = 30 * SECOND
@@ -25,13 +25,13 @@ _UNHELPFUL = {SERVER_FAILURE, NOT_IMPLEMENTED, REFUSED}
 """Response codes after which the next server is asked."""
 
 Answered = Callable[[bytes | None], None]
-"""Called with a server's answer without its ID (the first two bytes), or with None if no server has answered."""
+"""Called with a server's response without its ID (the first two bytes), or with None if no server has answered."""
 
 
 class Upstream:
     """Queries that are forwarded and not yet answered.
 
-    A query that equals a pending one is not forwarded, but waits for the same answer. Otherwise two DNS servers could
+    A query that equals a pending one is not forwarded, but waits for the same response. Otherwise two DNS servers could
     forward a query to each other without end.
     """
 
@@ -84,7 +84,7 @@ class _Lookup:
         self._failed = 0
         self._ended = False
         self._unhelpful: bytes | None = None
-        """The answer that the client gets if no server sends a better one."""
+        """The response that the client gets if no server sends a better one."""
         self._timer: Timer | None = None
         upstream.loop.at_end_of_turn(self._ask_next)
 
@@ -138,7 +138,7 @@ class _Lookup:
 
 
 class _Attempt:
-    """A query to one server. Each attempt has its own socket and ID, which make forged answers improbable."""
+    """A query to one server. Each attempt has its own socket and ID, which make forged responses improbable."""
 
     def __init__(self, lookup: _Lookup, server: str) -> None:
         self.server = server
@@ -161,7 +161,7 @@ class _Attempt:
 
     def _received(self, reply: bytes) -> bool:
         """Hand `reply` to the lookup, or return false if it does not belong to the query."""
-        if not answers(reply, self._message, self._lookup.query):
+        if not is_response_to(reply, self._message, self._lookup.query):
             return False
         self._lookup.replied(self, reply)
         return True

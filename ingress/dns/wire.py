@@ -1,4 +1,4 @@
-"""DNS messages: parses queries and encodes answers (RFC 1035, RFC 6891)."""
+"""DNS messages: parses queries and encodes responses (RFC 1035, RFC 6891)."""
 
 import struct
 from collections.abc import Sequence
@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 HEADER_SIZE = 12
 MAX_UDP = 1232
-"""In bytes. An answer of this size fits into one packet in every network."""
+"""In bytes. A response of this size fits into one packet in every network."""
 MAX_TCP = 65535
 _MIN_UDP = 512
 _MAX_NAME = 255
@@ -23,7 +23,7 @@ _INTERNET = 1
 _TTL = 1
 """In seconds."""
 
-_ANSWER, _OPCODE, _AUTHORITATIVE, _TRUNCATED, _RECURSION_WANTED = 0x8000, 0x7800, 0x0400, 0x0200, 0x0100
+_RESPONSE, _OPCODE, _AUTHORITATIVE, _TRUNCATED, _RECURSION_WANTED = 0x8000, 0x7800, 0x0400, 0x0200, 0x0100
 _RECURSION_AVAILABLE = 0x0080
 
 _HEADER = struct.Struct("!HHHHHH")
@@ -51,7 +51,7 @@ class Query(NamedTuple):
     internet: bool
     end: int
     udp_size: int
-    """The largest UDP answer that the client accepts, in bytes."""
+    """The largest UDP response that the client accepts, in bytes."""
     extended: bool
     """Whether the query has an OPT record (EDNS)."""
     version: int
@@ -73,7 +73,7 @@ def parse(message: bytes) -> Query:
     if len(message) < HEADER_SIZE:
         raise Malformed(None)
     _, flags, questions, answers, authorities, additional = _HEADER.unpack_from(message)
-    if flags & _ANSWER:
+    if flags & _RESPONSE:
         raise Malformed(None)
     if flags & _OPCODE:
         raise Malformed(NOT_IMPLEMENTED)
@@ -142,13 +142,13 @@ def encoded_records(values: Sequence[str]) -> Records:
     )
 
 
-def answer(message: bytes, query: Query, records: Records, limit: int, start: float) -> bytes:
-    """Return an answer with as many records as fit into `limit` bytes.
+def encode_response(message: bytes, query: Query, records: Records, limit: int, start: float) -> bytes:
+    """Return a response with as many records as fit into `limit` bytes.
 
-    The answer begins with the record at the position `start`: 0 is the beginning of the list, and 0.5 is its middle.
+    The response begins with the record at the position `start`: 0 is the beginning of the list, and 0.5 is its middle.
     The records before this position follow at the end.
     """
-    flags = _ANSWER | _AUTHORITATIVE | _RECURSION_AVAILABLE | (message[2] << 8 & _RECURSION_WANTED)
+    flags = _RESPONSE | _AUTHORITATIVE | _RECURSION_AVAILABLE | (message[2] << 8 & _RECURSION_WANTED)
     found, size = b"", _IPV4_SIZE
     if query.kind in (_A, _ANY):
         found = records.ipv4
@@ -170,8 +170,8 @@ def answer(message: bytes, query: Query, records: Records, limit: int, start: fl
 
 
 def error(message: bytes, code: int, query: Query | None = None) -> bytes:
-    """Return an answer without records. It contains the question if `query` is not None."""
-    flags = _ANSWER | _RECURSION_AVAILABLE | ((message[2] << 8) & (_OPCODE | _RECURSION_WANTED)) | (code & 15)
+    """Return a response without records. It contains the question if `query` is not None."""
+    flags = _RESPONSE | _RECURSION_AVAILABLE | ((message[2] << 8) & (_OPCODE | _RECURSION_WANTED)) | (code & 15)
     extended = query is not None and query.extended
     question = message[HEADER_SIZE : query.end] if query is not None else b""
     head = _HEADER.pack(message[0] << 8 | message[1], flags, query is not None, 0, 0, extended)
@@ -182,9 +182,9 @@ def _opt(upper_code: int = 0) -> bytes:
     return _OPT_HEADER.pack(0, _OPT, MAX_UDP, upper_code, 0, 0, 0)
 
 
-def answers(reply: bytes, message: bytes, query: Query) -> bool:
+def is_response_to(reply: bytes, message: bytes, query: Query) -> bool:
     """Return whether another server's `reply` belongs to the query `message`."""
-    if len(reply) < HEADER_SIZE or reply[:2] != message[:2] or not reply[2] & _ANSWER >> 8:
+    if len(reply) < HEADER_SIZE or reply[:2] != message[:2] or not reply[2] & _RESPONSE >> 8:
         return False
     question = slice(HEADER_SIZE, query.end)
     return reply[question].lower() == message[question].lower() or reply[4:6] == b"\0\0"

@@ -24,7 +24,7 @@ def tune_for_clients(sock: socket.socket) -> None:
 
 
 def tune_for_relays(sock: socket.socket) -> None:
-    """A connection between relays fails after ten seconds without an answer."""
+    """A connection between relays fails after ten seconds without a response."""
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     _keep_alive(sock, idle=4, interval=2, count=3)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 10_000)

@@ -1,4 +1,4 @@
-"""Routes the answers of tasks back to the entry node, to which the client has connected. All functions block."""
+"""Routes the responses of tasks back to the entry node, to which the client has connected. All functions block."""
 
 import json
 import subprocess

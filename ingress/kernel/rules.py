@@ -1,10 +1,10 @@
 """The packet filter's rules for published ports.
 
 A client can connect to any node. This node is the connection's entry node, and forwards the connection to a task. The
-task's node stores the entry node in the connection's mark, because the answers have to return through the entry node.
+task's node stores the entry node in the connection's mark, because the responses have to return through the entry node.
 
 Connections from nodes and containers of the cluster go to the relay process instead. If such a client is on the task's
-node, the kernel would send the answers directly to the client, not through the entry node.
+node, the kernel would send the responses directly to the client, not through the entry node.
 """
 
 import sys
@@ -54,12 +54,12 @@ _BRIDGE_HOOKS = {
 _MASQUERADED = "169.254.77.2"
 """The source of a masqueraded client's datagrams between the nodes. The host's masquerading, for example of the Docker
 Engine's containers, gives them the address of the network's bridge. Every node has this address, so the task's node
-would keep the answers."""
+would keep the responses."""
 
 _CONTAINERS = 'iifname "psw*"'
 _WILDCARDS = {"": "", ANY_IPV4: "meta nfproto ipv4 ", ANY_IPV6: "meta nfproto ipv6 "}
 _ANSWERED = 0x80000000
-"""The bit of a TCP or SCTP connection's mark that changes with the task's first answer."""
+"""The bit of a TCP or SCTP connection's mark that changes with the task's first response."""
 
 
 class Bridge(NamedTuple):
@@ -79,7 +79,7 @@ def tables(
     """
     macs = [node_mac_address(node) for node in network.nodes if node != node_id]
     marks = {mac: _mark_of_node(mac) for mac in macs}
-    answers = _marks_of_answers(network, node_id)
+    responses = _marks_of_responses(network, node_id)
     served = {port: tasks for port, tasks in targets.items() if tasks and _is_forwarded(port)}
     clients = [item for item in network.nodes.values() if isinstance(ip_address(item), IPv4Address)]
     # Only UDP ports, because the relay refuses connections to TCP ports without tasks.
@@ -101,7 +101,7 @@ def tables(
             "nodes": dict.fromkeys(clients, ""),
             "starting": dict.fromkeys(starting, ""),
             "node_marks": marks,
-            "answer_marks": {marks[mac]: answer for mac, answer in answers.items()},
+            "answer_marks": {marks[mac]: response for mac, response in responses.items()},
             "node_zones": {mac: _zone_of_node(mac) for mac in macs},
         },
     )
@@ -115,12 +115,12 @@ def tables(
                 *replacing,
                 "meta mark 0 accept",
                 f'oifname "{network.device}" ether daddr set meta mark map @node_addresses meta mark set 0 accept',
-                # Drop answers to an unknown entry node. Otherwise, another node would get them, and the client
+                # Drop responses to an unknown entry node. Otherwise, another node would get them, and the client
                 # would reset the connection.
                 f'oifname "{network.device}" meta mark & {ANSWERS_MASK:#x} == {ANSWERS:#x} drop',
             ),
         },
-        elements={"node_addresses": {mark: mac for mac, mark in answers.items()}},
+        elements={"node_addresses": {mark: mac for mac, mark in responses.items()}},
     )
     return filtering, bridging
 
@@ -134,7 +134,7 @@ def forwarded_udp_ports(targets: Targets) -> frozenset[Binding]:
 def _for_masqueraded_clients(device: str, addresses: Sequence[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the rules that replace the bridge's address with _MASQUERADED, and the rules that restore it.
 
-    TCP needs no such rules, because its answers take the fast path, which skips the host's routing.
+    TCP needs no such rules, because its responses take the fast path, which skips the host's routing.
     """
     if not addresses:
         return (), ()
@@ -154,7 +154,7 @@ def _is_forwarded(port: Binding) -> bool:
 
 
 def fast_path_table(network: IngressNetwork, node_id: str, device: int, bridges: Mapping[str, int]) -> Table:
-    """Return a table that sends the tasks' answers to their entry nodes without the host's routing.
+    """Return a table that sends the tasks' responses to their entry nodes without the host's routing.
 
     `device` is the interface index of the network's VXLAN device. `bridges` maps the names of all bridges with
     containers to their interface indexes. The numbers change if another program replaces an interface.
@@ -169,18 +169,18 @@ def fast_path_table(network: IngressNetwork, node_id: str, device: int, bridges:
         sets=_BRIDGE_SETS,
         hooks={chain: f'type filter hook ingress device "{name}" priority 0;' for chain, name in chains.items()},
         chains=dict.fromkeys(chains, (send,)),
-        elements={"node_addresses": {mark: mac for mac, mark in _marks_of_answers(network, node_id).items()}},
+        elements={"node_addresses": {mark: mac for mac, mark in _marks_of_responses(network, node_id).items()}},
     )
 
 
 def marks_of_task(address: str) -> tuple[int, int]:
-    """Return the marks of connections to the task: before the task's first answer, and after it."""
+    """Return the marks of connections to the task: before the task's first response, and after it."""
     number = int(IPv4Address(address))
     first, second = (item.to_bytes(4, "big") for item in (number, number ^ _ANSWERED))
     return int.from_bytes(first, sys.byteorder), int.from_bytes(second, sys.byteorder)
 
 
-def _marks_of_answers(network: IngressNetwork, node_id: str) -> Mapping[str, str]:
+def _marks_of_responses(network: IngressNetwork, node_id: str) -> Mapping[str, str]:
     """Map the MAC addresses of the other nodes to the marks of the packets that return through them.
 
     When nodes join or leave, the others almost always keep their marks.
@@ -237,8 +237,8 @@ def _temporary_chains(
     if refused:
         yield "arriving", tuple(f"ct state new {match} reject" for match in _udp_matches(refused, "d"))
     if datagrams:
-        # When the kernel takes over a UDP flow from the relay, a late answer of the relay would create the flow again,
-        # in the opposite direction and without the translation.
+        # When the kernel takes over a UDP flow from the relay, a late response of the relay would create the flow
+        # again, in the opposite direction and without the translation.
         outside = 'ct state new ip daddr != @nodes oifname != "lo" oifname != "psw*"'
         yield "departing", tuple(f"{match} {outside} drop" for match in _udp_matches(datagrams, "s"))
     if starting:

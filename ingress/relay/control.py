@@ -18,17 +18,17 @@ KEPT_EVENTS = 100
 _CHUNK = 256 * 1024
 _CREDENTIALS = struct.Struct("iII")
 
-Answer = Callable[[Message], Message]
+Handler = Callable[[Message], Message]
 
 
 class ControlServer:
-    """Passes each call to `answer`. Sends back the result, or the error's message if `answer` raises PyswarmError."""
+    """Passes each call to `handle`. Sends back the result, or the error's message if `handle` raises PyswarmError."""
 
-    def __init__(self, loop: Loop, path: str, answer: Answer) -> None:
+    def __init__(self, loop: Loop, path: str, handle: Handler) -> None:
         """Listen on `path`. Raises FailedPrecondition if another relay listens on it."""
         self._loop = loop
         self._path = path
-        self._answer = answer
+        self._handle = handle
         self._clients: set[_Client] = set()
         self._events: deque[Message] = deque(maxlen=KEPT_EVENTS)
         self._sock = _listening_socket(path)
@@ -49,7 +49,7 @@ class ControlServer:
         if len(self._clients) >= MAX_CLIENTS or not _same_user(sock):
             sock.close()
             return
-        client = _Client(self._loop, sock, self._answer, self._clients.discard)
+        client = _Client(self._loop, sock, self._handle, self._clients.discard)
         self._clients.add(client)
         while self._events:
             client.send(self._events.popleft())
@@ -58,7 +58,7 @@ class ControlServer:
         """Keep listening after an exception in `ready`. The exception concerns only one connection."""
 
     def close(self) -> None:
-        """Stop listening, send the pending answers, and close all connections."""
+        """Stop listening, send the pending responses, and close all connections."""
         os.unlink(self._path)
         self._loop.discard(self._sock)
         for client in tuple(self._clients):
@@ -66,10 +66,10 @@ class ControlServer:
 
 
 class _Client:
-    def __init__(self, loop: Loop, sock: socket.socket, answer: Answer, ended: Callable[["_Client"], None]) -> None:
+    def __init__(self, loop: Loop, sock: socket.socket, handle: Handler, ended: Callable[["_Client"], None]) -> None:
         self._loop = loop
         self._sock = sock
-        self._answer = answer
+        self._handle = handle
         self._ended = ended
         self._received = bytearray()
         self._unsent = b""
@@ -136,7 +136,7 @@ class _Client:
 
     def _call(self, message: Message) -> Message:
         try:
-            return {"answer": self._answer(message)}
+            return {"answer": self._handle(message)}
         except PyswarmError as error:
             return {"error": error.message}
 

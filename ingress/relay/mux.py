@@ -24,7 +24,7 @@ from ingress.relay.frames import (
     parse_window,
     split,
 )
-from ingress.relay.stream import Answer, Stream
+from ingress.relay.stream import OnOpened, Stream
 from ingress.relay.tls import Peer, SecureSocket
 
 HALF_LIFE = 50 * MILLISECOND
@@ -57,7 +57,7 @@ LARGE = 16 * 1024
 """Data of at least this size in bytes is not copied into the batch."""
 MAX_STREAMS = 4096
 HANDSHAKE_LIMIT = 3 * SECOND
-"""The time-out for connecting and the TLS handshake."""
+"""The timeout for connecting and the TLS handshake."""
 
 Serve = Callable[[Stream, str, int], None]
 """Accepts or refuses a stream that the other relay opens. The arguments are the stream, the task ID and the port."""
@@ -113,14 +113,14 @@ class Mux:
     def attach(self, secure: SecureSocket) -> None:
         self._secure = secure
 
-    def open(self, task_id: str, port: int, answer: Answer) -> Stream:
+    def open(self, task_id: str, port: int, on_opened: OnOpened) -> Stream:
         """Open a stream to a port of a task's container.
 
-        `answer` is called with true when the other relay has connected to the container, or with false if this fails.
+        `on_opened` is called with true when the other relay has connected to the container, or else with false.
         It is not called if the stream is aborted first.
         """
         self._last_stream += 1
-        stream = Stream(self, self._last_stream, self._budget, answer)
+        stream = Stream(self, self._last_stream, self._budget, on_opened)
         self._streams[stream.id] = stream
         self.send(OPEN, stream.id, open_payload(task_id, port))
         return stream

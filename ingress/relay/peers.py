@@ -11,7 +11,7 @@ from ingress.io.loop import Loop
 from ingress.io.sockets import Dial, tune_for_relays
 from ingress.relay.flow_control import Budget
 from ingress.relay.mux import BUSY, Mux
-from ingress.relay.stream import Answer, Stream
+from ingress.relay.stream import OnOpened, Stream
 from ingress.relay.tls import Peer, SecureSocket, Tls
 
 MAX_CONNECTIONS = 4
@@ -51,7 +51,7 @@ class Peers:
         for key in self._peers.keys() - wanted:
             self._peers.pop(key).retire()
 
-    def open(self, key: PeerKey, task_id: str, port: int, answer: Answer) -> Stream | None:
+    def open(self, key: PeerKey, task_id: str, port: int, on_opened: OnOpened) -> Stream | None:
         """Open a stream to a task through the relay of the task's node. Return None if no connection is available."""
         if self._tls is None:
             return None
@@ -59,7 +59,7 @@ class Peers:
         if relay is None:
             relay = self._peers[key] = _Peer(key, self._loop, self._port, self._budget, self._report)
         mux = relay.choose(self._tls)
-        return mux.open(task_id, port, answer) if mux is not None else None
+        return mux.open(task_id, port, on_opened) if mux is not None else None
 
 
 class _Peer:

@@ -73,11 +73,11 @@ class Relay:
             "stats": self._stats,
             "stop": self._stop,
         }
-        self._control = ControlServer(self.loop, path, self._answer)
+        self._control = ControlServer(self.loop, path, self._respond)
         if not sockets:
             self._bind()
 
-    def _answer(self, message: Message) -> Message:
+    def _respond(self, message: Message) -> Message:
         call = self._calls.get(str(message.get("call")))
         if call is None:
             raise InvalidArgument("unknown call")

@@ -10,7 +10,7 @@ from ingress.relay.flow_control import Budget, ReceiveWindow, SendWindow
 from ingress.relay.frames import DATA, FIN, MAX_PAYLOAD, OPENED, REFUSED, RESET, WINDOW, ProtocolError, window_payload
 from ingress.relay.leg import Ended, Leg, end
 
-Answer = Callable[[bool], None]
+OnOpened = Callable[[bool], None]
 
 
 class Carrier(Protocol):
@@ -34,7 +34,7 @@ class Carrier(Protocol):
 
 class Stream:
     __slots__ = (
-        "_answer",
+        "_on_opened",
         "_carrier",
         "_ended",
         "_finished",
@@ -49,15 +49,15 @@ class Stream:
         "other",
     )
 
-    def __init__(self, carrier: Carrier, number: int, budget: Budget, answer: Answer | None = None) -> None:
-        """Create a stream. `answer` is None if the other relay opens the stream.
+    def __init__(self, carrier: Carrier, number: int, budget: Budget, on_opened: OnOpened | None = None) -> None:
+        """Create a stream. `on_opened` is None if the other relay opens the stream.
 
-        Otherwise, `answer` is called with true when the other relay has connected to the container, or with false if
+        Otherwise, `on_opened` is called with true when the other relay has connected to the container, or with false if
         this fails.
         """
         self.id = number
         self._carrier = carrier
-        self._answer = answer
+        self._on_opened = on_opened
         self._send = SendWindow()
         self._receive = ReceiveWindow(budget)
         self._pending = memoryview(b"")
@@ -81,11 +81,11 @@ class Stream:
             self._queue()
         elif kind == FIN:
             self._on_end()
-        elif kind == RESET or (kind == REFUSED and self._answer is not None):
+        elif kind == RESET or (kind == REFUSED and self._on_opened is not None):
             self.lost()
-        elif kind == OPENED and self._answer is not None:
-            answer, self._answer = self._answer, None
-            answer(True)
+        elif kind == OPENED and self._on_opened is not None:
+            on_opened, self._on_opened = self._on_opened, None
+            on_opened(True)
         else:
             raise ProtocolError(f"frame of kind {kind} is not allowed now")
 
@@ -109,10 +109,10 @@ class Stream:
     def lost(self) -> None:
         """Call this when the other relay has refused or aborted the stream, or the TLS connection has ended."""
         if not self._ended:
-            other, answer = self.other, self._answer
+            other, on_opened = self.other, self._on_opened
             self._end()
-            if answer is not None:
-                answer(False)
+            if on_opened is not None:
+                on_opened(False)
             if other is not None:
                 other.abort()
 
@@ -192,7 +192,7 @@ class Stream:
 
     def _end(self) -> None:
         self._ended = True
-        self._answer = None
+        self._on_opened = None
         self._pending = memoryview(b"")
         self._receive.close()
         self._carrier.forget(self)

@@ -127,7 +127,7 @@ class Flow:
     def write(self, data: memoryview) -> int:
         for datagram in self._datagrams.feed(data):
             self._answered = True
-            self._port.answer(self._client, datagram)
+            self._port.respond(self._client, datagram)
         return len(data)
 
     def on_forwarded(self, count: int) -> None:
@@ -152,13 +152,13 @@ class Flow:
             self._join(leg)
             return True
         peer = (backend.node_id, backend.address)
-        self._stream = resources.peers.open(peer, backend.task_id, backend.port, self._on_answer)
+        self._stream = resources.peers.open(peer, backend.task_id, backend.port, self._on_response)
         if self._stream is None:
             return False
         self._timer = resources.loop.call_later(ANSWER_LIMIT, self._timed_out)
         return True
 
-    def _on_answer(self, connected: bool) -> None:
+    def _on_response(self, connected: bool) -> None:
         assert self._timer is not None
         self._timer.cancel()
         stream, self._stream = self._stream, None
@@ -239,7 +239,7 @@ class UdpPort:
     def abort(self) -> None:
         """Do nothing after an exception in `ready`, because the exception concerns only one datagram."""
 
-    def answer(self, client: Client, datagram: bytes) -> None:
+    def respond(self, client: Client, datagram: bytes) -> None:
         """Send a backend's datagram to the client, from the address and port to which the client sends."""
         if self._sock is None or client not in self._flows:
             return

@@ -55,7 +55,7 @@ def of_specs(view: View, specs: Sequence[ServiceSpec]) -> list[str]:
 
 
 def _warnings(client: _Owner, name: str, by_network: _Owners) -> Iterator[str]:
-    """Yield the warnings about a name that `client` shares, or for which it can get the wrong answer."""
+    """Yield the warnings about a name that `client` shares, or for which it can get the wrong response."""
     of_stack = {
         network: own
         for network, owners in by_network.items()

@@ -66,7 +66,7 @@ class LeaderApi(Protocol):
 
     A `ref` is an id, a name (of a node: its hostname) or an unambiguous prefix of an id. An unknown `ref` raises
     NotFound, an ambiguous `ref` InvalidArgument. A `version` is the `meta.version` of the object that the caller read;
-    if the object has changed since, the call raises OutOfSequence. An answer contains every change that was
+    if the object has changed since, the call raises OutOfSequence. A response contains every change that was
     acknowledged before the call.
 
     `by` names the user who changes a service, for `Service.changed_by`.

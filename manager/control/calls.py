@@ -74,7 +74,7 @@ class AllCalls(LeaderCalls):
 
 LIST_OWN_NODES = Call(Api.list_nodes, READ)
 GET_OWN_NODE = Call(Api.get_node, READ)
-"""These calls do the same as `list_nodes` and `get_node`, but this manager answers them itself. The answers
+"""These calls do the same as `list_nodes` and `get_node`, but this manager answers them itself. The responses
 show which managers this manager can reach."""
 
 LEADER_CALLS = [call for call in vars(LeaderCalls).values() if isinstance(call, LeaderCall)]

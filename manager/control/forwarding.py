@@ -62,7 +62,7 @@ class Call(Generic[P, T]):
 
 
 class LeaderCall(Call[P, T]):
-    """A call that only the leader can answer, with the types of its request and its answer.
+    """A call that only the leader can answer, with the types of its request and its response.
 
     An argument is sent as the request's field of the same name. If there is no such field, the argument's own fields
     become fields of the request.
@@ -73,7 +73,7 @@ class LeaderCall(Call[P, T]):
         method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
         retry: Retry,
         request: type[Message],
-        answer: type[Message],
+        response: type[Message],
         rpc: str = "",
         **constants: bool,
     ) -> None:
@@ -82,7 +82,7 @@ class LeaderCall(Call[P, T]):
         super().__init__(method, retry)
         self.rpc = rpc or self.name.title().replace("_", "")
         self.request_type = request
-        self.answer_type = answer
+        self.response_type = response
         self._constants = constants
 
     def request(self, *args: P.args, **kwargs: P.kwargs) -> Message:
@@ -109,12 +109,12 @@ class LeaderCall(Call[P, T]):
     def matches(self, request: Message) -> bool:
         return all(getattr(request, name) == value for name, value in self._constants.items())
 
-    def answer(self, result: T) -> Message:
-        answer: Message = self._result.pack(result)
-        return answer
+    def respond(self, result: T) -> Message:
+        response: Message = self._result.pack(result)
+        return response
 
-    def result(self, answer: Message) -> T:
-        result: T = self._result.unpack(answer)
+    def result(self, response: Message) -> T:
+        result: T = self._result.unpack(response)
         return result
 
     @cached_property
@@ -129,7 +129,7 @@ class LeaderCall(Call[P, T]):
 
     @cached_property
     def _result(self) -> Converter:
-        return result_converter(get_type_hints(self.method)["return"], self.answer_type)
+        return result_converter(get_type_hints(self.method)["return"], self.response_type)
 
     def _has_field(self, name: str) -> bool:
         return name in self.request_type.DESCRIPTOR.fields_by_name

@@ -43,19 +43,19 @@ def converter(hint: Any) -> Converter:
     return Converter(_same, _same)
 
 
-def result_converter(hint: Any, answer: type[Message]) -> Converter:
-    """Return the conversion between results with this type hint and messages of the type `answer`.
+def result_converter(hint: Any, response: type[Message]) -> Converter:
+    """Return the conversion between results with this type hint and messages of the type `response`.
 
-    A dataclass becomes the whole answer. Any other result becomes the answer's only field.
+    A dataclass becomes the whole response. Any other result becomes the response's only field.
     """
     if hint is NoneType:
-        return Converter(lambda _: answer(), lambda _: None)
+        return Converter(lambda _: response(), lambda _: None)
     if is_dataclass(hint):
         return Converter(encode, _decoder(hint))
-    (field,) = answer.DESCRIPTOR.fields_by_name
+    (field,) = response.DESCRIPTOR.fields_by_name
     value = converter(hint)
     return Converter(
-        lambda result: answer(**{field: value.pack(result)}), lambda found: value.unpack(getattr(found, field))
+        lambda result: response(**{field: value.pack(result)}), lambda found: value.unpack(getattr(found, field))
     )
 
 

@@ -54,13 +54,13 @@ class RemoteControl(LeaderCalls):
         check_known(request, self._level(), self._manager)
         try:
             with _detect_closed_channel():
-                answer: Message = await getattr(self._stub, call.rpc)(request, timeout=TIMEOUT)
+                response: Message = await getattr(self._stub, call.rpc)(request, timeout=TIMEOUT)
         except (grpc.aio.AioRpcError, _ChannelClosed) as failure:
             error = self._error(failure, _TRY_AGAIN if call.retry is Retry.READ else "")
             if call.retry is Retry.READ or _was_not_executed(failure, error):
                 raise error from None
             raise UnknownOutcome(f"{error.message}. {MAY_BE_MADE}") from None
-        result: T = call.result(answer)
+        result: T = call.result(response)
         return result
 
     async def logs(
@@ -80,7 +80,7 @@ class RemoteControl(LeaderCalls):
             messages.cancel()
 
     def _error(self, failure: "grpc.aio.AioRpcError | _ChannelClosed", advice: str = _TRY_AGAIN) -> PyswarmError:
-        """Return the leader's error, or the reason why there is no answer. `advice` is added if the connection was
+        """Return the leader's error, or the reason why there is no response. `advice` is added if the connection was
         lost."""
         lost = Unavailable(f"the connection to the leader, {self._manager}, was lost{advice}")
         if isinstance(failure, _ChannelClosed):
@@ -149,8 +149,8 @@ def _decode_lines(message: dispatcher_pb2.LogLine) -> list[LogLine]:
 def _handler(control: LeaderApi, rpc: str) -> Callable[[Message, Context], Coroutine[Any, Any, Message]]:
     calls = [call for call in LEADER_CALLS if call.rpc == rpc]
 
-    async def answer(request: Message, context: Context) -> Message:
+    async def respond(request: Message, context: Context) -> Message:
         call = next(call for call in calls if call.matches(request))
-        return call.answer(await call.run(control, **call.arguments(request)))
+        return call.respond(await call.run(control, **call.arguments(request)))
 
-    return answer
+    return respond

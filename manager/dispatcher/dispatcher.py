@@ -104,7 +104,7 @@ class Dispatcher:
     ) -> None:
         """Wait until this manager leads. A new leader ends these waits in batches.
 
-        `asked` is done when the agent sends another message, to ask for an answer now. A follower then raises
+        `asked` is done when the agent sends another message, to ask for a response now. A follower then raises
         NotLeader. Raises Unavailable if this manager leads already, or if the registration has become outdated.
         """
         if self._term is not None:

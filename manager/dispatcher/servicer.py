@@ -51,7 +51,7 @@ class DispatcherServicer(dispatcher_pb2_grpc.DispatcherServicer):
         session.assignments.has_tasks = first.has_tasks
         session.ports.accepts_changes = first.accepts_ingress_changes
         session.ports.accepts_host_addresses = description.level >= host_addresses.SINCE
-        # A second message that has arrived already only asked for an answer.
+        # A second message that has arrived already only asked for a response.
         reading = anext(requests, None) if second is None or second.done() else second
         reader = asyncio.create_task(_read(term, session, reading, requests))
         del first, second, reading, description  # free their memory, because a session can last for months

@@ -25,18 +25,18 @@ class Standbys:
         """
         turn = asyncio.Event()
 
-        def answer(_: object) -> None:
+        def respond(_: object) -> None:
             if self._turns.get(node_id) is turn:
                 turn.set()
 
         if node_id in self._turns:
             self._turns[node_id].set()
         self._turns[node_id] = turn
-        asked.add_done_callback(answer)
+        asked.add_done_callback(respond)
         try:
             await turn.wait()
         finally:
-            asked.remove_done_callback(answer)
+            asked.remove_done_callback(respond)
             if self._turns.get(node_id) is turn:
                 del self._turns[node_id]
 

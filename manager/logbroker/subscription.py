@@ -30,10 +30,10 @@ class Session(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """Time-outs in seconds. A followed log may have no new lines for a long time, so `answer` and `silence` do not
+    """Timeouts in seconds. A followed log may have no new lines for a long time, so `response` and `silence` do not
     apply to it."""
 
-    answer: float = 10.0
+    response: float = 10.0
     """Until a node's first message."""
     silence: float = 30.0
     """Between two messages of a node."""
@@ -208,7 +208,7 @@ class Subscription:
 
     def _send(self, part: NodePart, session: Session, task_ids: Sequence[str], options: LogOptions) -> None:
         part.over = False
-        part.deadline = self._now() + self._timeouts.answer
+        part.deadline = self._now() + self._timeouts.response
         message = pb.LogOptions(
             stdout=options.stdout,
             stderr=options.stderr,

@@ -28,7 +28,7 @@ class Client:
     """Paths do not contain the API version. Every call opens a new connection.
 
     Raises CannotConnect if no daemon listens, FailedPrecondition if the socket cannot be used, and ApiError for an
-    error status. Raises Unavailable for a broken connection or an answer that is not JSON.
+    error status. Raises Unavailable for a broken connection or a response that is not JSON.
     """
 
     def __init__(self, host: str, version: str = API_VERSION) -> None:
@@ -114,8 +114,8 @@ class Client:
         headers: Mapping[str, str] | None,
     ) -> Json:
         data, kind = (None, {}) if body is None else (json.dumps(body), {"Content-Type": "application/json"})
-        answer = self._do(self._send(method, path, query, data, {**kind, **(headers or {})}).read)
-        return self._parsed(answer) if parse and answer else None
+        response = self._do(self._send(method, path, query, data, {**kind, **(headers or {})}).read)
+        return self._parsed(response) if parse and response else None
 
     def _send(
         self,
@@ -176,9 +176,9 @@ class Client:
             raise FailedPrecondition(f"cannot use host {self.host!r}: {error.strerror or error}") from None
         return connection
 
-    def _parsed(self, answer: bytes) -> Json:
+    def _parsed(self, response: bytes) -> Json:
         try:
-            return json.loads(answer, parse_float=_number)
+            return json.loads(response, parse_float=_number)
         except ValueError:
             raise Unavailable(
                 f"the answer from {self.host} is not JSON: check that the pyswarm daemon listens there"

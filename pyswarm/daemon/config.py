@@ -25,7 +25,7 @@ class DaemonConfig:
     generic_resources: "tuple[GenericResource, ...]" = ()
     """Resources that tasks can reserve, in addition to those that the Docker Engine reports."""
     timeout_factor: int = 1
-    """Multiplies the time-outs for other nodes and for the relay. Slow networks and hosts need a higher factor."""
+    """Multiplies the timeouts for other nodes and for the relay. Slow networks and hosts need a higher factor."""
 
     @property
     def discovery_socket(self) -> Path:

@@ -53,7 +53,7 @@ class Access:
 def is_local(host: str) -> bool:
     """Return whether the header `Host` names this machine.
 
-    Other names are refused: a foreign website can let its own name point to 127.0.0.1, to read the answers.
+    Other names are refused: a foreign website can let its own name point to 127.0.0.1, to read the responses.
     """
     name, _, port = host.rpartition(":")
     return host in _LOCAL_HOSTS or (name in _LOCAL_HOSTS and port.isascii() and port.isdigit())

@@ -46,7 +46,7 @@ class Plan:
 
 
 def reads_for_plan(cluster: Cluster, request: Json) -> list[str]:
-    """Return the paths of API calls whose answers `plan` needs."""
+    """Return the paths of API calls whose responses `plan` needs."""
     if request.get("action") != "drain":
         return []
     node_id = str(request.get("id"))
@@ -137,7 +137,7 @@ def _drain(cluster: Cluster, node: Json, value: str) -> Plan:
         if service_id in cluster.services and not _has_other_node(cluster, service_id, node["ID"])
     )
     unchecked = sum(
-        service_id in cluster.services and explanation_of(service_id) not in cluster.answers for service_id in tasks
+        service_id in cluster.services and explanation_of(service_id) not in cluster.responses for service_id in tasks
     )
     total = tasks.total()
     effect = (
@@ -163,8 +163,8 @@ def _with_volumes(cluster: Cluster, node: Json, drain: Plan, moves_volumes: bool
         note = f"Moves {names} to other nodes. Tasks keep running until most of their data is copied."
         *command, reference = drain.command
         return replace(drain, command=(*command, "--move-volumes", reference), flags=_DETACH, notes=[note])
-    answer = cluster.answers.get(_drain_of(node["ID"]))
-    notes = answer["Drain"] if answer else ["It was not checked what happens to the node's volumes."]
+    response = cluster.responses.get(_drain_of(node["ID"]))
+    notes = response["Drain"] if response else ["It was not checked what happens to the node's volumes."]
     has_users = any(volume["Services"] and volume["Placement"] != Policy.MOVE for volume in volumes)
     return replace(drain, is_risky=drain.is_risky or has_users, notes=notes)
 
@@ -222,7 +222,7 @@ def _tasks_on(cluster: Cluster, node_id: str) -> Counter[str]:
 
 def _has_other_node(cluster: Cluster, service_id: str, node_id: str) -> bool:
     """Return whether another node can run a task of the service. If that is unknown, return True."""
-    explanation = cluster.answers.get(explanation_of(service_id))
+    explanation = cluster.responses.get(explanation_of(service_id))
     if explanation is None:
         return True
     return any(node["ID"] != node_id and not node["Objections"] for node in explanation["Nodes"])

@@ -9,7 +9,7 @@ from aiohttp.typedefs import Handler
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
 from pyswarm.client.errors import ApiError
-from pyswarm.common.http import answer, read_body
+from pyswarm.common.http import read_body, json_response
 from pyswarm.dashboard.access import Access, is_local, is_own_page
 from pyswarm.dashboard.actions import plan, reads_for_plan
 from pyswarm.dashboard.commands import run_command
@@ -79,13 +79,13 @@ class _Site:
         key = self._access.open_session(token, time.monotonic()) if isinstance(token, str) else None
         if key is None:
             return _refusal(401, "the address was used before, or is too old")
-        return answer({"key": key})
+        return json_response({"key": key})
 
     async def plan(self, request: web.Request) -> web.Response:
         """Return the command for a change, and its effect, without running it."""
         body = await _read_object(request)
-        await self._follower.answers.read(reads_for_plan(self._follower.cluster, body))
-        return answer(plan(self._follower.cluster, body).show())
+        await self._follower.responses.read(reads_for_plan(self._follower.cluster, body))
+        return json_response(plan(self._follower.cluster, body).show())
 
     async def change(self, request: web.Request) -> web.Response:
         body = await _read_object(request)
@@ -94,7 +94,7 @@ class _Site:
         if planned.show()["command"] != body.get("command"):
             raise FailedPrecondition("the command has changed since the page showed it: open the dialog again")
         await run_command(self._daemon.host, planned)
-        return answer({})
+        return json_response({})
 
     @web.middleware
     async def check(self, request: web.Request, handler: Handler) -> web.StreamResponse:
@@ -129,4 +129,4 @@ async def _read_object(request: web.Request) -> dict[str, Any]:
 
 
 def _refusal(status: int, message: str) -> web.Response:
-    return answer({"message": message}, status)
+    return json_response({"message": message}, status)

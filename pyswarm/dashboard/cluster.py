@@ -20,7 +20,7 @@ class Cluster:
     """The tasks of each service, by the service's ID."""
     counts: dict[str, Any] = field(default_factory=dict)
     """A cache of `views.tasks.counts_of`, by the service's ID."""
-    answers: dict[str, Json] = field(default_factory=dict)
+    responses: dict[str, Json] = field(default_factory=dict)
     """Answers of the API that only some pages need, by the path of the call."""
     digests: dict[str, str] = field(default_factory=dict)
     """Maps a service's image, with its tag and digest, to the digest that the tag has in its registry now."""

@@ -37,24 +37,24 @@ class Daemon:
         return json.loads(await self.read(path, query))
 
     async def read(self, path: str, query: Mapping[str, Json] | None = None) -> bytes:
-        """Return the answer to GET `path` as it was sent."""
+        """Return the response to GET `path` as it was sent."""
         try:
-            async with asyncio.timeout(_ANSWER_SECONDS), self._request(path, query) as answer:
-                return await answer.read()
+            async with asyncio.timeout(_ANSWER_SECONDS), self._request(path, query) as response:
+                return await response.read()
         except _ERRORS as error:
             raise _unavailable(error) from None
 
     async def stream(self, path: str, query: Mapping[str, Json] | None = None) -> AsyncIterator[bytes]:
-        """Yield the parts of an answer that may have no end."""
+        """Yield the parts of a response that may have no end."""
         try:
-            async with self._request(path, query) as answer:
-                async for part in answer.content.iter_any():
+            async with self._request(path, query) as response:
+                async for part in response.content.iter_any():
                     yield part
         except _ERRORS as error:
             raise _unavailable(error) from None
 
     async def lines(self, path: str, query: Mapping[str, Json] | None = None) -> AsyncIterator[Json]:
-        """Yield the JSON value of each line of an answer that may have no end."""
+        """Yield the JSON value of each line of a response that may have no end."""
         rest = b""
         async for part in self.stream(path, query):
             *whole, rest = (rest + part).split(b"\n")
@@ -69,10 +69,10 @@ class Daemon:
             )
         target = f"http://daemon/{API_VERSION}{path}"
         parameters = {key: shown_parameter(value) for key, value in (query or {}).items()}
-        async with self._session.get(target, params=parameters) as answer:
-            if answer.status >= 400:
-                raise ApiError(answer.status, reason_of(await answer.read()))
-            yield answer
+        async with self._session.get(target, params=parameters) as response:
+            if response.status >= 400:
+                raise ApiError(response.status, reason_of(await response.read()))
+            yield response
 
 
 def _unavailable(error: Exception) -> Unavailable:

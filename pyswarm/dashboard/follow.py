@@ -16,7 +16,7 @@ from pyswarm.dashboard.daemon import Daemon
 from pyswarm.dashboard.logs import read_log
 from pyswarm.dashboard.meter import Meter
 from pyswarm.dashboard.registry import Registry
-from pyswarm.dashboard.responses import Answers
+from pyswarm.dashboard.responses import Responses
 from pyswarm.dashboard.usage import Usage
 
 _RETRY_SECONDS = 1.0
@@ -48,7 +48,7 @@ class Follower:
         self.cluster = Cluster()
         self.version = 0
         self.registry = Registry(daemon, self.cluster, self._announce)
-        self.answers = Answers(daemon, self.cluster, self._announce)
+        self.responses = Responses(daemon, self.cluster, self._announce)
         self._daemon = daemon
         self._changed = asyncio.Event()
         self._outdated = asyncio.Event()
@@ -72,7 +72,7 @@ class Follower:
             self._viewers -= 1
 
     async def stop(self) -> None:
-        await self.answers.stop()
+        await self.responses.stop()
         if self._work is not None:
             self._work.cancel()
             await asyncio.gather(self._work, return_exceptions=True)

@@ -93,7 +93,7 @@ class Tabs:
 async def _read_first(socket: web.WebSocketResponse) -> dict[str, Json]:
     """Return the first message, or an empty object if it is damaged or late."""
     with suppress(TimeoutError, ValueError, TypeError):
-        # The time-out of `receive_str` would begin again with each ping.
+        # The timeout of `receive_str` would begin again with each ping.
         async with asyncio.timeout(_KEY_SECONDS):
             first = json.loads(await socket.receive_str())
         if isinstance(first, dict):
@@ -154,7 +154,7 @@ class _Tab:
             self._turned.clear()
             page, follower, version = self._page, self._follower, self._follower.version
             if follower.cluster.lost_at is None:
-                follower.answers.request(reads_for(page, follower.cluster, time.time()))
+                follower.responses.request(reads_for(page, follower.cluster, time.time()))
             self._look_up(image_to_look_up(page, follower.cluster))
             begin = time.thread_time()
             usage = replace(follower.usage, tasks=self._meter.usage.tasks)

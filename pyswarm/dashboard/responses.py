@@ -1,4 +1,4 @@
-"""Reads the answers of API calls that only some pages need, such as explanations."""
+"""Reads the responses of API calls that only some pages need, such as explanations."""
 
 import asyncio
 import time
@@ -15,7 +15,7 @@ _KEPT_SECONDS = 60.0
 """Answers that no page has needed for this time are forgotten."""
 
 
-class Answers:
+class Responses:
     """Updates the field `answers` of `cluster`, and calls `announce` after each change."""
 
     def __init__(self, daemon: Daemon, cluster: Cluster, announce: Callable[[], None]) -> None:
@@ -26,18 +26,18 @@ class Answers:
         """The start time and the asyncio task of the last call for each path."""
 
     def request(self, paths: Collection[str]) -> None:
-        """Begin to read the answers to GET `paths`."""
+        """Begin to read the responses to GET `paths`."""
         now = time.monotonic()
         for path in [path for path, (at, call) in self._readings.items() if call.done() and now - at > _KEPT_SECONDS]:
             del self._readings[path]
-            self._cluster.answers.pop(path, None)
+            self._cluster.responses.pop(path, None)
         for path in paths:
             at, call = self._readings.get(path, (0.0, None))
             if call is None or (call.done() and now - at >= _FRESH_SECONDS):
                 self._readings[path] = now, asyncio.create_task(self._read(path))
 
     async def read(self, paths: Collection[str]) -> None:
-        """Read the answers to GET `paths`. Answers that cannot be read stay as they are."""
+        """Read the responses to GET `paths`. Answers that cannot be read stay as they are."""
         self.request(paths)
         await asyncio.gather(*(self._readings[path][1] for path in paths))
 
@@ -49,7 +49,7 @@ class Answers:
 
     async def _read(self, path: str) -> None:
         with suppress(PyswarmError):
-            answer = await self._daemon.get(path)
-            if answer != self._cluster.answers.get(path):
-                self._cluster.answers[path] = answer
+            response = await self._daemon.get(path)
+            if response != self._cluster.responses.get(path):
+                self._cluster.responses[path] = response
                 self._announce()

@@ -21,9 +21,9 @@ class Usage:
 NO_USAGE = Usage()
 
 
-def read_usage(answer: Json) -> Usage:
-    services, tasks, nodes = ({item["ID"]: item for item in answer.get(key) or ()} for key in _KEYS)
-    return Usage(services, tasks, nodes, answer.get("Missing") or ())
+def read_usage(response: Json) -> Usage:
+    services, tasks, nodes = ({item["ID"]: item for item in response.get(key) or ()} for key in _KEYS)
+    return Usage(services, tasks, nodes, response.get("Missing") or ())
 
 
 _KEYS = ("Services", "Tasks", "Nodes")

@@ -66,7 +66,7 @@ class Algorithm:
         self._transfer = LeadershipTransfer(self._core, timing.hand_over)
         self._proposing = Proposing(entries, self._peers, self._own_id, self._out)
         self._follower_detector = FollowerFailureDetector(timing.silence, timing.heartbeat)
-        self._voter_detector = VoterFailureDetector(timing.answer)
+        self._voter_detector = VoterFailureDetector(timing.response)
         self._reads = Reads(retry=2 * timing.heartbeat, forget=timing.check_quorum)
         self._rotation = Rotation(self._core, state)
         if self._peers.voters == {self._own_id}:
@@ -231,7 +231,7 @@ class Algorithm:
             self._note_caught_up()
 
     def _resume(self) -> None:
-        """Restart the time-outs for the other members after this process was suspended.
+        """Restart the timeouts for the other members after this process was suspended.
 
         The suspension may be the only reason why the other members' messages are late.
         """

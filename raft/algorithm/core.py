@@ -277,7 +277,7 @@ class Core(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         self._SyncObj__sendAppendEntries()
 
     def restart_quorum_check(self) -> None:
-        """Restart the time-out after which this leader steps down if no quorum answers."""
+        """Restart the timeout after which this leader steps down if no quorum answers."""
         self._SyncObj__lastResponseTime.update(dict.fromkeys(self._SyncObj__lastResponseTime, clock()))
 
     def is_leader(self) -> bool:

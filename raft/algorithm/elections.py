@@ -1,6 +1,6 @@
 """Decides when this member starts an election. Runs in the Raft thread.
 
-Normally, an election starts after the election time-out. If the stream to the leader breaks, the election starts as
+Normally, an election starts after the election timeout. If the stream to the leader breaks, the election starts as
 soon as the leader's lease has ended. In both cases, the election begins with a pre-vote, which fails while a quorum
 still receives the leader's heartbeats. If the leader hands over to this member, the election starts at once, without a
 pre-vote.
@@ -43,12 +43,12 @@ class Elections:
         return None
 
     def restart(self, now: float) -> None:
-        """Restart the election time-out."""
+        """Restart the election timeout."""
         timeout = self._rng.uniform(self._timing.election_min, self._timing.election_max)
         self._core.election_deadline = now + timeout / SECOND
 
     def set_timing(self, timing: Timing) -> None:
-        """Replace the time-outs for elections and for CheckQuorum."""
+        """Replace the timeouts for elections and for CheckQuorum."""
         self._timing = timing
         self._core.set_timeouts(timing)
         self._guard.timeout = timing.election_min
@@ -62,7 +62,7 @@ class Elections:
         since = self._guard.early_election_at(int(now * SECOND))
         if since is not None:
             begin = max(now, since / SECOND)
-            if self._core.election_deadline > begin + self._timing.answer / SECOND:
+            if self._core.election_deadline > begin + self._timing.response / SECOND:
                 self._core.election_deadline = begin + self._delay()
 
     def _pre_vote(self, now: float) -> PreVoteRequest | None:
@@ -73,14 +73,14 @@ class Elections:
 
     def _delay(self) -> float:
         voters = self._peers.voters | {self._own_id}
-        return election_delay(self._own_id, voters, self._timing.answer / SECOND, self._rng.random())
+        return election_delay(self._own_id, voters, self._timing.response / SECOND, self._rng.random())
 
 
 def election_delay(own_id: str, voters: Iterable[str], longest: float, share: float) -> float:
     """Return a delay in seconds, so that members rarely start elections together. `share` is a random number below 1.
 
     After a crash of the leader, the member with the lowest id usually begins. The agents connect to this member
-    first. After the loss of the leader's host, the random time-out often ends earlier.
+    first. After the loss of the leader's host, the random timeout often ends earlier.
     """
     ids = sorted(voters)
     turn = (ids.index(own_id) + share) / len(ids)

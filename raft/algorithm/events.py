@@ -46,7 +46,7 @@ class ProposeChange:
 
 @dataclass(frozen=True, slots=True)
 class Confirm:
-    """Requests a linearizable read. `Confirmed` with the same ticket is the answer."""
+    """Requests a linearizable read. `Confirmed` with the same ticket is the response."""
 
     ticket: int
 

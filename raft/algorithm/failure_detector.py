@@ -21,7 +21,7 @@ class FollowerFailureDetector:
         self._unresponsive: frozenset[str] = frozenset()
 
     def restart(self) -> None:
-        """Restart the time-outs of all members. Call this when this member becomes leader."""
+        """Restart the timeouts of all members. Call this when this member becomes leader."""
         self._last.clear()
         self._unresponsive = frozenset()
 
@@ -47,7 +47,7 @@ class FollowerFailureDetector:
 class VoterFailureDetector:
     """Finds members that do not answer a pre-vote within `timeout`.
 
-    Members answer pre-votes at once. So a missing answer reveals a dead host long before its connections time out.
+    Members answer pre-votes at once. So a missing response reveals a dead host long before its connections time out.
     """
 
     def __init__(self, timeout: int) -> None:
@@ -57,7 +57,7 @@ class VoterFailureDetector:
         self._unresponsive: frozenset[str] = frozenset()
 
     def asked(self, now: int) -> None:
-        """Start the time-out. Call this when a pre-vote request is sent to the other voters."""
+        """Start the timeout. Call this when a pre-vote request is sent to the other voters."""
         self._deadline = now + self._timeout
         self._answered.clear()
 
@@ -73,11 +73,11 @@ class VoterFailureDetector:
         self._unresponsive = frozenset()
 
     def due(self) -> int:
-        """Return the end of the time-out, or NEVER if no time-out runs."""
+        """Return the end of the timeout, or NEVER if no timeout runs."""
         return self._deadline
 
     def find(self, now: int, members: frozenset[str]) -> frozenset[str]:
-        """Return the `members` that did not answer within the time-out and have sent no message since."""
+        """Return the `members` that did not answer within the timeout and have sent no message since."""
         if now >= self._deadline:
             self._deadline = NEVER
             self._unresponsive = members - self._answered

@@ -3,7 +3,7 @@
 A member asks the leader for a read index. The leader answers with its commit index once it has confirmed that it still
 leads. The member reads as soon as it has applied all entries up to this index.
 
-Lost requests are repeated with a higher round number. An answer is also valid for all earlier rounds.
+Lost requests are repeated with a higher round number. A response is also valid for all earlier rounds.
 """
 
 from dataclasses import dataclass
@@ -96,7 +96,7 @@ class Reads:
 
     @property
     def are_asked(self) -> bool:
-        """Whether a member waits for this leader's answer."""
+        """Whether a member waits for this leader's response."""
         return bool(self._asked)
 
     def proven(self, term: int, led_at: int) -> list[tuple[str, ReadReply]]:

@@ -41,7 +41,7 @@ class Read:
 @dataclass(frozen=True, slots=True)
 class Readable:
     """The leader has answered the read-index requests up to number `round`. When this member has applied the
-    log up to `index`, run the reads that wait for these answers."""
+    log up to `index`, run the reads that wait for these responses."""
 
     round: int
     index: int

@@ -181,7 +181,7 @@ class Guard:
     def _append_reply(self, sender: str, message: AppendReply, now: int) -> list[Action]:
         view = self._view
         if message.term != view.term or not view.is_leader:
-            return self._drop("S1")  # S1: an answer from an earlier term
+            return self._drop("S1")  # S1: a response from an earlier term
         if sender not in view.voters and sender not in view.learners:
             return self._drop("S11")
         beyond = message.next_index > view.last_index + 1
@@ -274,7 +274,7 @@ class Guard:
         return not self._view.leader or not self._view.linked(self._view.leader)
 
     def early_election_at(self, now: int) -> int | None:
-        """Return the time from which a lost leader may be replaced, even before the election time-out.
+        """Return the time from which a lost leader may be replaced, even before the election timeout.
 
         Return None if the leader is not lost, or if this time was at least `timeout` ago.
         """
@@ -282,11 +282,11 @@ class Guard:
         return since if self._leader_lost() and now < since + self.timeout else None
 
     def resume(self, now: int) -> bool:
-        """Return whether to restart this member's time-outs after its process was suspended.
+        """Return whether to restart this member's timeouts after its process was suspended.
 
         A suspended process receives no messages, so the other members may still be alive. But repeated suspensions must
-        not delay an election forever. So after a restart of the time-outs, return False until this member has received
-        a message from a leader or, as leader, the answers of a quorum.
+        not delay an election forever. So after a restart of the timeouts, return False until this member has received
+        a message from a leader or, as leader, the responses of a quorum.
 
         On a follower, this method also restarts the leader's lease.
         """

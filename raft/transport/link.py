@@ -1,4 +1,4 @@
-"""A stream from this member to another member. It sends requests and receives the answers, in order.
+"""A stream from this member to another member. It sends requests and receives the responses, in order.
 
 If the stream breaks or its queue is full, the queue is dropped and a new stream is opened. Raft repeats unacknowledged
 messages.

@@ -56,7 +56,7 @@ class Host(Protocol):
 
 
 class _Stream:
-    """A member's open stream, with the answers to send."""
+    """A member's open stream, with the responses to send."""
 
     def __init__(self, incarnation: int) -> None:
         self.incarnation = incarnation
@@ -66,7 +66,7 @@ class _Stream:
         if self.replies.full():
             while not self.replies.empty():
                 self.replies.get_nowait()
-            reply = None  # the member does not read the answers, so end its stream
+            reply = None  # the member does not read the responses, so end its stream
         self.replies.put_nowait(reply)
 
 
@@ -76,7 +76,7 @@ class Servicer(raft_pb2_grpc.RaftServicer):
         self._streams: dict[str, _Stream] = {}
 
     def reply(self, receiver: str, message: Message) -> None:
-        """Send an answer, unless the member's stream is closed."""
+        """Send a response, unless the member's stream is closed."""
         stream = self._streams.get(receiver)
         if stream is not None:
             stream.put(message)

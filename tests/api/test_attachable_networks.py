@@ -24,11 +24,11 @@ async def back(node, docker: DockerCli, engine: FakeEngine) -> str:
     (network_id,) = (await docker("network", "create", *flags, "back")).lines
     name = f"pyswarm-{network_id[:12]}"
     node.known_networks = (KnownNetwork(network_id, NetworkSettings("back")),)
-    engine.answers["/networks"] = [
+    engine.responses["/networks"] = [
         {"Id": "e" * 64, "Name": name, "Labels": {LABEL: network_id}, "Internal": False, "Driver": "bridge"}
     ]
-    engine.answers["/containers/json"] = []
-    engine.answers["/containers/create"] = {"Id": CONTAINER, "Warnings": []}
+    engine.responses["/containers/json"] = []
+    engine.responses["/containers/create"] = {"Id": CONTAINER, "Warnings": []}
     return name
 
 
@@ -39,14 +39,14 @@ def attached(node) -> list[AttachedContainer]:
 def list_container(engine: FakeEngine, network: str, **more: object) -> None:
     """Let the engine list one container in the network."""
     container = {"Id": CONTAINER, "Names": ["/web"], "State": "exited", "NetworkSettings": {"Networks": {network: {}}}}
-    engine.answers["/containers/json"] = [container | more]
+    engine.responses["/containers/json"] = [container | more]
 
 
 class CreatedContainer(dict):
-    """The engine's answers, with the created container in the list of containers."""
+    """The engine's responses, with the created container in the list of containers."""
 
     def __init__(self, engine: FakeEngine, network: str) -> None:
-        super().__init__(engine.answers)
+        super().__init__(engine.responses)
         self._engine, self._network = engine, network
 
     def get(self, path: str, default: object = None) -> object:
@@ -63,7 +63,7 @@ def sent(engine: FakeEngine, call: str) -> dict:
 
 async def test_new_container_gets_an_address_from_the_cluster(node, docker, engine: FakeEngine, back: str):
     flags = ("--name", "web", "--network", "back", "--network-alias", "db", "--dns", "9.9.9.9", "--hostname", "host")
-    engine.answers = CreatedContainer(engine, back)
+    engine.responses = CreatedContainer(engine, back)
     assert (await docker("create", *flags, "busybox")).lines == [CONTAINER]
     body = sent(engine, "POST /containers/create")
     (container,) = attached(node)
@@ -85,7 +85,7 @@ async def test_new_container_gets_an_address_from_the_cluster(node, docker, engi
 
 
 async def test_address_is_released_if_the_container_is_not_created(node, docker, engine: FakeEngine, back: str):
-    del engine.answers["/containers/create"]
+    del engine.responses["/containers/create"]
     assert (await docker.run("create", "--network", "back", "--pull", "never", "busybox")).exit == 1
     assert attached(node) == []
     await docker("network", "rm", "back")
@@ -117,7 +117,7 @@ async def test_unusable_network_or_address_is_refused(node, docker, engine: Fake
 
 
 async def test_request_with_a_network_of_the_engine_is_not_changed(node, docker, engine: FakeEngine, back: str):
-    engine.answers["/networks/mine"] = {"Name": "mine", "Id": "d" * 64}
+    engine.responses["/networks/mine"] = {"Name": "mine", "Id": "d" * 64}
     for network in ("mine", "nosuch", "host", "none", "bridge", "container:web"):
         await docker("create", "--network", network, "busybox")
     bodies = [json.loads(asked[asked.index("{") :]) for asked in engine.asked if asked.startswith("POST")]
@@ -127,8 +127,8 @@ async def test_request_with_a_network_of_the_engine_is_not_changed(node, docker,
 
 
 async def test_existing_container_is_connected_and_disconnected(node, docker, engine: FakeEngine, back: str):
-    engine.answers["/containers/web/json"] = {"Id": CONTAINER, "Name": "/web", "Config": {}, "HostConfig": {}}
-    engine.answers |= {f"/networks/{back}/{change}": {} for change in ("connect", "disconnect")}
+    engine.responses["/containers/web/json"] = {"Id": CONTAINER, "Name": "/web", "Config": {}, "HostConfig": {}}
+    engine.responses |= {f"/networks/{back}/{change}": {} for change in ("connect", "disconnect")}
     list_container(engine, back)
     await docker("network", "connect", "--ip", "10.8.0.77", "--alias", "db", "back", "web")
     body = sent(engine, f"POST /networks/{back}/connect")
@@ -136,13 +136,13 @@ async def test_existing_container_is_connected_and_disconnected(node, docker, en
     assert body["EndpointConfig"]["IPAMConfig"] == {"IPv4Address": "10.8.0.77"}
     (container,) = attached(node)
     assert [address.address for address in container.addresses] == ["10.8.0.77/24"]
-    engine.answers["/containers/json"] = []
+    engine.responses["/containers/json"] = []
     await docker("network", "disconnect", "back", "web")
     assert attached(node) == []
 
 
 async def test_engine_error_contains_the_network_name_from_the_command(docker, engine: FakeEngine, back: str):
-    engine.answers["/containers/web/json"] = {"Id": CONTAINER, "Name": "/web", "Config": {}, "HostConfig": {}}
+    engine.responses["/containers/web/json"] = {"Id": CONTAINER, "Name": "/web", "Config": {}, "HostConfig": {}}
     refused = await docker.run("network", "connect", "back", "web")
     assert "network back not found" in refused.stderr
 
@@ -151,7 +151,7 @@ async def test_inspect_and_ps_show_the_network_name_that_the_user_chose(node, do
     network_id = node.known_networks[0].id
     container = {"Id": CONTAINER, "HostConfig": {"NetworkMode": back}}
     settings = {"Networks": {back: {"NetworkID": "e" * 64, "IPAddress": "10.8.0.2"}}}
-    engine.answers["/containers/web/json"] = container | {"NetworkSettings": settings}
+    engine.responses["/containers/web/json"] = container | {"NetworkSettings": settings}
     (shown,) = json.loads((await docker("container", "inspect", "web")).stdout)
     assert shown["HostConfig"]["NetworkMode"] == "back"
     assert shown["NetworkSettings"]["Networks"] == {"back": {"NetworkID": network_id, "IPAddress": "10.8.0.2"}}
@@ -184,7 +184,7 @@ async def test_only_new_engines_get_the_top_level_mac_address(
     ],
 )
 async def test_engine_reports_the_error_in_a_malformed_request(node, session, engine: FakeEngine, back: str, body):
-    engine.answers["/containers/create"] = b"the error of the engine"
+    engine.responses["/containers/create"] = b"the error of the engine"
     async with session.post("http://docker/v1.44/containers/create", json=body) as response:
         assert await response.text() == "the error of the engine"
     assert json.loads(engine.asked[-1].removeprefix("POST /containers/create ")) == body
@@ -192,7 +192,7 @@ async def test_engine_reports_the_error_in_a_malformed_request(node, session, en
 
 
 async def test_malformed_settings_of_a_connection_are_refused(node, session, engine: FakeEngine, back: str):
-    engine.answers["/containers/web/json"] = {"Id": CONTAINER, "Name": "/web", "Config": {}, "HostConfig": {}}
+    engine.responses["/containers/web/json"] = {"Id": CONTAINER, "Name": "/web", "Config": {}, "HostConfig": {}}
     body = {"Container": "web", "EndpointConfig": {"Aliases": [5]}}
     async with session.post("http://docker/v1.44/networks/back/connect", json=body) as response:
         assert response.status == 400
@@ -201,6 +201,6 @@ async def test_malformed_settings_of_a_connection_are_refused(node, session, eng
 
 async def test_container_of_a_service_cannot_be_connected(node, docker, engine: FakeEngine, back: str):
     config = {"Labels": {TASK_LABEL: "t"}}
-    engine.answers["/containers/web.1/json"] = {"Id": CONTAINER, "Name": "/web.1", "Config": config, "HostConfig": {}}
+    engine.responses["/containers/web.1/json"] = {"Id": CONTAINER, "Name": "/web.1", "Config": config, "HostConfig": {}}
     refused = await docker.run("network", "connect", "back", "web.1")
     assert "use `docker service update --network-add back`" in refused.stderr

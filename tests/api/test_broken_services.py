@@ -218,7 +218,7 @@ async def dashboard(session: aiohttp.ClientSession, world: Breakage) -> str:
     tasks = [{**task, "Image": "app"} for task in await get(session, "/tasks")]
     cluster = dashboard_data.cluster(await get(session, "/services"), await get(session, "/nodes"), tasks)
     page, now = read_page("/"), world.cluster.clock.now() / SECOND
-    cluster.answers = {path: await get(session, path) for path in reads_for(page, cluster, now)}
+    cluster.responses = {path: await get(session, path) for path in reads_for(page, cluster, now)}
     parts = view_of(Context(page, cluster, now))["parts"]
     return texts([part["items"] for part in parts if part["kind"] == "problems"])
 

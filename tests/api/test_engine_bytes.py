@@ -13,10 +13,10 @@ ZIPPED = gzip.compress(b"a tar archive")
 
 
 class RawEngine:
-    """Answers a ping, sends `answer` to the next request, and then echoes all data in capitals."""
+    """Answers a ping, sends `response` to the next request, and then echoes all data in capitals."""
 
     def __init__(self) -> None:
-        self.answer = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
+        self.response = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
         self.called, self.ready = asyncio.Event(), asyncio.Event()
         """`called` is set when the ping arrives. The ping is answered only after `ready` is set."""
         self.ready.set()
@@ -38,7 +38,7 @@ class RawEngine:
             while size := int(await reader.readline(), 16):
                 self.body += (await reader.readexactly(size + 2))[:-2]
             await reader.readline()
-        writer.write(self.answer)
+        writer.write(self.response)
         while data := await reader.read(1000):
             writer.write(data.upper())
         self.left.set()
@@ -67,20 +67,23 @@ async def test_compressed_body_stays_compressed(raw_engine, session, socket_path
     size = b"Transfer-Encoding: chunked" if chunked else b"Content-Length: %d" % len(ZIPPED)
     body = b"%x\r\n%b\r\n0\r\n\r\n" % (len(ZIPPED), ZIPPED) if chunked else ZIPPED
     head = b"POST /v1.44/build HTTP/1.1\r\nHost: docker\r\nContent-Encoding: gzip\r\n%b\r\n\r\n" % size
-    _, writer, answer = await send(socket_path, head + body)
+    _, writer, response = await send(socket_path, head + body)
     writer.close()
-    assert answer.startswith(b"HTTP/1.1 200")
+    assert response.startswith(b"HTTP/1.1 200")
     assert b"Content-Encoding: gzip" in raw_engine.head
     assert raw_engine.body == ZIPPED
 
 
 async def test_repeated_headers_are_all_passed_on(raw_engine, session, socket_path):
-    raw_engine.answer = b"HTTP/1.1 200 OK\r\nWarning: one\r\nWarning: two\r\nContent-Length: 0\r\n\r\n"
+    raw_engine.response = b"HTTP/1.1 200 OK\r\nWarning: one\r\nWarning: two\r\nContent-Length: 0\r\n\r\n"
     data = b"GET /v1.44/containers/json HTTP/1.1\r\nHost: docker\r\nX-Mine: 1\r\nX-Mine: 2\r\n\r\n"
-    _, writer, answer = await send(socket_path, data)
+    _, writer, response = await send(socket_path, data)
     writer.close()
     assert [line for line in raw_engine.head if line.startswith(b"X-Mine")] == [b"X-Mine: 1", b"X-Mine: 2"]
-    assert [line for line in answer.split(b"\r\n") if line.startswith(b"Warning")] == [b"Warning: one", b"Warning: two"]
+    assert [line for line in response.split(b"\r\n") if line.startswith(b"Warning")] == [
+        b"Warning: one",
+        b"Warning: two",
+    ]
 
 
 @pytest.mark.parametrize(
@@ -94,15 +97,15 @@ async def test_repeated_headers_are_all_passed_on(raw_engine, session, socket_pa
     ids=["host", "host without version", "escapes", "number sign"],
 )
 async def test_engine_receives_the_requested_path_and_query(raw_engine, session, socket_path, target, sent):
-    _, writer, answer = await send(socket_path, b"GET %b HTTP/1.1\r\nHost: docker\r\n\r\n" % target)
+    _, writer, response = await send(socket_path, b"GET %b HTTP/1.1\r\nHost: docker\r\n\r\n" % target)
     writer.close()
-    assert answer.startswith(b"HTTP/1.1 200")
+    assert response.startswith(b"HTTP/1.1 200")
     assert raw_engine.head[0] == b"GET %b HTTP/1.1" % sent
 
 
 async def test_engine_receives_data_that_the_client_sends_before_the_response(raw_engine, session, socket_path):
     raw_engine.ready.clear()
-    raw_engine.answer = b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
+    raw_engine.response = b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
     reader, writer = await asyncio.open_unix_connection(str(socket_path))
     head = b"POST /v1.44/exec/1/start HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n"
     writer.write(head + b"Content-Length: 2\r\n\r\n{}")
@@ -118,7 +121,7 @@ async def test_engine_receives_data_that_the_client_sends_before_the_response(ra
 
 
 async def test_raw_stream_carries_more_than_the_buffers_hold_in_both_directions(raw_engine, session, socket_path):
-    raw_engine.answer = b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\nfirst "
+    raw_engine.response = b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\nfirst "
     request = b"POST /v1.44/containers/web/attach HTTP/1.1\r\nHost: docker\r\nContent-Length: 0\r\n\r\n"
     reader, writer, _ = await send(socket_path, request)
     writer.write(b"abc" * 1_000_000)
@@ -130,16 +133,16 @@ async def test_raw_stream_carries_more_than_the_buffers_hold_in_both_directions(
 async def test_long_request_line_and_header_reach_the_engine(raw_engine, session, socket_path):
     """Queries can list many ids, and headers can contain credentials."""
     target, header = b"/v1.44/images/json?filters=" + b"a" * 500_000, b"X-Registry-Auth: " + b"b" * 500_000
-    _, writer, answer = await send(socket_path, b"GET %b HTTP/1.1\r\nHost: docker\r\n%b\r\n\r\n" % (target, header))
+    _, writer, response = await send(socket_path, b"GET %b HTTP/1.1\r\nHost: docker\r\n%b\r\n\r\n" % (target, header))
     writer.close()
-    assert answer.startswith(b"HTTP/1.1 200")
+    assert response.startswith(b"HTTP/1.1 200")
     assert raw_engine.head[0] == b"GET %b HTTP/1.1" % target
     assert header in raw_engine.head
 
 
 async def test_client_can_close_a_log_stream_after_a_declined_upgrade(raw_engine, session, socket_path):
     """Some clients offer to upgrade every request to HTTP/2, which the engine declines."""
-    raw_engine.answer = b"HTTP/1.1 200 OK\r\nContent-Length: 1000\r\n\r\nsome of it"
+    raw_engine.response = b"HTTP/1.1 200 OK\r\nContent-Length: 1000\r\n\r\nsome of it"
     offer = b"Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABk\r\n\r\n"
     data = b"GET /v1.44/containers/web/logs?follow=1 HTTP/1.1\r\nHost: docker\r\n" + offer
     reader, writer, _ = await send(socket_path, data)
@@ -159,8 +162,8 @@ async def test_client_can_close_a_log_stream_after_a_declined_upgrade(raw_engine
     ids=["version", "character", "header", "length"],
 )
 async def test_log_does_not_quote_malformed_requests(session, socket_path, caplog, data):
-    _, writer, answer = await send(socket_path, data)
+    _, writer, response = await send(socket_path, data)
     writer.close()
-    assert answer.startswith(b"HTTP/1.0 400 ")
+    assert response.startswith(b"HTTP/1.0 400 ")
     assert "a request is not valid HTTP" in caplog.text
     assert "s3cret" not in caplog.text

@@ -22,7 +22,7 @@ BASE = "http://docker/v1.44"
 
 
 async def test_containers_and_images_come_from_the_engine(session, engine, docker):
-    engine.answers = {
+    engine.responses = {
         "/containers/json": [{"Id": "c" * 64, "Image": "busybox", "Names": ["/web.1"]}],
         "/images/json": [],
     }
@@ -32,7 +32,7 @@ async def test_containers_and_images_come_from_the_engine(session, engine, docke
 
 
 async def test_body_and_query_reach_the_engine_unchanged(session, engine):
-    engine.answers = {"/containers/create": {"Id": "new"}}
+    engine.responses = {"/containers/create": {"Id": "new"}}
     async with session.post(f"{BASE}/containers/create?name=a%20b&x=%2F", json={"Image": "busybox"}) as response:
         assert response.status == 200
         assert await response.json() == {"Id": "new"}
@@ -112,7 +112,7 @@ async def test_access_to_a_task_on_this_node_is_logged(cluster, session, engine:
     (task,) = cluster.tasks.values()
     container = task.status.container.container_id
     short = container[:12]
-    engine.answers[f"/containers/{short}/json"] = {"Id": container}
+    engine.responses[f"/containers/{short}/json"] = {"Id": container}
     for ref in (short, "web.1"):
         with capture_logs() as logged:
             async with session.post(f"{BASE}/containers/{ref}/exec", json={"Cmd": ["sh", "s3cret"]}):
@@ -130,7 +130,7 @@ async def test_pyswarm_exec_chooses_a_running_task(cluster, pyswarm, engine: Fak
     await cluster.run("web")
     (task,) = cluster.tasks.values()
     container = task.status.container.container_id
-    engine.answers = {f"/containers/{container}/exec": {"Id": "e"}, "/exec/e/json": {"Running": False, "ExitCode": 7}}
+    engine.responses = {f"/containers/{container}/exec": {"Id": "e"}, "/exec/e/json": {"Running": False, "ExitCode": 7}}
     assert (await pyswarm.run("exec", "web", "true")).exit == 7
     await cluster.run("idle", replicas=0)
     refused = await pyswarm.run("exec", "idle", "true")
@@ -147,7 +147,7 @@ async def test_pyswarm_exec_suggests_a_similar_name(cluster, pyswarm, engine: Fa
 async def test_commands_that_work_only_on_the_containers_node_name_it(cluster, docker, engine: FakeEngine):
     await cluster.run("web")
     (task,) = cluster.tasks.values()
-    engine.answers[f"/containers/{task.status.container.container_id}/restart"] = {}
+    engine.responses[f"/containers/{task.status.container.container_id}/restart"] = {}
     await docker("restart", "web.1")
     w1 = await cluster.add_node("w1")
     await cluster.write(lambda tx: tx.update(replace(task, node_id=w1.id)))
@@ -163,7 +163,7 @@ async def test_container_of_this_engine_is_preferred_to_a_task_with_a_similar_id
     (task,) = cluster.tasks.values()
     status = replace(task.status, container=ContainerStatus("c0ffee" * 10 + "0123"))
     await cluster.write(lambda tx: tx.update(replace(task, node_id="w1", status=status)))
-    engine.answers["/containers/c0ffee/json"] = {"Id": "c0ffee" * 10 + "4567"}
+    engine.responses["/containers/c0ffee/json"] = {"Id": "c0ffee" * 10 + "4567"}
     async with session.get(f"{BASE}/containers/c0ffee/json") as response:
         assert await response.json() == {"Id": "c0ffee" * 10 + "4567"}
 
@@ -175,8 +175,8 @@ async def raw_stream(path: Path) -> AsyncIterator[tuple[asyncio.StreamReader, as
     head = b"POST /v1.44/exec/1/start HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n"
     writer.write(head + b"Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{}")
     try:
-        answer = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), 20)
-        assert answer.startswith(b"HTTP/1.1 101 UPGRADED")
+        response = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), 20)
+        assert response.startswith(b"HTTP/1.1 101 UPGRADED")
         yield reader, writer
     finally:
         writer.close()
@@ -203,8 +203,8 @@ async def idle_stream(path: Path) -> AsyncIterator[asyncio.StreamReader]:
 
 
 async def test_raw_stream_carries_data_in_both_directions(session, engine: FakeEngine, socket_path: Path):
-    answer = await exchange(socket_path, b"hello\n", b"world\n")
-    assert answer == b"HELLO\nWORLD\nbye\n", "output that follows the end of the input also arrives"
+    response = await exchange(socket_path, b"hello\n", b"world\n")
+    assert response == b"HELLO\nWORLD\nbye\n", "output that follows the end of the input also arrives"
     assert engine.asked == ["POST /exec/1/start {}"]
     await eventually("the engine's connection is closed", lambda: engine.open == 0)
 
@@ -214,9 +214,9 @@ async def test_buildkit_connections_are_upgraded_to_http_2(session, engine: Fake
     reader, writer = await asyncio.open_unix_connection(str(socket_path))
     head = f"POST /v1.41/{place} HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n"
     writer.write(head.encode() + b"X-Docker-Expose-Session-Uuid: one\r\n\r\n")
-    answer = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), 20)
-    assert answer.startswith(b"HTTP/1.1 101 UPGRADED")
-    assert b"Upgrade: h2c" in answer
+    response = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), 20)
+    assert response.startswith(b"HTTP/1.1 101 UPGRADED")
+    assert b"Upgrade: h2c" in response
     writer.write(b"pri * http/2.0\r\n\r\nsm\r\n\r\n")
     writer.write_eof()
     assert await asyncio.wait_for(reader.read(), 20) == b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\nbye\n"
@@ -266,7 +266,7 @@ async def test_nodes_are_not_read_from_the_engine(node, session, engine, docker)
 
 async def test_exec_sends_the_terminal_size_at_the_start_and_separately(cluster, session, engine, socket_path):
     """Engines before Docker 23 ignore the size at the start."""
-    engine.answers = {"/containers/web/exec": {"Id": "1"}, "/exec/1/resize": {}, "/exec/1/json": {"Running": True}}
+    engine.responses = {"/containers/web/exec": {"Id": "1"}, "/exec/1/resize": {}, "/exec/1/json": {"Running": True}}
     async with PyswarmCli(socket_path).on_a_terminal("exec", "-t", "web", "stty", "size", columns=97):
         await eventually("the size is sent", lambda: "POST /exec/1/resize?h=24&w=97" in engine.asked)
         start = 'POST /exec/1/start {"Detach": false, "Tty": true, "ConsoleSize": [24, 97]}'

@@ -8,11 +8,11 @@ from pyswarm.daemon.node_api import InitRequest
 @pytest.fixture
 def containers(session, engine):
     """Return a function that makes a call in a client's API version, and returns the version sent to the engine."""
-    engine.answers = {"/containers/json": []}
+    engine.responses = {"/containers/json": []}
 
     async def run(version: str) -> str:
-        async with session.get(f"http://docker{version}/containers/json") as answer:
-            assert answer.status == 200
+        async with session.get(f"http://docker{version}/containers/json") as response:
+            assert response.status == 200
         return engine.versions[-1]
 
     return run
@@ -49,8 +49,8 @@ async def test_versions_are_read_again_after_the_engine_is_replaced(containers, 
 async def test_advertised_version_is_supported_by_the_engine(session, engine, docker):
     for newest, advertised in (("1.41", "1.41"), ("1.52", "1.46")):
         engine.newest = newest
-        async with session.get("http://docker/_ping") as answer:
-            assert answer.headers["Api-Version"] == advertised
+        async with session.get("http://docker/_ping") as response:
+            assert response.headers["Api-Version"] == advertised
         assert (await docker("version", "--format", "{{.Server.APIVersion}}")).lines == [advertised]
 
 
@@ -58,17 +58,17 @@ async def test_advertised_version_is_supported_by_the_engine(session, engine, do
 async def test_api_version_1_44_is_advertised_to_docker_29_0(session, engine, agent, advertised):
     """Docker 29.0 makes no calls if an older version is advertised."""
     engine.newest = "1.41"
-    async with session.get("http://docker/_ping", headers={"User-Agent": f"Docker-Client/{agent} (linux)"}) as answer:
-        assert answer.headers["Api-Version"] == advertised
+    async with session.get("http://docker/_ping", headers={"User-Agent": f"Docker-Client/{agent} (linux)"}) as response:
+        assert response.headers["Api-Version"] == advertised
 
 
 async def test_container_with_a_mount_option_unknown_to_the_engine_is_refused(session, engine):
     engine.newest = "1.41"
     mount = {"Type": "volume", "Source": "data", "Target": "/data", "VolumeOptions": {"Subpath": "public"}}
     asked = {"Image": "busybox", "HostConfig": {"Mounts": [mount]}}
-    async with session.post("http://docker/v1.46/containers/create?name=web", json=asked) as answer:
-        assert answer.status == 400
-        assert "mount the whole volume" in (await answer.json())["message"]
+    async with session.post("http://docker/v1.46/containers/create?name=web", json=asked) as response:
+        assert response.status == 400
+        assert "mount the whole volume" in (await response.json())["message"]
     assert engine.asked == []
 
 
@@ -83,7 +83,7 @@ async def test_cluster_is_usable_with_an_old_engine_and_without_an_engine(node, 
 async def test_volume_prune_is_refused_with_an_old_engine(session, engine):
     """Such an engine would also remove named volumes."""
     engine.newest = "1.41"
-    async with session.post("http://docker/v1.46/volumes/prune") as answer:
-        assert answer.status == 400
-        assert "no volume was removed" in (await answer.json())["message"]
+    async with session.post("http://docker/v1.46/volumes/prune") as response:
+        assert response.status == 400
+        assert "no volume was removed" in (await response.json())["message"]
     assert engine.asked == []

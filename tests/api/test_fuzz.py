@@ -140,19 +140,19 @@ async def test_body_with_one_invalid_value_causes_no_internal_error(path: str) -
     """An accepted body changes the cluster, so the next body is sent to a new cluster."""
     without_cluster = path in ("/swarm/init", "/swarm/join")
     bodies = [body for body in [BODIES[path], *every_damage(BODIES[path])] if not has_too_many_tasks(body)]
-    answers: set[int] = set()
+    responses: set[int] = set()
     while bodies:
         async with serve_api(manager=not without_cluster) as api:
             while bodies:
                 query = "" if "create" in path or without_cluster else f"?version={api.version_of(path)}"
                 status, _ = await api.ask("POST", with_names(path) + query, json.dumps(bodies.pop()).encode())
-                answers.add(status)
+                responses.add(status)
                 if status < 400:
                     await api.check_all_readable()
                     break
     # 409: the secret in the valid body exists already, or the manager is not locked.
-    assert answers & {200, 201, 409}, "the valid body is accepted"
-    assert 400 in answers
+    assert responses & {200, 201, 409}, "the valid body is accepted"
+    assert 400 in responses
 
 
 LISTS = ("/services", "/nodes", "/tasks", "/secrets", "/configs", "/networks", "/events?until=1")
@@ -169,8 +169,8 @@ async def test_invalid_filters_cause_no_internal_error(path: str) -> None:
         for key in FILTER_KEYS:
             for values in FILTER_VALUES:
                 filters = _quoted(json.dumps({key: values}))
-                _, answer = await api.ask("GET", f"{path}{'&' if '?' in path else '?'}filters={filters}")
-                if b"; valid filters: " in answer:
+                _, response = await api.ask("GET", f"{path}{'&' if '?' in path else '?'}filters={filters}")
+                if b"; valid filters: " in response:
                     break  # this list has no such filter, so it would refuse all other values too
 
 

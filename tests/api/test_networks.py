@@ -96,7 +96,7 @@ async def test_unusable_network_is_refused(docker, cluster, flags, message):
 
 async def test_networks_of_engine_and_cluster_cannot_have_the_same_name(docker, cluster, engine: FakeEngine):
     mine = network("mine", "d" * 64)
-    engine.answers = {"/networks": [mine], "/networks/mine": mine}
+    engine.responses = {"/networks": [mine], "/networks/mine": mine}
     assert "mine already exists" in (await docker.run("network", "create", "-d", "overlay", "mine")).stderr
     assert "ingress already exists" in (await docker.run("network", "create", "ingress")).stderr
     assert not [asked for asked in engine.asked if asked.startswith("POST")]
@@ -185,7 +185,7 @@ async def test_inspect_shows_the_containers_of_this_node(docker, cluster, engine
     (network_id,) = (await docker("network", "create", "--driver", "overlay", "back")).lines
     container = {"Name": "web.1", "EndpointID": "e", "MacAddress": "", "IPv4Address": "10.0.0.3/24", "IPv6Address": ""}
     inner = network("pyswarm-x", "f" * 64, Labels={LABEL: network_id}, Containers={"c" * 64: container})
-    engine.answers = {"/networks": [inner], f"/networks/{'f' * 64}": inner}
+    engine.responses = {"/networks": [inner], f"/networks/{'f' * 64}": inner}
     assert (await inspect(docker, "back"))["Containers"] == {"c" * 64: container}
     assert (await docker("network", "ls", "--format", "{{.Name}}")).lines == ["back", "ingress"]
 
@@ -215,7 +215,7 @@ async def worker(node):
 async def test_worker_shows_the_networks_that_it_uses(docker, worker, engine: FakeEngine):
     container = {"Name": "web.3", "EndpointID": "e", "MacAddress": "", "IPv4Address": "10.8.0.3/24", "IPv6Address": ""}
     inner = network("pyswarm-b", "f" * 64, Labels={LABEL: "b" * 25}, Containers={"c" * 64: container})
-    engine.answers = {"/networks": [inner, network("bridge", "d" * 64)], f"/networks/{'f' * 64}": inner}
+    engine.responses = {"/networks": [inner, network("bridge", "d" * 64)], f"/networks/{'f' * 64}": inner}
     listed = await docker("network", "ls", "--format", "{{.Name}} {{.Driver}} {{.Scope}}")
     assert listed.lines == ["back overlay swarm", "bridge bridge local", "ingress overlay swarm"]
     assert (await docker("network", "ls", "-q", "--filter", "label=a=b", "--filter", "scope=swarm")).lines == ["b" * 12]
@@ -244,7 +244,7 @@ async def test_prune_removes_unused_networks_of_engine_and_cluster(docker, clust
     for name in ("used", "unused", "kept"):
         await docker("network", "create", "--driver", "overlay", "--label", name, name)
     await docker("service", "create", "--detach", "--name", "web", "--network", "used", "busybox")
-    engine.answers = {"/networks/prune": {"NetworksDeleted": ["mine"]}}
+    engine.responses = {"/networks/prune": {"NetworksDeleted": ["mine"]}}
     pruned = await docker("network", "prune", "--force", "--filter", "label!=kept")
     assert pruned.lines == ["Deleted Networks:", "mine", "unused", ""]
     assert (await docker("network", "ls", "-q", "--filter", "scope=swarm", "--format", "{{.Name}}")).lines == [
@@ -263,7 +263,7 @@ async def test_container_cannot_be_connected_to_the_ingress_network(docker, clus
 async def test_local_networks_come_from_the_engine(node, session, engine, docker):
     await node.init(InitRequest())
     bridge, users = network("bridge", "b" * 64), network("mine", "d" * 64)
-    engine.answers = {"/networks": [bridge, users], "/networks/mine": users}
+    engine.responses = {"/networks": [bridge, users], "/networks/mine": users}
     listed = await docker("network", "ls", "--no-trunc", "--format", "{{.ID}} {{.Name}}")
     assert listed.lines[0] == f"{'b' * 64} bridge"
     assert [line.split()[1] for line in listed.lines] == ["bridge", "ingress", "mine"]
@@ -289,7 +289,7 @@ async def test_networks_are_listed_if_the_engine_hangs_or_sends_invalid_json(
     monkeypatch.setattr("worker.engine_calls.local_engine._PING_SECONDS", 0.1)
     await node.init(InitRequest())
     engine.silent = not invalid_json
-    engine.answers = {"/networks": b"<html>"}
+    engine.responses = {"/networks": b"<html>"}
     async with asyncio.timeout(60):
         assert (await docker("network", "ls", "--format", "{{.Name}}")).lines == ["bridge", "host", "ingress", "none"]
         assert (await docker("network", "ls", "-q", "--filter", "name=host")).lines != []

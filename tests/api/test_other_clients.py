@@ -203,7 +203,7 @@ async def test_docker_py_lists_inspects_and_removes_nodes(with_docker_py, manage
 
 
 async def test_docker_py_lists_objects_of_the_engine(with_docker_py, manager, engine):
-    engine.answers = {"/containers/json": [], "/images/json": [], "/volumes": {"Volumes": []}}
+    engine.responses = {"/containers/json": [], "/images/json": [], "/volumes": {"Volumes": []}}
 
     def use(client):
         assert client.containers.list() == []

@@ -86,10 +86,10 @@ async def tasks(node: FakeNode, cluster: MemoryCluster, monkeypatch: pytest.Monk
 
 @asynccontextmanager
 async def serving(
-    answer: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]], address: str = LOOPBACK
+    response: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]], address: str = LOOPBACK
 ) -> AsyncIterator[int]:
-    """Serve `answer` on a port in the container. Yield the port."""
-    server = await asyncio.start_server(answer, address)
+    """Serve `response` on a port in the container. Yield the port."""
+    server = await asyncio.start_server(response, address)
     async with server:
         yield server.sockets[0].getsockname()[1]
 
@@ -117,9 +117,9 @@ async def exchange(port: int, data: bytes) -> bytes:
     reader, writer = await asyncio.open_connection(LOOPBACK, port)
     writer.write(data)
     writer.write_eof()
-    answer = await reader.read(-1)
+    response = await reader.read(-1)
     writer.close()
-    return answer
+    return response
 
 
 async def test_one_of_20_connections_is_reset_and_the_others_go_on(pyswarm: PyswarmCli, tasks: Tasks):
@@ -169,8 +169,8 @@ async def test_reset_by_a_client_reaches_the_task(pyswarm: PyswarmCli, tasks: Ta
 async def test_data_arrives_completely_in_both_directions(pyswarm: PyswarmCli, tasks: Tasks):
     data = os.urandom(SIZE)
     async with serving(echo) as port, forwarding(pyswarm, "web.2", f":{port}") as (_, [local]):
-        answers = await asyncio.gather(*(exchange(local, data) for _ in range(3)))
-    assert [answer == data for answer in answers] == [True] * 3
+        responses = await asyncio.gather(*(exchange(local, data) for _ in range(3)))
+    assert [response == data for response in responses] == [True] * 3
 
 
 async def test_ctrl_c_closes_the_ports_and_all_connections(pyswarm: PyswarmCli, tasks: Tasks):

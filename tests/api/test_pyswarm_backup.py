@@ -163,8 +163,8 @@ async def test_passphrase_file_may_have_a_byte_order_mark(pyswarm, node, session
     secret.write_bytes(b"\xef\xbb\xbf" + PASSPHRASE.encode() + b"\r\n")
     for passphrase in (PASSPHRASE, f"\ufeff{PASSPHRASE}"):
         header = {HEADER: base64.b64encode(passphrase.encode()).decode()}
-        async with session.get("http://d/pyswarm/backup", headers=header) as answer:
-            file.write_bytes(await answer.read())
+        async with session.get("http://d/pyswarm/backup", headers=header) as response:
+            file.write_bytes(await response.read())
         await pyswarm("leave", "--force")
         await pyswarm("restore", "--passphrase-file", str(secret), str(file))
         assert node.cluster is not None

@@ -50,7 +50,7 @@ async def folder(session, node, engine, socket_path, tmp_path):
     await node.cluster.run("web")
     stack = ("stack", "deploy", "--detach", "--resolve-image=never", "-c", "-", "shop")
     await pyswarm(*stack, stdin="services: {api: {image: nginx, volumes: ['data:/d']}}\nvolumes: {data: }")
-    engine.answers = {"/containers/json": [{"Names": ["/db"]}, {"Names": ["/cache"]}]}
+    engine.responses = {"/containers/json": [{"Names": ["/db"]}, {"Names": ["/cache"]}]}
     await pyswarm("secret", "create", "db-pass", "-", stdin="x")
     await pyswarm("config", "create", "settings", "-", stdin="x")
     (tmp_path / "bin").mkdir()

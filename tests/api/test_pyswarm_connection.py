@@ -12,13 +12,13 @@ DEFAULT = "unix:///run/pyswarm/pyswarm.sock"
 
 
 @asynccontextmanager
-async def answering(path, answer):
-    """Answer every request on the socket `path` with `answer`. Yield the list of the requests' first lines."""
+async def answering(path, response):
+    """Answer every request on the socket `path` with `response`. Yield the list of the requests' first lines."""
     asked = []
 
     async def reply(reader, writer):
         asked.append((await reader.readline()).decode().strip())
-        writer.write(answer)
+        writer.write(response)
         await writer.drain()
         writer.close()
 

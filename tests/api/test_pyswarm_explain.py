@@ -52,7 +52,7 @@ async def test_dry_run_checks_the_platforms_of_the_image(
     pyswarm: PyswarmCli, cluster: MemoryCluster, engine: FakeEngine
 ):
     manifest = {"Descriptor": {"digest": f"sha256:{'0' * 64}"}, "Platforms": [{"architecture": "s390x", "os": "linux"}]}
-    engine.answers["/distribution/nginx:latest/json"] = manifest
+    engine.responses["/distribution/nginx:latest/json"] = manifest
     shown = await pyswarm("service", "create", "--dry-run", "--name", "web", "nginx")
     assert shown.stdout.startswith("1 of 1 task of web would wait for a node: no suitable node (")
     assert "runs linux/amd64, the image is for linux/s390x: " in shown.stdout

@@ -1,4 +1,4 @@
-"""`pyswarm network` prints the same as `docker network` for the same answers of the daemon."""
+"""`pyswarm network` prints the same as `docker network` for the same responses of the daemon."""
 
 import shlex
 import subprocess
@@ -64,14 +64,14 @@ def daemon(tmp_path, monkeypatch):
         monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
         monkeypatch.setenv("DOCKER_HOST", daemon.url)
         monkeypatch.setenv("PYSWARM_HOST", daemon.url)
-        daemon.answers = {
+        daemon.responses = {
             "GET /networks": NETWORKS,
             "POST /networks/create": {"Id": "x" * 25, "Warning": ""},
             "POST /networks/prune": {"NetworksDeleted": ["old", "older"]},
         }
         for item in NETWORKS:
-            daemon.answers[f"GET /networks/{item['Name']}"] = daemon.answers[f"GET /networks/{item['Id']}"] = item
-            daemon.answers[f"DELETE /networks/{item['Name']}"] = None
+            daemon.responses[f"GET /networks/{item['Name']}"] = daemon.responses[f"GET /networks/{item['Id']}"] = item
+            daemon.responses[f"DELETE /networks/{item['Name']}"] = None
         yield daemon
 
 
@@ -116,7 +116,7 @@ def test_service_shows_its_endpoint_mode_and_the_names_of_its_networks(daemon, m
     attached = [{"Target": "f" * 25}, {"Target": "removed"}, {"Target": "b" * 25, "Aliases": ["db"]}]
     template = {"ContainerSpec": {"Image": "busybox"}, "Networks": attached}
     spec = {"Name": "web", "TaskTemplate": template, "Mode": {"Global": {}}, "EndpointSpec": {"Mode": mode}}
-    daemon.answers["GET /services/web"] = {"ID": "w" * 25, "Spec": spec, "Endpoint": {"Spec": {"Mode": mode}}}
+    daemon.responses["GET /services/web"] = {"ID": "w" * 25, "Spec": spec, "Endpoint": {"Spec": {"Mode": mode}}}
     result = pyswarm("service inspect --pretty web")
     assert result == docker("service inspect --pretty web")
     assert {"Networks: full removed back ", f"Endpoint Mode:\t{mode}"} <= set(result.stdout.splitlines())

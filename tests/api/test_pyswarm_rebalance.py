@@ -41,12 +41,12 @@ async def test_rebalance_flags_are_sent(pyswarm, cluster):
 
 
 async def test_http_route_returns_the_progress(session, cluster):
-    async with session.post("http://docker/pyswarm/services/web/rebalance", json={}) as answer:
-        assert answer.status == 200
-        asked = await answer.json()
+    async with session.post("http://docker/pyswarm/services/web/rebalance", json={}) as response:
+        assert response.status == 200
+        asked = await response.json()
     assert (asked["MaxUnavailable"], asked["Order"], asked["Moved"]) == (1, "stop-first", 2)
-    async with session.get("http://docker/services/web") as answer:
-        assert (await answer.json())["Rebalance"] == asked
+    async with session.get("http://docker/services/web") as response:
+        assert (await response.json())["Rebalance"] == asked
 
 
 @pytest.mark.parametrize(
@@ -54,9 +54,9 @@ async def test_http_route_returns_the_progress(session, cluster):
     [({"MaxUnavailable": 0}, "at least 1"), ({"Order": "sideways"}, "Order"), ({"Parallelism": 1}, "Parallelism")],
 )
 async def test_invalid_settings_are_refused(session, cluster, body, reason):
-    async with session.post("http://docker/pyswarm/services/web/rebalance", json=body) as answer:
-        assert answer.status == 400
-        assert reason in (await answer.json())["message"]
+    async with session.post("http://docker/pyswarm/services/web/rebalance", json=body) as response:
+        assert response.status == 400
+        assert reason in (await response.json())["message"]
 
 
 async def test_rebalance_of_an_unknown_or_global_service_is_refused(pyswarm, cluster):

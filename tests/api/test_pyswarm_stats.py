@@ -116,16 +116,16 @@ async def test_node_ls_shows_usage_and_a_dash_for_a_silent_node(pyswarm, cluster
 async def test_only_nodes_with_selected_tasks_are_asked(session, cluster, streams):
     task = next(task for task in cluster.tasks.values() if task.node_id == node_id(cluster, "vm2"))
     url = f'http://host/pyswarm/stats?filters={{"id":["{task.id}"],"service":["web"]}}'
-    async with session.get(url) as answer:
-        assert [node["Hostname"] for node in (await answer.json())["Nodes"]] == ["vm2"]
+    async with session.get(url) as response:
+        assert [node["Hostname"] for node in (await response.json())["Nodes"]] == ["vm2"]
     ((request,),) = streams.requests.values()
     assert (list(request.usage.task_ids), list(request.usage.service_ids)) == ([task.id], list(cluster.services))
 
 
 async def test_stream_sends_a_result_in_each_interval(session, streams):
-    async with session.get("http://host/pyswarm/stats?stream=1&tasks=0") as answer:
+    async with session.get("http://host/pyswarm/stats?stream=1&tasks=0") as response:
         for _ in range(2):
-            result = json.loads(await answer.content.readline())
+            result = json.loads(await response.content.readline())
             assert (len(result["Services"]), len(result["Tasks"]), len(result["Nodes"])) == (1, 0, 2)
 
 
@@ -139,8 +139,8 @@ async def test_stream_sends_a_result_in_each_interval(session, streams):
     ],
 )
 async def test_bad_request_gets_an_error(session, cluster, query, status, message):
-    async with session.get(f"http://host/pyswarm/stats?{query}") as answer:
-        assert (answer.status, await answer.json()) == (status, {"message": message})
+    async with session.get(f"http://host/pyswarm/stats?{query}") as response:
+        assert (response.status, await response.json()) == (status, {"message": message})
 
 
 async def test_service_names_are_refused_with_the_flag_nodes(pyswarm):

@@ -55,8 +55,8 @@ async def test_update_without_credentials_keeps_the_stored_ones(session, manager
 
 
 async def test_update_can_use_the_credentials_of_the_previous_spec(session, manager):
-    status, answer = await update(session, manager, "busybox:2", query="&registryAuthFrom=previous-spec")
-    assert (status, answer["message"]) == (400, "service does not have a previous spec")
+    status, response = await update(session, manager, "busybox:2", query="&registryAuthFrom=previous-spec")
+    assert (status, response["message"]) == (400, "service does not have a previous spec")
     await update(session, manager, "busybox:2", NEW)
     await update(session, manager, "busybox:3", query="&registryAuthFrom=previous-spec")
     assert stored_credentials(manager) == OLD

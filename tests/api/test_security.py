@@ -115,15 +115,15 @@ async def test_CA_08_only_the_request_for_the_unlock_key_returns_it(
     await docker("swarm", "init", "--autolock")
     key = key_of(node)
     for path in ("/swarm", "/info", "/nodes"):
-        async with session.get(f"{BASE}{path}") as answer:
-            text = await answer.text()
-        assert answer.status == 200
+        async with session.get(f"{BASE}{path}") as response:
+            text = await response.text()
+        assert response.status == 200
         assert key.removeprefix("SWMKEY-1-")[:20] not in text
         assert "PRIVATE KEY" not in text
-    async with session.get(f"{BASE}/swarm/unlockkey") as answer:
-        assert await answer.json() == {"UnlockKey": key}
-    async with session.post(f"{BASE}/swarm/unlock", json={"UnlockKey": key}) as answer:
-        assert (answer.status, await answer.json()) == (409, {"message": "swarm is not locked"})
+    async with session.get(f"{BASE}/swarm/unlockkey") as response:
+        assert await response.json() == {"UnlockKey": key}
+    async with session.post(f"{BASE}/swarm/unlock", json={"UnlockKey": key}) as response:
+        assert (response.status, await response.json()) == (409, {"message": "swarm is not locked"})
 
 
 async def test_CA_06_root_certificate_is_shown_and_rotated(command: Any, node: FakeNode) -> None:
@@ -183,14 +183,16 @@ async def test_CA_06_invalid_ca_settings_are_refused_with_the_reason(
 ) -> None:
     await docker("swarm", "init")
     before = cluster_of(node).cluster
-    async with session.post(f"{BASE}/swarm/update?version={before.meta.version}", json={"CAConfig": config}) as answer:
-        assert answer.status == 400
-        assert reason in (await answer.json())["message"]
+    async with session.post(
+        f"{BASE}/swarm/update?version={before.meta.version}", json={"CAConfig": config}
+    ) as response:
+        assert response.status == 400
+        assert reason in (await response.json())["message"]
     assert cluster_of(node).cluster == before
     async with session.post(f"{BASE}/swarm/leave?force=1"):
         pass
-    async with session.post(f"{BASE}/swarm/init", json={"Spec": {"CAConfig": config}}) as answer:
-        assert answer.status == 400
+    async with session.post(f"{BASE}/swarm/init", json={"Spec": {"CAConfig": config}}) as response:
+        assert response.status == 400
 
 
 async def test_CA_06_node_list_shows_the_root_certificate_of_each_node_during_a_rotation(
@@ -201,12 +203,12 @@ async def test_CA_06_node_list_shows_the_root_certificate_of_each_node_during_a_
     cluster.agents.away = {(await cluster.add_node("vm2")).id}
     old = cluster.cluster.root_ca.cert
     await docker("swarm", "ca", "--rotate", "--detach")
-    async with session.get(f"{BASE}/swarm") as answer:
-        shown = await answer.json()
+    async with session.get(f"{BASE}/swarm") as response:
+        shown = await response.json()
     assert shown["RootRotationInProgress"]
     assert shown["TLSInfo"]["TrustRoot"] == old.decode()
-    async with session.get(f"{BASE}/nodes") as answer:
-        tls = {each["Description"]["Hostname"]: each["Description"]["TLSInfo"] for each in await answer.json()}
+    async with session.get(f"{BASE}/nodes") as response:
+        tls = {each["Description"]["Hostname"]: each["Description"]["TLSInfo"] for each in await response.json()}
     assert tls["vm"]["CertIssuerPublicKey"] == shown["TLSInfo"]["CertIssuerPublicKey"]
     assert tls["vm2"]["CertIssuerPublicKey"] != shown["TLSInfo"]["CertIssuerPublicKey"]
     both = cluster.cluster.root_ca

@@ -137,7 +137,7 @@ def daemon(tmp_path, monkeypatch):
         monkeypatch.setenv("DOCKER_HOST", daemon.url)
         monkeypatch.setenv("PYSWARM_HOST", daemon.url)
         node = {"ID": "n" * 25, "Version": {"Index": 5}, "Spec": {"Role": "worker", "Availability": "active"}}
-        daemon.answers = {
+        daemon.responses = {
             "GET /info": {
                 "Swarm": {
                     "NodeID": "n" * 25,
@@ -176,16 +176,16 @@ def daemon(tmp_path, monkeypatch):
             "POST /nodes/" + "n" * 25 + "/update": None,
         }
         for service in "vw":
-            daemon.answers[f"POST /services/{service * 25}/update"] = {"Warnings": None}
+            daemon.responses[f"POST /services/{service * 25}/update"] = {"Warnings": None}
         for name, identifier in NETWORKS.items():
-            daemon.answers[f"GET /networks/{name}"] = {"Id": identifier, "Name": name}
-            daemon.answers[f"DELETE /networks/{name}"] = None
-            daemon.answers |= {f"POST /networks/{name}/{change}": None for change in ("connect", "disconnect")}
+            daemon.responses[f"GET /networks/{name}"] = {"Id": identifier, "Name": name}
+            daemon.responses[f"DELETE /networks/{name}"] = None
+            daemon.responses |= {f"POST /networks/{name}/{change}": None for change in ("connect", "disconnect")}
         for noun, ids in IDS.items():
-            daemon.answers[f"GET /{noun}s"] = [{"ID": item, "Spec": {"Name": name}} for name, item in ids.items()]
-            daemon.answers[f"POST /{noun}s/create"] = {"ID": "x" * 25}
+            daemon.responses[f"GET /{noun}s"] = [{"ID": item, "Spec": {"Name": name}} for name, item in ids.items()]
+            daemon.responses[f"POST /{noun}s/create"] = {"ID": "x" * 25}
         for image in ("busybox:latest", "busybox:1.36", "docker.io/library/busybox:latest"):
-            daemon.answers[f"GET /distribution/{image}/json"] = {
+            daemon.responses[f"GET /distribution/{image}/json"] = {
                 "Descriptor": {"digest": DIGEST, "mediaType": "", "size": 1},
                 "Platforms": [{"architecture": "amd64", "os": "linux"}, {"architecture": "arm", "os": "linux"}],
             }

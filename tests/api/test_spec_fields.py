@@ -73,8 +73,8 @@ async def test_secret_or_config_field_can_be_set(api, kind, field):
 @pytest.mark.parametrize(("kind", "field", "reason"), REFUSED, ids=names([field for _, field, _ in REFUSED]))
 async def test_unsupported_field_is_named_in_the_error(api, kind, field, reason):
     base = SERVICE_BASE if kind == "services" else {"Name": "a", **DEPENDENCY_BASE}
-    status, answer = await api.ask("POST", f"{kind}/create", put(base, field.path, field.value))
-    assert (status, field.path.split(".")[-1].lower() in answer["message"].lower()) == (400, True), reason
+    status, response = await api.ask("POST", f"{kind}/create", put(base, field.path, field.value))
+    assert (status, field.path.split(".")[-1].lower() in response["message"].lower()) == (400, True), reason
     assert (await api.ask("GET", kind))[1] == []
 
 
@@ -101,5 +101,5 @@ async def test_service_can_use_a_local_network(api, node, name):
 
 async def test_service_on_the_host_network_cannot_publish_ports(api):
     spec = put(SERVICE_BASE, "TaskTemplate.Networks", [{"Target": "host"}])
-    status, answer = await api.ask("POST", "services/create", put(spec, "EndpointSpec.Ports", [{"TargetPort": 80}]))
-    assert (status, "cannot publish ports" in answer["message"]) == (400, True)
+    status, response = await api.ask("POST", "services/create", put(spec, "EndpointSpec.Ports", [{"TargetPort": 80}]))
+    assert (status, "cannot publish ports" in response["message"]) == (400, True)

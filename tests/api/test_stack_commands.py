@@ -32,8 +32,8 @@ async def test_logs_show_all_services_of_the_stack(pyswarm: PyswarmCli, cluster:
 
 
 async def test_logs_request_fails_if_no_service_matches(session: aiohttp.ClientSession, cluster: MemoryCluster):
-    async with session.get('http://host/pyswarm/services/logs?stdout=1&filters={"name":["web"]}') as answer:
-        assert (answer.status, await answer.json()) == (404, {"message": "no service matches the filters"})
+    async with session.get('http://host/pyswarm/services/logs?stdout=1&filters={"name":["web"]}') as response:
+        assert (response.status, await response.json()) == (404, {"message": "no service matches the filters"})
 
 
 async def test_explain_shows_the_problem_and_the_remedy(pyswarm: PyswarmCli, cluster: MemoryCluster):

@@ -51,7 +51,7 @@ def sent(tmp_path_factory: pytest.TempPathFactory) -> tuple[dict[str, Any], dict
     (folder / "stack.yml").write_text(compose_file())
     (folder / "data").write_text("data")
     with recording(folder / "daemon.sock") as daemon:
-        daemon.answers = {
+        daemon.responses = {
             "GET /info": {"Swarm": {"ControlAvailable": True, "LocalNodeState": "active"}},
             "GET /networks": [],
             "GET /services": [],
@@ -62,8 +62,8 @@ def sent(tmp_path_factory: pytest.TempPathFactory) -> tuple[dict[str, Any], dict
         }
         for kind in ("secrets", "configs"):
             existing = {"ID": ID, "Spec": {"Name": "s_ss"}}
-            daemon.answers |= {f"GET /{kind}": [existing], f"GET /{kind}/s_ss": existing}
-            daemon.answers |= {f"POST /{kind}/{ID}/update": None, f"POST /pyswarm/{kind}/s_ss/versions": {"ID": ID}}
+            daemon.responses |= {f"GET /{kind}": [existing], f"GET /{kind}/s_ss": existing}
+            daemon.responses |= {f"POST /{kind}/{ID}/update": None, f"POST /pyswarm/{kind}/s_ss/versions": {"ID": ID}}
         docker = services_sent(["docker"], daemon, folder)
         return docker, services_sent([sys.executable, "-m", "pyswarm"], daemon, folder)
 

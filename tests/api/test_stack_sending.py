@@ -49,10 +49,10 @@ async def test_digest_is_requested_once_per_image_and_kept_if_the_registry_fails
     async def deploy() -> str:
         return (await PyswarmCli(socket_path)("stack", "deploy", "--detach", "-c", str(file), "shop")).stderr
 
-    engine.answers[REGISTRY] = {"Descriptor": {"digest": f"sha256:{'1' * 64}"}}
+    engine.responses[REGISTRY] = {"Descriptor": {"digest": f"sha256:{'1' * 64}"}}
     assert await deploy() == ""
     assert engine.asked.count(f"GET {REGISTRY}") == 1
-    del engine.answers[REGISTRY]
+    del engine.responses[REGISTRY]
     assert (await deploy()).count("could not be accessed on a registry") == 1
     images = {service.spec.task.container.image for service in cluster.store.services()}
     assert images == {f"busybox:latest@sha256:{'1' * 64}"}
@@ -63,11 +63,11 @@ async def test_plan_takes_the_flags_of_deploy_and_shows_a_new_digest(
 ) -> None:
     file, pyswarm = tmp_path / "shop.yml", PyswarmCli(socket_path)
     file.write_text("services: {web: {image: busybox}}")
-    engine.answers[REGISTRY] = {"Descriptor": {"digest": f"sha256:{'1' * 64}"}}
+    engine.responses[REGISTRY] = {"Descriptor": {"digest": f"sha256:{'1' * 64}"}}
     await pyswarm("stack", "deploy", "--detach", "-c", str(file), "shop")
     plan = ("stack", "plan", "-c", str(file), "shop", "-q", "--detach=false", "--timeout=5m", "--rollback-on-failure")
     assert (await pyswarm(*plan, "--with-registry-auth", "--prune")).stdout == "No changes.\n"
-    engine.answers[REGISTRY] = {"Descriptor": {"digest": f"sha256:{'2' * 64}"}}
+    engine.responses[REGISTRY] = {"Descriptor": {"digest": f"sha256:{'2' * 64}"}}
     for mode in ("changed", "never"):
         assert (await pyswarm(*plan, "--resolve-image", mode)).stdout == "No changes.\n"
     shown = await pyswarm.run(*plan)
@@ -116,18 +116,20 @@ async def test_deploy_succeeds_if_a_service_changes_at_the_same_time(cluster: Me
     assert changed.spec.labels["colour"] == "red"
 
 
-async def test_job_runs_once_if_the_answer_to_its_update_is_an_error(cluster: MemoryCluster, socket_path: Path) -> None:
+async def test_job_runs_once_if_the_response_to_its_update_is_an_error(
+    cluster: MemoryCluster, socket_path: Path
+) -> None:
     create = ("service", "create", "--detach", "--mode", "replicated-job", "--name", "web", "busybox")
     await PyswarmCli(socket_path)(*create)
 
-    class LosesAnswers(Client):
-        """Each change is made, but the answer is an error."""
+    class LosesResponses(Client):
+        """Each change is made, but the response is an error."""
 
         def post(self, *arguments: Any, **named: Any) -> Json:
             super().post(*arguments, **named)
             raise ApiError(503, "the leader has changed")
 
-    client = LosesAnswers(f"unix://{socket_path}")
+    client = LosesResponses(f"unix://{socket_path}")
     read = await asyncio.to_thread(client.get, "/services/web")
     with pytest.raises(OperationFailed, match=r"failed to update service web: .*the leader has changed"):
         await asyncio.to_thread(send_services, client, [read["Spec"]], {"web": read}, {"web": {}}, Console())

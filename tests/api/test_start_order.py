@@ -36,8 +36,8 @@ def states(cluster: MemoryCluster) -> dict[str, TaskState]:
 
 
 async def inspect(session: aiohttp.ClientSession, service: str) -> dict[str, Any]:
-    async with session.get(f"http://host/services/{service}") as answer:
-        found: dict[str, Any] = await answer.json()
+    async with session.get(f"http://host/services/{service}") as response:
+        found: dict[str, Any] = await response.json()
     return found
 
 
@@ -81,11 +81,11 @@ async def test_api_shows_dependencies_and_refuses_invalid_ones(cluster: MemoryCl
         "each service may be named only once": [{"Service": "db"}, {"Service": "db"}],
     }
     for message, value in wrong.items():
-        async with session.post("http://host/services/create", json={**body, "DependsOn": value}) as answer:
-            assert answer.status == 400
-            assert message in (await answer.json())["message"]
-    async with session.post("http://host/services/create", json={**body, "DependsOn": [{"Service": "db"}]}) as answer:
-        assert answer.status == 201
+        async with session.post("http://host/services/create", json={**body, "DependsOn": value}) as response:
+            assert response.status == 400
+            assert message in (await response.json())["message"]
+    async with session.post("http://host/services/create", json={**body, "DependsOn": [{"Service": "db"}]}) as response:
+        assert response.status == 201
     shown = [{"Service": "db", "Condition": "service_started", "Required": True}]
     assert (await inspect(session, "web"))["Spec"]["DependsOn"] == shown
 
@@ -93,11 +93,11 @@ async def test_api_shows_dependencies_and_refuses_invalid_ones(cluster: MemoryCl
 async def test_update_that_omits_dependencies_keeps_them(cluster: MemoryCluster, session: aiohttp.ClientSession):
     body = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}}
     created = {**body, "DependsOn": [{"Service": "db"}]}
-    async with session.post("http://host/services/create", json=created) as answer:
-        assert answer.status == 201
+    async with session.post("http://host/services/create", json=created) as response:
+        assert response.status == 201
     for change, kept in (({}, True), ({"DependsOn": []}, False)):
         number = (await inspect(session, "web"))["Version"]["Index"]
         url = f"http://host/services/web/update?version={number}"
-        async with session.post(url, json={**body, **change}) as answer:
-            assert answer.status == 200
+        async with session.post(url, json={**body, **change}) as response:
+            assert response.status == 200
         assert ("DependsOn" in (await inspect(session, "web"))["Spec"]) is kept

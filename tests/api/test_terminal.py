@@ -47,7 +47,7 @@ def daemon(tmp_path, monkeypatch):
             "timeNano": 1,
             "Actor": {"ID": "n" * 25, "Attributes": {"name": f"{ESCAPE}\x7f"}},
         }
-        daemon.answers = {
+        daemon.responses = {
             "GET /info": {"Name": ESCAPE, "Swarm": {"LocalNodeState": "error", "Warnings": [ESCAPE], "Error": ESCAPE}},
             "GET /events": json.dumps(event).encode() + b"\n",
             "GET /nodes": [node],
@@ -92,7 +92,7 @@ def test_usage_errors_are_escaped(daemon):
 
 
 def test_characters_outside_the_output_encoding_are_escaped(daemon):
-    daemon.answers["GET /tasks"][0]["Status"]["Err"] = "x" * 100
+    daemon.responses["GET /tasks"][0]["Status"]["Err"] = "x" * 100
     command = [*COMMAND, "service", "ps", "web"]
     done = subprocess.run(command, capture_output=True, env={**os.environ, "PYTHONIOENCODING": "latin-1"})
     assert (done.returncode, done.stderr) == (0, b"")

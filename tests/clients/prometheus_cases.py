@@ -46,8 +46,8 @@ def targets(service, tmp_path_factory):
         end = time.monotonic() + 30
         while time.monotonic() < end:
             try:
-                with urllib.request.urlopen("http://127.0.0.1:19090/api/v1/targets", timeout=10) as answer:
-                    active = json.load(answer)["data"]["activeTargets"]
+                with urllib.request.urlopen("http://127.0.0.1:19090/api/v1/targets", timeout=10) as response:
+                    active = json.load(response)["data"]["activeTargets"]
             except OSError:
                 active = []
             if found := [target["discoveredLabels"] for target in active if target["scrapePool"] == job]:

@@ -136,4 +136,4 @@ def test_example_loses_no_request_in_a_rolling_update(cluster: Cluster, tmp_path
             update(cluster)
         print(f"{len(load.seen.failures)} of {load.seen.requests} requests were lost")
         assert load.seen.failures == []
-        assert len(load.seen.answers) == 6
+        assert len(load.seen.responses) == 6

@@ -105,11 +105,11 @@ async def test_worker_names_the_managers(tmp_path: Path):
 
 
 async def test_pages_do_not_wait_for_explanations(dashboard: Dashboard, monkeypatch: pytest.MonkeyPatch):
-    async def never_answer(*asked: object) -> None:
+    async def never_respond(*asked: object) -> None:
         await asyncio.Event().wait()
 
     await dashboard.cluster.run("web")
-    monkeypatch.setattr("manager.control.control.Control.explain_service", never_answer)
+    monkeypatch.setattr("manager.control.control.Control.explain_service", never_respond)
     monkeypatch.setattr("pyswarm.dashboard.daemon._ANSWER_SECONDS", 600)
     view = await view_where(dashboard, "heading", "/service/web/placement")
     assert view["parts"] == [{"kind": "loading"}]

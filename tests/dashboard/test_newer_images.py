@@ -52,7 +52,7 @@ async def tab(dashboard: Dashboard, page: str) -> AsyncIterator[Callable[[str], 
 
 async def test_service_page_names_a_newer_image_and_asks_the_registry_once(tmp_path: Path):
     async with running(tmp_path) as (dashboard, engine):
-        engine.answers[REGISTRY] = {"Descriptor": {"digest": NEW}}
+        engine.responses[REGISTRY] = {"Descriptor": {"digest": NEW}}
         async with tab(dashboard, "/service/web") as view_with:
             view = await view_with("The registry has a newer nginx:1.29")
             assert "pyswarm service update --image nginx:1.29 web" in view
@@ -66,7 +66,7 @@ async def test_service_page_names_a_newer_image_and_asks_the_registry_once(tmp_p
 @pytest.mark.parametrize("answers", [{}, {REGISTRY: {"Descriptor": {"digest": OLD}}}], ids=["no-answer", "same-digest"])
 async def test_service_page_names_no_newer_image(tmp_path: Path, answers: dict[str, Any]):
     async with running(tmp_path) as (dashboard, engine):
-        engine.answers |= answers
+        engine.responses |= answers
         async with tab(dashboard, "/service/web") as view_with:
             await eventually("the registry is asked", lambda: f"GET {REGISTRY}" in engine.asked)
             await dashboard.cluster.run("other")

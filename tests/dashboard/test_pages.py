@@ -128,9 +128,9 @@ async def test_pages_are_accessible_and_leak_no_key(tab: Visit, dashboard: Dashb
     The fixture `tab` reports violations of the content security policy.
     """
     token = dashboard.address().partition("#")[2]
-    async with tab.page.expect_response("**/session") as answer:
+    async with tab.page.expect_response("**/session") as response:
         await tab.page.goto(f"/networks#{token}")
-    assert (await answer.value).ok
+    assert (await response.value).ok
     await expect(tab.page.locator("#summary")).to_contain_text("nodes")
     await tab.page.evaluate(AXE_SCRIPT)
     axe = Axe(axe_script="")
@@ -326,11 +326,11 @@ async def test_changes_run_the_command_that_the_dialog_shows(tab: Visit, dashboa
     await expect(run).to_be_enabled()
     is_answered = asyncio.Event()
 
-    async def answer_late(route: Route) -> None:
+    async def respond_late(route: Route) -> None:
         await is_answered.wait()
         await route.continue_()
 
-    await page.route("**/plan", answer_late)
+    await page.route("**/plan", respond_late)
     await dialog.get_by_label("Tasks").fill("0")
     await expect(run).to_be_disabled()
     is_answered.set()

@@ -37,7 +37,7 @@ def hosts() -> Iterator[tuple[Namespace, Namespace]]:
 @pytest.fixture
 async def engine(tmp_path: Path) -> AsyncIterator[FakeEngine]:
     async with FakeEngine(tmp_path / "engine.sock").serving() as engine:
-        engine.answers["/info"] = {"ID": "engine", "ServerVersion": "26.1.5", "CgroupVersion": "2"}
+        engine.responses["/info"] = {"ID": "engine", "ServerVersion": "26.1.5", "CgroupVersion": "2"}
         yield engine
 
 
@@ -87,7 +87,7 @@ async def test_check_finds_problems_on_this_machine_and_on_the_way_to_another_ma
 
 
 async def test_check_shows_the_problems_of_the_daemon_and_a_swarm_of_the_engine(hosts, engine, tmp_path):
-    engine.answers["/info"] |= {"Swarm": {"LocalNodeState": "active"}}
+    engine.responses["/info"] |= {"Swarm": {"LocalNodeState": "active"}}
     node = FakeNode()
     node.local = replace(node.local, error="this node was removed", warnings=("port 80 cannot be served",))
     async with serve(node, tmp_path / "pyswarm.sock"):

@@ -59,7 +59,7 @@ def _jump(clocks: Cluster, offset: int, leader: str) -> None:
     tasks = {task["ID"] for task in clocks.running("web", leader)}
     for host in clocks.hosts:
         _set(clocks, host.name, offset)
-    # SILENCE is longer than the time-outs after which a node is down or another leader is elected.
+    # SILENCE is longer than the timeouts after which a node is down or another leader is elected.
     end = time.monotonic() + SILENCE
     while time.monotonic() < end:
         nodes = clocks.nodes(leader)

@@ -77,8 +77,8 @@ def node_names(cluster: Cluster, service: str) -> list[str]:
 def targets(cluster: Cluster) -> list[Any]:
     """Return what Prometheus scrapes, or an empty list if it does not answer."""
     try:
-        with urlopen(f"http://{cluster.host('m1').address}:{PROMETHEUS}/api/v1/targets?state=active") as answer:
-            found: list[Any] = json.load(answer)["data"]["activeTargets"]
+        with urlopen(f"http://{cluster.host('m1').address}:{PROMETHEUS}/api/v1/targets?state=active") as response:
+            found: list[Any] = json.load(response)["data"]["activeTargets"]
             return found
     except (URLError, ConnectionError):
         return []

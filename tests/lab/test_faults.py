@@ -125,7 +125,7 @@ def test_disconnected_leader_refuses_writes_and_rejoins(web: Cluster) -> None:
 
 def test_RFT_03_cluster_reports_the_lost_quorum_and_survives_a_power_loss_of_all_hosts(web: Cluster) -> None:
     """At first, one manager keeps its power. A power loss closes no connections, so this manager notices the missing
-    managers only by a time-out.
+    managers only by a timeout.
     """
     before = {service["Spec"]["Name"] for service in web.api("m1").get("/services")}
     ids = {name: node["ID"] for name, node in web.nodes("m1").items()}

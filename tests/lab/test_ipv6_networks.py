@@ -48,7 +48,7 @@ def test_containers_reach_each_task_and_the_service(pair: Cluster) -> None:
     tasks = [ipv6_of(task["NetworksAttachments"][0]["Addresses"]) for task in pair.running("web")]
     servers = {container.id for container in containers(pair, "web", 2)}
     for client in containers(pair, "client", 2):
-        assert {answer for task in tasks for answer in client.ask(task)} == servers
+        assert {response for task in tasks for response in client.ask(task)} == servers
         assert client.ask(virtual_ip(pair), 20) == servers
 
 

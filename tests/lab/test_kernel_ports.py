@@ -169,7 +169,7 @@ def test_udp_client_that_began_before_the_port_was_published_is_forwarded(mesh: 
         client.send(b"early")
         _, sender = relay.recvfrom(100)
         mesh.publish("a")
-        with suppress(PermissionError):  # the kernel drops the answer
+        with suppress(PermissionError):  # the kernel drops the response
             relay.sendto(b"from the relay", sender)
         assert ask_again(client) == f"a {CLIENT}"
 
@@ -218,19 +218,19 @@ def test_client_that_the_host_masquerades_gets_answers(mesh: Mesh, entry: int) -
 def test_no_connection_fails_while_tasks_are_replaced(mesh: Mesh) -> None:
     mesh.publish("a", "b")
     done = threading.Event()
-    answers: list[str] = []
+    responses: list[str] = []
 
     def ask_all_the_time() -> None:
         while not done.is_set():
-            answers.append(ask("192.168.55.3", PORT))
+            responses.append(ask("192.168.55.3", PORT))
 
     running = mesh.client.begin(ask_all_the_time)
-    while len(answers) < 3000 and not running.done():
+    while len(responses) < 3000 and not running.done():
         for tasks in (("a",), ("a", "c"), ("c",), ("b", "c"), ("a", "b", "c"), ("b",)):
             mesh.publish(*tasks)
     done.set()
     running.result()
-    assert {answer[0] for answer in answers} == {"a", "b", "c"}
+    assert {response[0] for response in responses} == {"a", "b", "c"}
 
 
 def test_open_connection_continues_when_new_ones_go_to_another_task(mesh: Mesh) -> None:

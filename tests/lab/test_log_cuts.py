@@ -21,7 +21,7 @@ from tests.support.raft_writers import WRITERS, agreed_log, check_read, has_expe
 from tests.support.standstill import Standstill
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
-# A busy machine must not cause elections. So the time-outs are long.
+# A busy machine must not cause elections. So the timeouts are long.
 SLOW_TIMING = replace(TIMING, election_min=1500 * MILLISECOND, election_max=3 * SECOND, check_quorum=3 * SECOND)
 BLOCKED = 10.0
 """Seconds for which an event loop is blocked: much longer than an election."""
@@ -29,11 +29,11 @@ SEVERAL_ELECTIONS = 2 * SLOW_TIMING.election_max / SECOND
 
 
 async def ask_together(member: Process, count: int, request: str, **arguments: object) -> list[Any]:
-    """Send `count` requests at the same time. The answer of a refused request is `Refused`."""
+    """Send `count` requests at the same time. The response of a refused request is `Refused`."""
     requests = (member.ask(request, **arguments) for _ in range(count))
-    answers: list[Any] = await asyncio.gather(*requests, return_exceptions=True)
-    assert all(isinstance(answer, dict | Refused) for answer in answers), answers
-    return answers
+    responses: list[Any] = await asyncio.gather(*requests, return_exceptions=True)
+    assert all(isinstance(response, dict | Refused) for response in responses), responses
+    return responses
 
 
 async def test_frozen_leader_returns_no_stale_read_and_loses_no_write(tmp_path: Path) -> None:
@@ -54,11 +54,11 @@ async def test_frozen_leader_returns_no_stale_read_and_loses_no_write(tmp_path: 
                 writes = asyncio.create_task(ask_together(frozen, 1, "write", writer=extra_writer, number=1, size=8))
                 await writers.more(20)
                 frozen.thaw()
-                for answer in (*await reads, *await writes):
-                    if isinstance(answer, Refused):
-                        refusals.append(answer)
-                    elif "latest" in answer:
-                        check_read(before, answer["latest"])
+                for response in (*await reads, *await writes):
+                    if isinstance(response, Refused):
+                        refusals.append(response)
+                    elif "latest" in response:
+                        check_read(before, response["latest"])
                         reads_answered += 1
                     else:
                         kept.add((extra_writer, 1))
@@ -146,11 +146,11 @@ async def disconnect_the_leader(folder: Path, direction: Direction) -> None:
         leader = await world.leader(old)
         term = (await world.status(leader))["term"]
         await world.until("the old leader steps down", steps_down)
-        for answer in await ask_together(old, 5, "read") + await ask_together(
+        for response in await ask_together(old, 5, "read") + await ask_together(
             old, 1, "write", writer=WRITERS, number=1, size=8
         ):
-            assert isinstance(answer, Refused)
-            assert has_expected_message(answer), answer
+            assert isinstance(response, Refused)
+            assert has_expected_message(response), response
         await writers.more(300)
         await asyncio.sleep(SEVERAL_ELECTIONS)
         world.switch.reconnect(old.name)

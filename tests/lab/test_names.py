@@ -313,7 +313,7 @@ def test_no_connection_leaves_an_internal_network(hosts: Cluster, closed: dict[s
         reached = threads.map(lambda name: (name, closed[name].reached(targets | outside)), closed)
     assert dict(reached) == {name: set() for name in closed}
     for host in hosts.hosts[:2]:
-        wait_for("the port answers", lambda host=host: closed["published"].id in answer(host.address, 8080))
+        wait_for("the port answers", lambda host=host: closed["published"].id in respond(host.address, 8080))
         assert running(hosts, "client").reached([(host.address, 8080)])
 
 
@@ -359,7 +359,7 @@ def test_chosen_dns_servers_are_asked_after_the_daemon_restarts(hosts: Cluster) 
         assert ask(running(hosts, "last"), Question("www.example"))[0].values == [other.address]
 
 
-def answer(address: str, port: int) -> str:
+def respond(address: str, port: int) -> str:
     with suppress(OSError), socket.create_connection((address, port), 2) as connection:
         return connection.recv(100).decode()
     return ""

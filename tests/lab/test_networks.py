@@ -149,7 +149,7 @@ def test_tasks_on_every_node_reach_all_tasks_by_name(back: Cluster) -> None:
         for name, service in (("tasks.db", "db"), ("round", "round")):
             assert client.resolve(name) == addresses(back, service, "back")
             assert client.ask(name) <= short_ids(back, service)
-        assert {"refused" in answer for answer in client.ask("empty")} == {True}
+        assert {"refused" in response for response in client.ask("empty")} == {True}
 
 
 def addresses(cluster: Cluster, service: str, *networks: str) -> set[str]:

@@ -109,8 +109,8 @@ def test_dns_server_of_the_host_starts_after_the_relay_and_before_it(cluster: Cl
 def test_answer_can_be_longer_than_the_mtu(cluster: Cluster, protocol: str) -> None:
     gateway = cluster.api("m1").get("/networks/back")["IPAM"]["Config"][0]["Gateway"]
     with dnsmasq(cluster.host("m1")):
-        answer = subprocess.check_output(resolving_client(cluster).python(ASK, protocol, gateway), text=True)
-    assert set(answer.split()) == MANY
+        response = subprocess.check_output(resolving_client(cluster).python(ASK, protocol, gateway), text=True)
+    assert set(response.split()) == MANY
 
 
 @pytest.mark.parametrize("command", [f"ip link delete {DNS_LINK}", f"nft delete table {QUERIES}"])
@@ -132,13 +132,13 @@ def test_names_resolve_without_the_daemon_behind_a_firewall_that_drops_everythin
 def wait_for_published_server(cluster: Cluster) -> None:
     host = cluster.host("m1")
 
-    def answer() -> str:
+    def respond() -> str:
         try:
             return dns.query.udp(dns.message.make_query("outside.example", "A"), host.address, 0.5).to_text()
         except (OSError, dns.exception.Timeout):
             return ""
 
-    wait_for("the published port answers", lambda: OUTSIDE in answer() and accepts(host.address, 53))
+    wait_for("the published port answers", lambda: OUTSIDE in respond() and accepts(host.address, 53))
     assert resolving_client(cluster).resolve("outside.example.") == {OUTSIDE}
 
 

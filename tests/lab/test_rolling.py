@@ -52,7 +52,7 @@ def test_no_request_fails_when_a_node_gets_its_first_published_task(cluster: Clu
             move = ("--constraint-rm", f"node.hostname=={old}", "--constraint-add", f"node.hostname=={new}")
             cluster.pyswarm("m1", "service", "update", *move, "--env-add", f"VERSION={new}", "single")
     cluster.pyswarm("m1", "service", "rm", "single")
-    assert load.seen.answers == {"m1", "w1", "m2"}
+    assert load.seen.responses == {"m1", "w1", "m2"}
     assert not load.seen.failures
 
 
@@ -74,7 +74,7 @@ def test_no_request_fails_while_all_tasks_are_replaced(web: Cluster, order: str)
     assert all("DataPlane" not in node["Description"] for node in web.nodes().values()), (
         "the relay served the requests instead of the kernel"
     )
-    assert {f"{order}-{number}" for number in range(1, rounds + 1)} <= load.seen.answers
+    assert {f"{order}-{number}" for number in range(1, rounds + 1)} <= load.seen.responses
 
 
 def test_no_request_fails_while_a_failed_update_is_rolled_back(web: Cluster) -> None:

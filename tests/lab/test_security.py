@@ -18,7 +18,7 @@ from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 _PAGE_SECONDS = 20.0
-"""Time-out for a page. A busy machine may pause for seconds."""
+"""Timeout for a page. A busy machine may pause for seconds."""
 
 
 @pytest.fixture(scope="module")

@@ -174,7 +174,7 @@ def named(web: Cluster) -> Iterator[Container]:
 
 
 def test_task_sees_the_address_of_the_client_through_every_node(web: Cluster, named: Container) -> None:
-    def answer(host: Host) -> str:
+    def respond(host: Host) -> str:
         try:
             return ask(host.address, NAMED_PORT)
         except OSError:  # the node does not forward the port yet
@@ -183,7 +183,7 @@ def test_task_sees_the_address_of_the_client_through_every_node(web: Cluster, na
     for host in web.hosts:
         with closing(udp_client(host.address, NAMED_PORT)) as client:
             expected = f"task {client.getsockname()[0]}"
-            wait_for("the kernel forwards connections", lambda host=host, expected=expected: answer(host) == expected)
+            wait_for("the kernel forwards connections", lambda host=host, expected=expected: respond(host) == expected)
             assert ask_again(client) == expected
         with closing(Association(host.address, NAMED_PORT)) as association:
             assert association.server == expected

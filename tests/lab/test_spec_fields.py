@@ -33,8 +33,10 @@ pytestmark = pytest.mark.lab
 async def docker(engine) -> AsyncIterator[Api]:
     async with aiohttp.ClientSession(connector=aiohttp.UnixConnector(str(engine.socket))) as session:
         api = Api(session, "1.41")
-        status, answer = await api.ask("POST", "swarm/init", {"ListenAddr": "127.0.0.1", "AdvertiseAddr": "127.0.0.1"})
-        assert status == 200, answer
+        status, response = await api.ask(
+            "POST", "swarm/init", {"ListenAddr": "127.0.0.1", "AdvertiseAddr": "127.0.0.1"}
+        )
+        assert status == 200, response
         yield api
 
 

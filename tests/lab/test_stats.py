@@ -82,10 +82,10 @@ def prometheus(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> It
 
 
 def ask(api: str, path: str, **query: str) -> Any:
-    """Return the data of an answer; an empty dict if Prometheus does not answer."""
+    """Return the data of a response; an empty dict if Prometheus does not answer."""
     try:
-        with urlopen(f"{api}/{path}?{urlencode(query)}", timeout=30) as answer:
-            return json.load(answer)["data"]
+        with urlopen(f"{api}/{path}?{urlencode(query)}", timeout=30) as response:
+            return json.load(response)["data"]
     except HTTPError as error:
         if error.code == HTTPStatus.SERVICE_UNAVAILABLE:  # Prometheus is still starting
             return {}

@@ -96,14 +96,14 @@ def test_udp_client_keeps_its_task_when_another_one_is_removed(host: Host, versi
         closing(host.client.call(udp_client, VIRTUAL_IPS[version], 80)) as client,
         closing(host.client.call(udp_client, TASKS["b"][version], 80)) as direct,
     ):
-        answers = ask_again(client), ask_again(direct)
-        assert answers == (f"a {CLIENT[version]}", f"b {CLIENT[version]}")
+        responses = ask_again(client), ask_again(direct)
+        assert responses == (f"a {CLIENT[version]}", f"b {CLIENT[version]}")
         sources = client.getsockname(), direct.getsockname()
         host.serve("a", "b")
         host.serve("a")
         table = host.namespace.call(run, "conntrack", "-L", "-f", ("ipv4", "ipv6")[version], "-p", "udp")
         assert all(f"sport={port}" in table for _, port, *_ in sources), "the connections were deleted"
-        assert (ask_again(client), ask_again(direct)) == answers
+        assert (ask_again(client), ask_again(direct)) == responses
 
 
 def test_udp_clients_are_refused_when_all_tasks_are_removed_together(host: Host, version: int) -> None:

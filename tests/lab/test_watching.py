@@ -253,8 +253,8 @@ async def read_dashboard(address: str) -> str:
         return next((button["command"] for button in buttons if button["name"] == "shell"), "")
 
     async with aiohttp.ClientSession() as session:
-        async with session.post(f"{base}/session", json={"token": token}) as answer:
-            key = (await answer.json())["key"]
+        async with session.post(f"{base}/session", json={"token": token}) as response:
+            key = (await response.json())["key"]
         async with session.ws_connect(f"{base}/live", headers={"Origin": base}) as socket:
             tab = Tab(socket, key)
             await tab.find("/service/talk/logs", has_both_nodes)

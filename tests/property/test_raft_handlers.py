@@ -24,7 +24,7 @@ from tests.support.wire import messages
 from tests.unit.raft.test_cluster import HASTY, commit
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Do not use the `random` module")]
-"""Members use `random` for election time-outs, which causes this warning of Hypothesis."""
+"""Members use `random` for election timeouts, which causes this warning of Hypothesis."""
 
 SERVICE = "/pyswarm.v1.Raft/"
 UNLIMITED = [("grpc.max_send_message_length", -1)]
@@ -73,15 +73,15 @@ class Target:
 
         A member stops if a request contradicts a committed entry. Then start it again, and repeat the call.
         """
-        answer = await self._call(method, requests, member)
+        response = await self._call(method, requests, member)
         if self.manager.raft._ended.done():
             reason = await self.manager.raft.ended()
             assert reason is not None
             assert "the leader's log differs at the committed entry" in reason.message
             await self.manager.kill()
             await self.manager.start()
-            answer = await self._call(method, requests, member)
-        return answer
+            response = await self._call(method, requests, member)
+        return response
 
     async def _call(self, method: str, requests: list[bytes], member: bool) -> grpc.StatusCode | None:
         async with self.credentials(member).channel(self.manager.addr, MANAGER_NAME, UNLIMITED) as channel:
@@ -99,7 +99,7 @@ class Target:
                 return None if error.details() == FORGOTTEN else error.code()
             return grpc.StatusCode.OK
 
-    async def check_answers(self) -> None:
+    async def check_responses(self) -> None:
         probe = pb.RaftProbeRequest(node_id=self.manager.id, incarnation=self.manager.raft.own.incarnation)
         assert await self.call("Probe", [probe.SerializeToString()], True) == grpc.StatusCode.OK
 
@@ -127,7 +127,7 @@ def test_S11_member_survives_random_bytes_on_a_stream(
 ) -> None:
     requests = [target.hello(member), *sent] if greets else sent
     assert loop.run_until_complete(target.call("Exchange", requests, member)) in CLEAN
-    loop.run_until_complete(target.check_answers())
+    loop.run_until_complete(target.check_responses())
 
 
 @settings(max_examples=100)
@@ -137,7 +137,7 @@ def test_S9_member_survives_random_bytes_as_a_snapshot(
 ) -> None:
     requests = [target.hello(member, pb.RaftSnapshotPart), *sent] if greets else sent
     assert loop.run_until_complete(target.call("Install", requests, member)) in CLEAN
-    loop.run_until_complete(target.check_answers())
+    loop.run_until_complete(target.check_responses())
 
 
 @settings(max_examples=60)
@@ -148,7 +148,7 @@ def test_S11_member_survives_random_bytes_in_a_unary_call(
     method, kind = called
     request = data.draw(wire(kind))
     assert loop.run_until_complete(target.call(method, [request], member)) in {*CLEAN, UNREADABLE}
-    loop.run_until_complete(target.check_answers())
+    loop.run_until_complete(target.check_responses())
 
 
 @pytest.mark.parametrize("member", [True, False])
@@ -161,7 +161,7 @@ def test_S11_too_large_message_is_refused_without_being_read(
     while ended is None:
         ended = loop.run_until_complete(target.call(method, [large.SerializeToString()], member))
     assert ended == grpc.StatusCode.RESOURCE_EXHAUSTED
-    loop.run_until_complete(target.check_answers())
+    loop.run_until_complete(target.check_responses())
 
 
 def test_cluster_accepts_writes_before_and_after_a_restart(loop: asyncio.AbstractEventLoop, target: Target) -> None:

@@ -39,7 +39,7 @@ def test_agent_gives_up_a_registration_before_the_leader_does(times):
 def test_agent_leaves_a_hanging_leader_before_the_new_leader_marks_it_as_down(times):
     timeouts = times.agent.timeouts()
     earliest = times.takeover_limit + times.takeover_grace // 2
-    assert timeouts.ping + timeouts.ping_answer + times.agent.jitter <= earliest / SECOND
+    assert timeouts.ping + timeouts.ping_response + times.agent.jitter <= earliest / SECOND
 
 
 @given(TIMINGS)
@@ -85,7 +85,7 @@ def test_table_in_the_manual_is_correct(column, nodes):
         "jitter": agent.jitter,
         "connection timeout": timeouts.connection,
         "silence until a ping": timeouts.ping,
-        "ping timeout": timeouts.ping_answer,
+        "ping timeout": timeouts.ping_response,
         "largest backoff factor": agent.max_backoff_factor,
         "registration timeout of the agent": agent.registration_timeout,
         "registration timeout of the leader": times.registration_limit / SECOND,

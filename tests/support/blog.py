@@ -37,12 +37,12 @@ class Browser:
         self.session = aiohttp.ClientSession(BLOG, connector=connector, timeout=aiohttp.ClientTimeout(60))
 
     async def get(self, path: str) -> str:
-        async with self.session.get(path) as answer:
-            return await answer.text()
+        async with self.session.get(path) as response:
+            return await response.text()
 
     async def post(self, path: str, form: dict[str, str], **headers: str) -> str:
-        async with self.session.post(path, data=form, headers=headers) as answer:
-            return await answer.text()
+        async with self.session.post(path, data=form, headers=headers) as response:
+            return await response.text()
 
 
 def has_database(host: Host) -> bool:

@@ -8,7 +8,7 @@ import pytest
 from playwright.async_api import Browser, BrowserContext, ConsoleMessage, Page, async_playwright
 
 PATIENCE = 60_000
-"""The time-out of each wait, in milliseconds, long enough for slow machines."""
+"""The timeout of each wait, in milliseconds, long enough for slow machines."""
 _PROGRAMS = ("chromium", "chromium-browser", "google-chrome")
 _FLAGS = ["--no-sandbox", "--in-process-gpu", "--disable-gpu", "--disable-software-rasterizer"]
 """As root, Chromium needs to run without its sandbox. The other flags save CPU time."""

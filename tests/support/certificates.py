@@ -80,11 +80,11 @@ class EverythingServed(grpc.GenericRpcHandler):
     def service(self, details: grpc.HandlerCallDetails) -> Any:
         path = details.method
 
-        async def answer_once(request: Any, context: Any) -> bytes:
+        async def respond_once(request: Any, context: Any) -> bytes:
             self.reached.append(path)
             return b""
 
-        async def answer_many(request: Any, context: Any) -> AsyncIterator[bytes]:
+        async def respond_many(request: Any, context: Any) -> AsyncIterator[bytes]:
             self.reached.append(path)
             yield b""
 
@@ -92,12 +92,12 @@ class EverythingServed(grpc.GenericRpcHandler):
         try:
             method = pool.FindMethodByName(path.strip("/").replace("/", "."))
         except KeyError:
-            return grpc.unary_unary_rpc_method_handler(answer_once)
+            return grpc.unary_unary_rpc_method_handler(respond_once)
         return {
-            (False, False): lambda: grpc.unary_unary_rpc_method_handler(answer_once),
-            (True, False): lambda: grpc.stream_unary_rpc_method_handler(answer_once),
-            (False, True): lambda: grpc.unary_stream_rpc_method_handler(answer_many),
-            (True, True): lambda: grpc.stream_stream_rpc_method_handler(answer_many),
+            (False, False): lambda: grpc.unary_unary_rpc_method_handler(respond_once),
+            (True, False): lambda: grpc.stream_unary_rpc_method_handler(respond_once),
+            (False, True): lambda: grpc.unary_stream_rpc_method_handler(respond_many),
+            (True, True): lambda: grpc.stream_stream_rpc_method_handler(respond_many),
         }[method.client_streaming, method.server_streaming]()
 
 
@@ -118,7 +118,7 @@ async def serving(
 
 
 async def call(channel: grpc.aio.Channel, method: Method) -> None:
-    """Call `method` with one empty message, or with an empty stream. Raises the error of the answer.
+    """Call `method` with one empty message, or with an empty stream. Raises the error of the response.
 
     The stream is empty, because gRPC can lose an error that arrives while the client is writing.
     """

@@ -1,7 +1,7 @@
 """Runs `pyswarm` commands in forks of one process that has already imported their modules.
 
 This saves most of a short command's time. A request contains the folder, environment and arguments as JSON, with the
-standard streams as file descriptors. The answer is the exit code.
+standard streams as file descriptors. The response is the exit code.
 
 Usage: command_server.py SOCKET
 """

@@ -50,7 +50,7 @@ class Container:
             return process.communicate()[0].decode().splitlines()
 
     def ask(self, name: str, count: int = 1) -> set[str]:
-        """Open `count` connections to `name`. Return the different answers and errors."""
+        """Open `count` connections to `name`. Return the different responses and errors."""
         return set(self.run(f"for i in $(seq {count}); do {ASK.format(name)}; done"))
 
     def resolve(self, name: str) -> set[str]:
@@ -72,7 +72,7 @@ class Talk:
         """The short ID of the server's container."""
 
     def continues(self) -> bool:
-        """Send a line, and wait for the answer or the end of the connection. Return whether there is an answer."""
+        """Send a line, and wait for the response or the end of the connection. Return whether there is a response."""
         assert self._process.stdin is not None
         try:
             self._process.stdin.write(b"still here\n")

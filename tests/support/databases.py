@@ -19,7 +19,7 @@ PASSWORD = "secret"
 PATIENCE = 180.0
 """Seconds to wait for a database, which may have to be created or recovered first."""
 _ANSWER_SECONDS = 10.0
-"""A writer connects again if it gets no answer for this time."""
+"""A writer connects again if it gets no response for this time."""
 _PAGES_PER_MB = 128
 
 

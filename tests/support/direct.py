@@ -52,27 +52,27 @@ class DirectStream:
     ) -> None:
         self._on_message = on_message
         self._requests: asyncio.Queue[pb.AgentMessage] = asyncio.Queue()
-        self._answers: asyncio.Queue[pb.DispatcherMessage | BaseException] = asyncio.Queue(1)
+        self._responses: asyncio.Queue[pb.DispatcherMessage | BaseException] = asyncio.Queue(1)
         self._handler = start(self._serve(servicer.Session(self._received(), _Context(certificate))))
 
     async def write(self, request: pb.AgentMessage) -> None:
         self._requests.put_nowait(request)
 
     async def read(self) -> Any:
-        answer = await self._answers.get()
-        if isinstance(answer, BaseException):
-            raise answer
-        return answer
+        response = await self._responses.get()
+        if isinstance(response, BaseException):
+            raise response
+        return response
 
     def cancel(self) -> bool:
         self.fail(asyncio.CancelledError())
         return self._handler.cancel()
 
     def fail(self, error: BaseException) -> None:
-        """Make the agent's next `read` raise `error`. Discard an answer that the agent has not read."""
-        if not self._answers.empty():
-            self._answers.get_nowait()
-        self._answers.put_nowait(error)
+        """Make the agent's next `read` raise `error`. Discard a response that the agent has not read."""
+        if not self._responses.empty():
+            self._responses.get_nowait()
+        self._responses.put_nowait(error)
 
     async def _received(self) -> AsyncIterator[pb.AgentMessage]:
         while True:
@@ -81,14 +81,14 @@ class DirectStream:
             await asyncio.sleep(0)  # as with gRPC, other sessions have their turn between two messages
             yield message
 
-    async def _serve(self, answers: AsyncIterator[pb.DispatcherMessage]) -> None:
+    async def _serve(self, responses: AsyncIterator[pb.DispatcherMessage]) -> None:
         try:
-            async for answer in answers:
-                self._on_message(answer)
-                await self._answers.put(answer)
-            await self._answers.put(Unavailable("the session was closed"))
+            async for response in responses:
+                self._on_message(response)
+                await self._responses.put(response)
+            await self._responses.put(Unavailable("the session was closed"))
         except PyswarmError as error:
-            await self._answers.put(error)
+            await self._responses.put(error)
 
 
 class _Context:

@@ -24,16 +24,16 @@ class EngineApi:
     def ask(
         self, method: str, path: str, body: bytes = b"", kind: str = "json", headers: dict[str, str] | None = None
     ) -> bytes:
-        """Return the whole body of the answer, even if it is a stream."""
+        """Return the whole body of the response, even if it is a stream."""
         connection = _UnixConnection(self.socket)
         headers = {"Content-Type": f"application/{kind}", **(headers or {})}
         try:
             connection.request(method, path.replace(" ", ""), body, headers)
-            answer = connection.getresponse()
-            data = answer.read()
+            response = connection.getresponse()
+            data = response.read()
         finally:
             connection.close()
-        assert answer.status < 400, data
+        assert response.status < 400, data
         return data
 
 

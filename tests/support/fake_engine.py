@@ -1,4 +1,4 @@
-"""A fake Docker Engine. It records the requests and returns the answers that a test has set."""
+"""A fake Docker Engine. It records the requests and returns the responses that a test has set."""
 
 import asyncio
 import json
@@ -18,7 +18,7 @@ class FakeEngine:
 
     def __init__(self, socket: Path) -> None:
         self.url = f"unix://{socket}"
-        self.answers: dict[str, Any] = {}
+        self.responses: dict[str, Any] = {}
         self.events: list[dict[str, Any]] = []
         self.oldest, self.newest = "1.24", "1.50"
         """The supported versions of the API."""
@@ -52,7 +52,7 @@ class FakeEngine:
         for taken_over in ("exec/{id}/start", "containers/{id}/attach", "session", "grpc"):
             app.router.add_post(versioned + taken_over, self._echo)
         app.router.add_get(f"{versioned}images/{{name}}/get", self._break_connection)
-        app.router.add_route("*", f"{versioned}{{rest:.*}}", self._answer)
+        app.router.add_route("*", f"{versioned}{{rest:.*}}", self._respond)
         runner = web.AppRunner(app, access_log=None, handler_cancellation=True, shutdown_timeout=0.1)
         await runner.setup()
         await web.UnixSite(runner, str(self._socket)).start()
@@ -66,10 +66,10 @@ class FakeEngine:
         """Refuse unsupported API versions, as Docker does."""
         version = request.match_info.get("version", "").strip("v/") or self.newest
         spoken = number(self.oldest) <= number(version) <= number(self.newest)
-        answer = await handler(request) if spoken else web.json_response({"message": f"no {version}"}, status=400)
-        if not answer.prepared:
-            answer.headers["Api-Version"] = self.newest
-        return answer
+        response = await handler(request) if spoken else web.json_response({"message": f"no {version}"}, status=400)
+        if not response.prepared:
+            response.headers["Api-Version"] = self.newest
+        return response
 
     async def _pong(self, request: web.Request) -> web.Response:
         if self.silent:
@@ -88,7 +88,7 @@ class FakeEngine:
         self.headers = set(request.headers)
         return path.partition("?")[0]
 
-    async def _answer(self, request: web.Request) -> web.Response:
+    async def _respond(self, request: web.Request) -> web.Response:
         path = self._note(request, (await request.read()).decode(errors="replace"))
         if self.silent:
             await asyncio.Event().wait()
@@ -97,9 +97,9 @@ class FakeEngine:
         missing = {"message": message}
         # Docker answers 500 if it cannot reach a registry.
         absent = 500 if path.startswith("/distribution/") else 404
-        value = self.answers.get(path, missing)
+        value = self.responses.get(path, missing)
         return web.Response(
-            status=200 if path in self.answers else absent,
+            status=200 if path in self.responses else absent,
             body=value if isinstance(value, bytes) else json.dumps(value).encode(),
             headers={"Content-Type": "application/json"},
         )

@@ -180,12 +180,12 @@ class Cluster:
         return wait_for(f"{count} running tasks of {service}", patiently(enough))
 
     def answers(self, host: Host, port: int, count: int) -> set[str]:
-        """Send requests until there are `count` different answers."""
+        """Send requests until there are `count` different responses."""
         seen: set[str] = set()
 
         def ask() -> bool:
-            if answer := fetch(host.address, port):
-                seen.add(answer)
+            if response := fetch(host.address, port):
+                seen.add(response)
             return len(seen) >= count
 
         wait_for(f"{count} different answers from {host.name}:{port}", ask)

@@ -1,6 +1,6 @@
 """Sends requests to web servers from a separate process.
 
-Each request uses a new connection, and every answer is checked.
+Each request uses a new connection, and every response is checked.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ class Seen:
     """The number of requests, including failed ones."""
     failures: list[str] = field(default_factory=list)
     """Error messages with their times, which help to find the reasons in the hosts' logs."""
-    answers: set[str] = field(default_factory=set)
+    responses: set[str] = field(default_factory=set)
 
 
 @dataclass
@@ -86,7 +86,7 @@ async def _ask(addresses: Sequence[Address], number: int, seen: Seen, stopped: a
         seen.requests += 1
         try:
             async with asyncio.timeout(TIMEOUT):
-                seen.answers.add(await _get(*address))
+                seen.responses.add(await _get(*address))
         except (OSError, TimeoutError, ValueError) as error:
             if len(seen.failures) < MOST_FAILURES:
                 seen.failures.append(f"{datetime.now(UTC):%H:%M:%S.%f} {address[0]}: {error!r}")
@@ -94,7 +94,7 @@ async def _ask(addresses: Sequence[Address], number: int, seen: Seen, stopped: a
 
 
 async def _get(host: str, port: int) -> str:
-    """Return the page at `/`. Raises OSError, or ValueError if the answer is an error or incomplete."""
+    """Return the page at `/`. Raises OSError, or ValueError if the response is an error or incomplete."""
     reader, writer = await asyncio.open_connection(host, port)
     try:
         writer.write(f"GET / HTTP/1.0\r\nHost: {host}\r\n\r\n".encode())

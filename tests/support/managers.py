@@ -30,7 +30,7 @@ STEADY = Timing(
     check_quorum=60 * SECOND,
     request=60 * SECOND,
 )
-"""Long time-outs, so that pauses of a slow machine cause no elections. An election starts at once if the leader
+"""Long timeouts, so that pauses of a slow machine cause no elections. An election starts at once if the leader
 transfers its leadership or loses its connections."""
 _DAY = 86_400 * SECOND
 
@@ -121,8 +121,8 @@ class Manager:
     async def propose(self, command: bytes) -> int:
         return await self.raft.propose(command, new_id().encode())
 
-    def shorten_answer_timeout(self) -> None:
-        """Report members as unreachable after 0.5 s without an answer."""
+    def shorten_response_timeout(self) -> None:
+        """Report members as unreachable after 0.5 s without a response."""
         self.raft._algorithm._follower_detector.limit = SECOND // 2
 
     @property

@@ -18,7 +18,7 @@ _MEMBERS.set_forkserver_preload(["tests.support.member_modules"])  # saves most 
 
 
 class Refused(Exception):
-    """An error answer of a member. `kind` is the name of the error's class."""
+    """An error response of a member. `kind` is the name of the error's class."""
 
     def __init__(self, kind: str, message: str) -> None:
         super().__init__(f"{kind}: {message}")
@@ -45,10 +45,10 @@ class Line:
         except BaseException:
             self.close()
             raise
-        answer = json.loads(line)
-        if "refusal" in answer:
-            raise Refused(answer["refusal"], answer["message"])
-        return answer
+        response = json.loads(line)
+        if "refusal" in response:
+            raise Refused(response["refusal"], response["message"])
+        return response
 
     def close(self) -> None:
         if self._open is not None:
@@ -137,7 +137,7 @@ class Process:
         """Return the member's status, or an empty dictionary if it does not answer."""
         try:
             async with asyncio.timeout(2):
-                answer: dict[str, Any] = await self.ask("status")
-                return answer
+                response: dict[str, Any] = await self.ask("status")
+                return response
         except (OSError, Refused):
             return {}

@@ -81,7 +81,7 @@ class MemoryCluster:
             self.store,
             self.replicator,
             self.clock,
-            read_barrier=self._answer,
+            read_barrier=self._respond,
             members=self.members,
             logs=lambda *asked: self.logs(*asked),
             is_suspect=lambda node_id: False,
@@ -154,7 +154,7 @@ class MemoryCluster:
             if line.service_id in service_ids or line.task_id in task_ids:
                 yield [line]
 
-    async def _answer(self) -> None:
+    async def _respond(self) -> None:
         self.read_barriers += 1
         if self.error is not None:
             raise self.error

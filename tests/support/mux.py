@@ -131,7 +131,7 @@ class Pair:
         return mux, wire
 
     def exchange(self) -> None:
-        """Deliver all data in both directions, including answers, until none is left."""
+        """Deliver all data in both directions, including responses, until none is left."""
         while True:
             self.loop.end_turn()
             moved = [self.deliver(self.near_wire, self.far), self.deliver(self.far_wire, self.near)]

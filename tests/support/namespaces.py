@@ -142,7 +142,7 @@ def udp_server(port: int) -> socket.socket:
 
 
 def ask(address: str, port: int) -> str:
-    """Return the server's answer on a new connection. Raises OSError."""
+    """Return the server's response on a new connection. Raises OSError."""
     with tcp_client(address, port) as connection:
         return connection.recv(100).decode()
 
@@ -159,6 +159,6 @@ def udp_client(address: str, port: int) -> socket.socket:
 
 
 def ask_again(client: socket.socket) -> str:
-    """Send a datagram and return the answer. Raises OSError."""
+    """Send a datagram and return the response. Raises OSError."""
     client.send(b"question")
     return client.recv(100).decode()

@@ -85,7 +85,7 @@ def unpacked(number: int) -> tuple[int, int]:
     return number >> _WRITER_BITS, number & (1 << _WRITER_BITS) - 1
 
 
-class Answers:
+class Responses:
     """Answers the requests on the member's socket. The field `ask` of a request names the method to call."""
 
     def __init__(self, raft: "RaftNode", tally: Tally, disk: Disk) -> None:
@@ -97,10 +97,10 @@ class Answers:
         while line := await reader.readline():
             request = json.loads(line)
             try:
-                answer = await getattr(self, request.pop("ask"))(**request)
+                response = await getattr(self, request.pop("ask"))(**request)
             except PyswarmError as error:
-                answer = {"refusal": type(error).__name__, "message": error.message}
-            writer.write(json.dumps(answer).encode() + b"\n")
+                response = {"refusal": type(error).__name__, "message": error.message}
+            writer.write(json.dumps(response).encode() + b"\n")
             await writer.drain()
         writer.close()
 
@@ -164,7 +164,7 @@ async def run(settings: Settings, disk: Disk) -> str:
     await raft.start()
     if not raft.joined:
         await raft.join(settings.join)
-    await asyncio.start_unix_server(Answers(raft, tally, disk).serve, settings.socket, limit=LINE_LIMIT)
+    await asyncio.start_unix_server(Responses(raft, tally, disk).serve, settings.socket, limit=LINE_LIMIT)
     reason = await raft.ended()
     assert reason is not None, "tests end a member only by killing it"
     return reason.message

@@ -20,7 +20,7 @@ _PAUSE = 0.4
 _AHEAD = 100
 """The writers make this number of writes more than the test needs before they begin to pause."""
 _ANSWER = 8.0
-"""Time-out of a request in seconds. Only a frozen member takes longer to answer."""
+"""Timeout of a request in seconds. Only a frozen member takes longer to answer."""
 _MAX_SIZE = 1000
 
 WORDS = {

@@ -1,4 +1,4 @@
-"""A fake daemon for tests of the commands. It records the requests and returns the answers that a test has set."""
+"""A fake daemon for tests of the commands. It records the requests and returns the responses that a test has set."""
 
 import json
 import sys
@@ -37,11 +37,11 @@ class RecordingDaemon(ThreadingMixIn, UnixStreamServer):
     def __init__(self, socket: Path) -> None:
         super().__init__(str(socket), _Handler)
         self.url = f"unix://{socket}"
-        self.answers: dict[str, Any] = {}
+        self.responses: dict[str, Any] = {}
         self.requests: list[Request] = []
 
     def handle_error(self, request: object, client_address: object) -> None:
-        """Ignore clients that close the connection before the end of the answer."""
+        """Ignore clients that close the connection before the end of the response."""
         if not isinstance(sys.exception(), ConnectionError):
             super().handle_error(request, client_address)
 
@@ -87,12 +87,12 @@ class _Handler(BaseHTTPRequestHandler):
         )
         self.server.requests.append(request)
         if path == "/_ping":
-            self._answer(200, b"" if self.command == "HEAD" else b"OK")
-        elif (answer := f"{self.command} {path}") in self.server.answers:
-            value = self.server.answers[answer]
-            self._answer(200, value if isinstance(value, bytes) else json.dumps(value).encode())
+            self._respond(200, b"" if self.command == "HEAD" else b"OK")
+        elif (response := f"{self.command} {path}") in self.server.responses:
+            value = self.server.responses[response]
+            self._respond(200, value if isinstance(value, bytes) else json.dumps(value).encode())
         else:
-            self._answer(404, json.dumps({"message": f"the test has set no answer for {answer}"}).encode())
+            self._respond(404, json.dumps({"message": f"the test has set no answer for {response}"}).encode())
 
     do_GET = do_HEAD = do_POST = do_DELETE = _serve
 
@@ -106,7 +106,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.rfile.readline()
         return data
 
-    def _answer(self, status: int, body: bytes) -> None:
+    def _respond(self, status: int, body: bytes) -> None:
         self.send_response(status)
         self.send_header("Api-Version", API_VERSION)
         self.send_header(LEVEL_HEADER, str(LEVEL))

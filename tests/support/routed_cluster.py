@@ -78,7 +78,7 @@ class Leader:
 
 
 class Cluster:
-    """A follower and its possible leaders. `waits` are the time-outs of RoutedControl in seconds."""
+    """A follower and its possible leaders. `waits` are the timeouts of RoutedControl in seconds."""
 
     def __init__(self, **waits: float) -> None:
         self.authority = Authority()

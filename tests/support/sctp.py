@@ -67,8 +67,8 @@ def serve_sctp(name: str) -> None:
             data, (client, _) = server.recvfrom(2000)
             packet = decode(data)
             kind, tag = (INIT_ACK, _CLIENT_TAG) if packet.kind == INIT else (COOKIE_ACK, _CLIENT_TAG)
-            answer = Packet(packet.target, packet.source, tag, kind, f"{name} {client}")
-            server.sendto(encode(answer), (client, 0))
+            response = Packet(packet.target, packet.source, tag, kind, f"{name} {client}")
+            server.sendto(encode(response), (client, 0))
 
     threading.Thread(target=serve, daemon=True).start()
 
@@ -82,10 +82,10 @@ class Association:
         self._socket.connect((address, 0))
         self._ports = next(_SOURCE_PORTS), port
         self.server = self._ask(INIT, 0)
-        """The server's answer: its name and the client's address."""
+        """The server's response: its name and the client's address."""
 
     def confirm(self) -> str:
-        """Complete the association, and return the server's second answer."""
+        """Complete the association, and return the server's second response."""
         return self._ask(COOKIE_ECHO, _SERVER_TAG)
 
     def close(self) -> None:
@@ -94,9 +94,9 @@ class Association:
     def _ask(self, kind: int, tag: int) -> str:
         source, target = self._ports
         self._socket.send(encode(Packet(source, target, tag, kind, "")))
-        answer = decode(self._socket.recv(2000))
-        assert (answer.source, answer.target, answer.kind) == (target, source, kind + 1)
-        return answer.text
+        response = decode(self._socket.recv(2000))
+        assert (response.source, response.target, response.kind) == (target, source, kind + 1)
+        return response.text
 
 
 def _open() -> socket.socket:

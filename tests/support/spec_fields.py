@@ -233,9 +233,9 @@ class Api:
 
     async def create(self, kind: str, spec: Any) -> str:
         """Return the path of the new object."""
-        status, answer = await self.ask("POST", f"{kind}/create", spec)
-        assert status == 201, answer
-        return f"{kind}/{answer['ID']}"
+        status, response = await self.ask("POST", f"{kind}/create", spec)
+        assert status == 201, response
+        return f"{kind}/{response['ID']}"
 
     async def spec(self, path: str) -> Any:
         return (await self.ask("GET", path))[1]["Spec"]
@@ -244,8 +244,8 @@ class Api:
         status = 500
         while status == 500:  # the daemon changed the object after it was read
             before = (await self.ask("GET", path))[1]["Version"]["Index"]
-            status, answer = await self.ask("POST", f"{path}/update?version={before}", spec)
-            assert status == 200 or "out of sequence" in answer["message"], answer
+            status, response = await self.ask("POST", f"{path}/update?version={before}", spec)
+            assert status == 200 or "out of sequence" in response["message"], response
         shown = (await self.ask("GET", path))[1]
         assert shown["Version"]["Index"] > before, "an accepted update raises the version"
         return shown["Spec"]

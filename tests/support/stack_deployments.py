@@ -122,8 +122,8 @@ class Deployments:
             kind, name = match["kind"] or match["other"], match["a"] or match["b"]
             body = {"Name": name, "Driver": "overlay"} if kind == "network" else {"Name": name, "Data": "eA=="}
             for client in self._clients:
-                async with client.post(f"http://host/{kind}s/create", json=body) as answer:
-                    assert answer.status == 201, await answer.text()
+                async with client.post(f"http://host/{kind}s/create", json=body) as response:
+                    assert response.status == 201, await response.text()
             return True
         if match := _MISSING_FILE.search(error):
             return _create_file(Path(match[1]), folder)
@@ -148,8 +148,8 @@ async def _objects(client: aiohttp.ClientSession, cluster: MemoryCluster) -> Jso
     names = {network.id: network.spec.name for network in networks}
     found: Json = {"networks": {network.spec.name: asdict(network.spec) for network in networks}}
     for collection in ("secrets", "configs", "services"):
-        async with client.get(f"http://host/{collection}", params={"insertDefaults": "false"}) as answer:
-            items = await answer.json()
+        async with client.get(f"http://host/{collection}", params={"insertDefaults": "false"}) as response:
+            items = await response.json()
         names |= {item["ID"]: item["Spec"]["Name"] for item in items}
         found[collection] = {item["Spec"]["Name"]: _with_names(item["Spec"], names) for item in items}
     return found
@@ -169,7 +169,9 @@ async def two_clusters(folder: Path) -> AsyncIterator[Deployments]:
     """Run two clusters of one node each. The sockets are in `folder`."""
     async with AsyncExitStack() as stack:
         engine = await stack.enter_async_context(FakeEngine(folder / "engine.sock").serving())
-        engine.answers = {"/networks": [{"Name": name, "Id": name * 16, "Scope": "local"} for name in ("host", "none")]}
+        engine.responses = {
+            "/networks": [{"Name": name, "Id": name * 16, "Scope": "local"} for name in ("host", "none")]
+        }
         clients, clusters = [], []
         for name in ("docker", "pyswarm"):
             node = FakeNode()

@@ -9,7 +9,7 @@ from types import TracebackType
 
 _LOOK = 0.02
 LONG = 0.25
-"""The shortest pause that counts, in seconds. It is shorter than any election time-out."""
+"""The shortest pause that counts, in seconds. It is shorter than any election timeout."""
 
 
 class Standstill:

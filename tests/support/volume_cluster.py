@@ -121,7 +121,7 @@ class VolumeCluster(SmallCluster):
         found = [(node.id, job) for node in self.store.nodes() for job in orders_for(self.store, node.id).jobs]
         return [(node_id, job) for node_id, job in found if kind in (None, job.kind)]
 
-    def answer(self, kind: VolumeJobKind, name="", **status) -> None:
+    def respond(self, kind: VolumeJobKind, name="", **status) -> None:
         """Report a status for each job of this kind, by default that it is done."""
         jobs = [(node_id, job) for node_id, job in self.jobs(kind) if name in ("", job.name)]
         assert jobs, f"no node has a job {kind.name}"
@@ -130,10 +130,10 @@ class VolumeCluster(SmallCluster):
             self.report_volumes(node_id, jobs=(*others, VolumeJobStatus(job.id, **(status or {"is_done": True}))))
 
     def finish_move(self) -> None:
-        self.answer(VolumeJobKind.RECEIVE, is_ready=True)
-        self.answer(VolumeJobKind.PRECOPY)
+        self.respond(VolumeJobKind.RECEIVE, is_ready=True)
+        self.respond(VolumeJobKind.PRECOPY)
         self.follow()
-        self.answer(VolumeJobKind.FINAL_COPY)
+        self.respond(VolumeJobKind.FINAL_COPY)
         self.follow()
 
     def problems(self, service: Service) -> str:

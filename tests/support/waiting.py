@@ -1,4 +1,4 @@
-"""Wait for conditions with a time-out that suits slow machines."""
+"""Wait for conditions with a timeout that suits slow machines."""
 
 import asyncio
 import time
@@ -7,7 +7,7 @@ from typing import TypeVar
 
 T = TypeVar("T")
 PATIENCE = 60.0
-"""The default time-out in seconds, long enough for slow machines."""
+"""The default timeout in seconds, long enough for slow machines."""
 
 
 def wait_for(what: str, condition: Callable[[], T], patience: float = PATIENCE) -> T:

@@ -38,7 +38,7 @@ async def run(module: str, request: Message, calls: Calls, connection: socket.so
         with theirs:
             pid = _spawn(module, theirs, output, connection)
         try:
-            is_done = await _answer(ours.dup(), request, calls)
+            is_done = await _respond(ours.dup(), request, calls)
         finally:
             ours.shutdown(socket.SHUT_RDWR)
             await asyncio.to_thread(os.waitpid, pid, 0)
@@ -59,7 +59,7 @@ def _spawn(module: str, control: socket.socket, output: IO[bytes], connection: s
         raise Unavailable(f"cannot run unshare, from the package util-linux: {error.strerror}") from None
 
 
-async def _answer(control: socket.socket, request: Message, calls: Calls) -> bool:
+async def _respond(control: socket.socket, request: Message, calls: Calls) -> bool:
     """Send the request, and answer the child's calls. Return False if the child ends without a result."""
     reader, writer = await asyncio.open_unix_connection(sock=control, limit=_LONGEST_LINE)
     try:

@@ -109,9 +109,9 @@ class Cleanup:
         try:
             async with (
                 asyncio.timeout(HANG_UP_SECONDS),
-                self._engine.request("GET", f"/exec/{exec_id}/json", None) as answer,
+                self._engine.request("GET", f"/exec/{exec_id}/json", None) as response,
             ):
-                return dict(await answer.json()) if answer.status == 200 else {}
+                return dict(await response.json()) if response.status == 200 else {}
         except (aiohttp.ClientError, TimeoutError):
             raise EngineGone(self._engine.url) from None
 

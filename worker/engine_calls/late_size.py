@@ -26,11 +26,11 @@ async def with_size(engine: LocalEngine, container: ContainerStatus, body: bytes
         return body
     if not await asyncio.to_thread(has_programs, container.pid, (SHELL, STTY)):
         return body
-    async with engine.request("GET", f"/containers/{container.container_id}/json", None) as answer:
-        if answer.status != 200:
+    async with engine.request("GET", f"/containers/{container.container_id}/json", None) as response:
+        if response.status != 200:
             return body
         try:
-            details = await answer.json()
+            details = await response.json()
         except aiohttp.ClientError:
             raise EngineGone(engine.url) from None
     return wait_for_size(body, details["Config"]["Env"] or ())

@@ -15,9 +15,9 @@ from worker.engine_calls.compatibility import API_VERSION, adapt, number, refuse
 
 _CONNECT_SECONDS = 3.0
 _VERSION_SECONDS = 3.0
-"""Time-out of the ping that finds the version to advertise, in seconds."""
+"""Timeout of the ping that finds the version to advertise, in seconds."""
 _PING_SECONDS = 30.0
-"""Time-out of the ping before each call, in seconds."""
+"""Timeout of the ping before each call, in seconds."""
 CREATES_CONTAINER = re.compile(r"/containers/create(\?|$)")
 """Matches the path of a call that creates a container. The body of this call is checked before it is sent."""
 
@@ -58,20 +58,20 @@ class LocalEngine:
                 path = adapt(method, path, version or engine_version, engine_version, agent)
                 if isinstance(body, bytes) and CREATES_CONTAINER.match(path):
                     refuse_ignored_limits(body, engine_version)
-                answer = await client.request(method, f"/v{engine_version}{path}", headers, body)
+                response = await client.request(method, f"/v{engine_version}{path}", headers, body)
             except (aiohttp.ClientError, OSError, TimeoutError, ValueError):
                 raise EngineGone(self.url) from None
-            async with answer:
-                yield answer
+            async with response:
+                yield response
 
     async def lines(self, path: str, version: str | None) -> AsyncIterator[Any]:
         """Yield the JSON value of each line in the response to GET `path`.
 
         Stop without an error if the connection is lost. Raise EngineGone if the engine does not answer.
         """
-        async with self.request("GET", path, version) as answer:
+        async with self.request("GET", path, version) as response:
             with suppress(aiohttp.ClientError):
-                async for line in json_lines(answer):
+                async for line in json_lines(response):
                     yield line
 
     async def is_served(self) -> bool:

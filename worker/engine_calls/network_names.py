@@ -1,4 +1,4 @@
-"""Puts the cluster's network names and ids into the engine's answers about containers.
+"""Puts the cluster's network names and ids into the engine's responses about containers.
 
 For each network of the cluster, the engine has a network with another name and id.
 """

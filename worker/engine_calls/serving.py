@@ -12,7 +12,7 @@ from core.errors import NotFound, PyswarmError, Unavailable
 from core.hijack import Connection, take_over
 from core.model import ContainerStatus
 from core.streams import MAX_DATA, Stream
-from proto.streams_pb2 import EngineAnswer, EngineCall, ExecExit, Header, StreamFrame, TerminalSize
+from proto.streams_pb2 import EngineCall, EngineResponse, ExecExit, Header, StreamFrame, TerminalSize
 from worker.engine_calls.allowed import path_of
 from worker.engine_calls.cleanup import Cleanup
 from worker.engine_calls.compatibility import UnsupportedCall, number
@@ -48,7 +48,7 @@ class EngineCalls:
         self._cleanup = cleanup
 
     async def serve(self, call: EngineCall, stream: Stream) -> None:
-        """Make the call, and send the engine's answer. Raises PermissionDenied for calls that `allowed` omits."""
+        """Make the call, and send the engine's response. Raises PermissionDenied for calls that `allowed` omits."""
         container = self._container(call.task_id)
         path = path_of(call, container.container_id)
         headers = [(header.name, header.value) for header in call.headers]
@@ -57,11 +57,11 @@ class EngineCalls:
                 if call.action == "exec":
                     call.body = await with_size(self._engine, container, call.body)
                 body = stream.data() if call.more_body else call.body or None
-                async with self._engine.request(call.method, path, call.version or None, headers, body) as answer:
-                    if _shows_container(call, answer):
-                        await self._show_container(answer, stream)
+                async with self._engine.request(call.method, path, call.version or None, headers, body) as response:
+                    if _shows_container(call, response):
+                        await self._show_container(response, stream)
                     else:
-                        await _send_response(answer, stream)
+                        await _send_response(response, stream)
             elif call.exec_id:
                 await self._run_command(call, path, headers, stream)
             else:
@@ -69,7 +69,7 @@ class EngineCalls:
         except EngineGone:
             raise Unavailable("the Docker Engine on the container's node does not answer: is it running?") from None
         except UnsupportedCall as error:
-            await stream.send(StreamFrame(answer=EngineAnswer(status=400, reason="Refused")))
+            await stream.send(StreamFrame(response=EngineResponse(status=400, reason="Refused")))
             await stream.send_data(json.dumps({"message": str(error)}).encode())
 
     def _container(self, task_id: str) -> ContainerStatus:
@@ -79,15 +79,15 @@ class EngineCalls:
                 return container
         raise NotFound(f"task {task_id} has no container on this node")
 
-    async def _show_container(self, answer: aiohttp.ClientResponse, stream: Stream) -> None:
+    async def _show_container(self, response: aiohttp.ClientResponse, stream: Stream) -> None:
         """Send the engine's description of a container with the names of the cluster's networks."""
         try:
-            body = NetworkNames(self._networks()).show_in(await answer.read())
+            body = NetworkNames(self._networks()).show_in(await response.read())
         except aiohttp.ClientError:
             raise _incomplete() from None
-        head = _head(answer)
+        head = _head(response)
         headers = [header for header in head.headers if header.name.lower() != "content-length"]
-        await stream.send(StreamFrame(answer=EngineAnswer(status=head.status, reason=head.reason, headers=headers)))
+        await stream.send(StreamFrame(response=EngineResponse(status=head.status, reason=head.reason, headers=headers)))
         await stream.send_data(body)
 
     async def _open_raw(self, call: EngineCall, path: str, headers: list[tuple[str, str]], stream: Stream) -> None:
@@ -123,18 +123,18 @@ class EngineCalls:
     async def _upgraded(
         self, call: EngineCall, path: str, headers: list[tuple[str, str]], version: str, stream: Stream
     ) -> AsyncIterator[Connection | None]:
-        """Make the call, and send the head of the answer.
+        """Make the call, and send the head of the response.
 
         Yield the raw stream, or None if the engine refuses the call.
         """
         headers = [*headers, ("Connection", "Upgrade"), ("Upgrade", "tcp")]
-        async with self._engine.request(call.method, path, version or None, headers, call.body) as answer:
-            if answer.status != 101 or answer.connection is None or answer.connection.transport is None:
-                await _send_response(answer, stream)
+        async with self._engine.request(call.method, path, version or None, headers, call.body) as response:
+            if response.status != 101 or response.connection is None or response.connection.transport is None:
+                await _send_response(response, stream)
                 yield None
                 return
-            await stream.send(StreamFrame(answer=_head(answer)))
-            reader, writer = take_over(answer.connection.transport, answer.connection.protocol, is_client=True)
+            await stream.send(StreamFrame(response=_head(response)))
+            reader, writer = take_over(response.connection.transport, response.connection.protocol, is_client=True)
             try:
                 yield reader, writer
             finally:
@@ -144,8 +144,8 @@ class EngineCalls:
         """Set the size of the command's terminal. The engine answers when the command has started."""
         query = f"h={size.height}&w={size.width}"
         with suppress(Unavailable):
-            async with self._engine.request("POST", f"/exec/{exec_id}/resize?{query}", None) as answer:
-                await answer.read()
+            async with self._engine.request("POST", f"/exec/{exec_id}/resize?{query}", None) as response:
+                await response.read()
 
     async def _until_ended(self, exec_id: str, has_terminal: bool) -> bytes:
         """Wait until a command has an exit code, and return the engine's description of the command.
@@ -154,9 +154,9 @@ class EngineCalls:
         """
         pause = _FIRST_CHECK
         while True:
-            async with self._engine.request("GET", f"/exec/{exec_id}/json", None) as answer:
-                description = await answer.read()
-            if answer.status != 200:
+            async with self._engine.request("GET", f"/exec/{exec_id}/json", None) as response:
+                description = await response.read()
+            if response.status != 200:
                 raise Unavailable("the engine has no record of the command any more, but the command may still run")
             command = json.loads(description)
             if not command["Running"] or (has_terminal and pause > _DETACH_SECONDS and _is_alive(command["Pid"])):
@@ -165,8 +165,8 @@ class EngineCalls:
             pause = min(2 * pause, _LAST_CHECK)
 
 
-def _shows_container(call: EngineCall, answer: aiohttp.ClientResponse) -> bool:
-    is_plain = answer.status == 200 and not answer.headers.get("Content-Encoding")
+def _shows_container(call: EngineCall, response: aiohttp.ClientResponse) -> bool:
+    is_plain = response.status == 200 and not response.headers.get("Content-Encoding")
     return call.action == "json" and not call.exec_id and is_plain
 
 
@@ -204,15 +204,15 @@ async def _write_input(
         writer.write_eof()
 
 
-def _head(answer: aiohttp.ClientResponse) -> EngineAnswer:
-    headers = [Header(name=name, value=value) for name, value in answer.headers.items()]
-    return EngineAnswer(status=answer.status, reason=answer.reason or "", headers=headers)
+def _head(response: aiohttp.ClientResponse) -> EngineResponse:
+    headers = [Header(name=name, value=value) for name, value in response.headers.items()]
+    return EngineResponse(status=response.status, reason=response.reason or "", headers=headers)
 
 
-async def _send_response(answer: aiohttp.ClientResponse, stream: Stream) -> None:
-    await stream.send(StreamFrame(answer=_head(answer)))
+async def _send_response(response: aiohttp.ClientResponse, stream: Stream) -> None:
+    await stream.send(StreamFrame(response=_head(response)))
     try:
-        async for data in answer.content.iter_any():
+        async for data in response.content.iter_any():
             await stream.send_data(data)
     except aiohttp.ClientError:
         raise _incomplete() from None

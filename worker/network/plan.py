@@ -52,7 +52,7 @@ class Plan(NamedTuple):
     ports: frozenset[tuple[str, str]]
     """(device, MAC address) of all containers and nodes that a bridge reaches through its device."""
     neighbours: Mapping[tuple[str, str], str]
-    """Maps (device, IP address) to MAC addresses, for the device's answers to ARP requests and neighbour
+    """Maps (device, IP address) to MAC addresses, for the device's responses to ARP requests and neighbour
     solicitations."""
     virtual_ips: frozenset[tuple[str, str]]
     """(interface, address). IPv4 addresses on LOOPBACK work on all bridges. An IPv6 address has to be on its network's

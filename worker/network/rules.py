@@ -26,7 +26,7 @@ MARK = 0x70737731
 """The mark of connections to virtual IPs.
 
 When a container is removed, its marked connections are deleted, so that their next packets go to another container. A
-TCP connection that was answered cannot continue in another container, so it loses the mark at its first answer.
+TCP connection that was answered cannot continue in another container, so it loses the mark at its first response.
 """
 
 _BRIDGES = f'"{BRIDGE_PREFIX}*"'

@@ -62,7 +62,7 @@ class StreamServer:
         call = stub.Open()
         stream = Stream(call)
         await stream.send(StreamFrame(ticket=StreamTicket(id=invitation.id, ticket=invitation.ticket)))
-        answering = asyncio.create_task(self._answer((await stream.receive()).request, stream))
+        answering = asyncio.create_task(self._respond((await stream.receive()).request, stream))
         call.add_done_callback(lambda _: answering.cancel())
         try:
             code = await call.code()  # the manager ends the call after it has read everything
@@ -72,7 +72,7 @@ class StreamServer:
         if code is not grpc.StatusCode.OK:
             raise Unavailable("the connection was lost")
 
-    async def _answer(self, request: StreamRequest, stream: Stream) -> None:
+    async def _respond(self, request: StreamRequest, stream: Stream) -> None:
         kind = request.WhichOneof("kind")
         with suppress(Unavailable):  # the connection is lost
             try:

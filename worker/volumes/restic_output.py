@@ -40,7 +40,7 @@ class Fault(Enum):
     SSH_LOGIN = r"Host key verification failed|Permission denied \("
     DENIED = r"Access Denied|signature we calculated|access key ID|Unauthorized|Forbidden|permission denied"
     UNREACHABLE = r"connection (refused|reset|lost)|no such host|no route to host|unreachable|timeout|timed out|resolve"
-    # Only an explicit answer counts: restic 0.14 would overwrite the keys of a repository that it cannot read.
+    # Only an explicit response counts: restic 0.14 would overwrite the keys of a repository that it cannot read.
     MISSING = (
         r"(unable to open config file|Stat\(<config).*"
         r"(no such file|(does not|doesn't) exist|not ?found|: 404\b)"

@@ -116,13 +116,13 @@ async def _receive(request: Message, daemon: Daemon) -> None:
                     destination = LocalDestination(Path(place["folder"]))
                     if place["previous"]:
                         await destination.link_to(Path(place["previous"]))
-                    await _answer(connection, destination, daemon)
+                    await _respond(connection, destination, daemon)
         except ResourceExhausted:
             await daemon.call("discard")  # before the sender fails, because the leader then cancels this job
             raise
 
 
-async def _answer(connection: Connection, destination: LocalDestination, daemon: Daemon) -> None:
+async def _respond(connection: Connection, destination: LocalDestination, daemon: Daemon) -> None:
     async def with_socket(method: Callable[..., Awaitable[None]], *arguments: object) -> None:
         ours, theirs = socket.socketpair()
         await asyncio.gather(connection.forward(ours), method(theirs, *arguments))

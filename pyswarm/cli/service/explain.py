@@ -49,7 +49,7 @@ def explain_task(client: Client, task: str, shown_as: str) -> None:
 def print_explanation(found: Json, shown_as: str = "table", is_dry_run: bool = False) -> None:
     """Print the API's explanation of a service or task.
 
-    If `is_dry_run` is set, `found` is the API's answer to a dry run.
+    If `is_dry_run` is set, `found` is the API's response to a dry run.
     """
     if shown_as == "json":
         click.echo(dump_json(found, indent=4))

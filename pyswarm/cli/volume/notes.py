@@ -27,12 +27,12 @@ def print_problems_of(client: Client, services: Iterable[Json]) -> None:
 
 def print_plan(client: Client, specs: Iterable[Json], err: bool = False) -> None:
     """Print where the volumes of services with these specs are or would be, and the warnings."""
-    answers = [
+    responses = [
         unless_not_found(client.post, "/pyswarm/services/volumes", spec) or {} for spec in specs if named_volumes(spec)
     ]
-    if lines := dict.fromkeys(line for answer in answers for line in answer.get("Plan") or ()):
+    if lines := dict.fromkeys(line for response in responses for line in response.get("Plan") or ()):
         print_text("\n  ".join(["\nVolumes:", *lines]), err)
-    print_warnings(warning for answer in answers for warning in answer.get("Warnings") or ())
+    print_warnings(warning for response in responses for warning in response.get("Warnings") or ())
 
 
 def print_drain(client: Client, node_id: str, before: Iterable[Json]) -> None:

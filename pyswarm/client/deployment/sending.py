@@ -117,8 +117,8 @@ def send_services(
 
 
 def _create(client: Client, service: Json, headers: Headers, reporter: Reporter) -> None:
-    answer = client.post("/services/create", service, headers=headers)
-    for warning in answer.get("Warnings") or ():
+    response = client.post("/services/create", service, headers=headers)
+    for warning in response.get("Warnings") or ():
         reporter.warn_once(warning)
 
 

@@ -34,8 +34,8 @@ def _ports(spec: Json) -> list[Json]:
 
 def check_services(client: Client, specs: Sequence[Json], reporter: Reporter) -> None:
     """Let a manager check the specs, and report its warnings. Raises InvalidArgument for an invalid spec."""
-    answer = client.post("/pyswarm/services/check", specs)  # daemons of earlier versions send no body
-    for warning in (answer or {}).get("Warnings") or ():
+    response = client.post("/pyswarm/services/check", specs)  # daemons of earlier versions send no body
+    for warning in (response or {}).get("Warnings") or ():
         reporter.warn_once(f"WARNING: {warning}")
 
 
@@ -48,6 +48,6 @@ def send_update(
     """
     query = {"version": current["Version"]["Index"], **({"rollback": "previous"} if rollback else {})}
     check_host_addresses(client, current["Spec"])
-    answer = client.post(f"/services/{current['ID']}/update", _with_stated_addresses(current["Spec"]), query, headers)
-    for warning in (answer or {}).get("Warnings") or ():
+    response = client.post(f"/services/{current['ID']}/update", _with_stated_addresses(current["Spec"]), query, headers)
+    for warning in (response or {}).get("Warnings") or ():
         reporter.warn_once(warning)

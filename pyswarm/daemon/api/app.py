@@ -9,7 +9,7 @@ from aiohttp.typedefs import Handler
 from core.errors import PyswarmError
 from core.late_imports import import_late
 from core.logs import logger
-from pyswarm.common.http import answer
+from pyswarm.common.http import json_response
 from pyswarm.daemon.api.start_routes import START_ROUTES, VERSION_ROUTES, router_of
 from pyswarm.daemon.http.errors import ApiError, api_error
 from pyswarm.daemon.http.request import ENGINE, JSON_CACHE, MAX_BODY, NODE
@@ -106,17 +106,17 @@ async def _show_errors(request: web.Request, handler: Handler) -> web.StreamResp
     try:
         return await handler(request)
     except ApiError as error:
-        return answer({"message": error.message}, error.status)
+        return json_response({"message": error.message}, error.status)
     except UnsupportedCall as error:
-        return answer({"message": str(error)}, 400)
+        return json_response({"message": str(error)}, 400)
     except PyswarmError as error:
         refusal = api_error(error)
-        return answer({"message": refusal.message}, refusal.status)
+        return json_response({"message": refusal.message}, refusal.status)
     except web.HTTPException as error:
-        return answer({"message": _http_message(request, error)}, error.status)
+        return json_response({"message": _http_message(request, error)}, error.status)
     except Exception:
         log.exception("request failed", method=request.method, path=request.path)
-        return answer({"message": "internal error: see the daemon's log"}, 500)
+        return json_response({"message": "internal error: see the daemon's log"}, 500)
 
 
 def _http_message(request: web.Request, error: web.HTTPException) -> str:

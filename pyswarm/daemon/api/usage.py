@@ -64,7 +64,7 @@ class ClusterUsage:
             self._follow(await self._nodes(), request)
             with suppress(TimeoutError):
                 async with asyncio.timeout(_PATIENCE):
-                    await self._all_answers()
+                    await self._all_responses()
             looked = monotonic()
             while True:
                 yield show_usage(time_ns(), self._hostnames, self._reports, self._missing | self._silent())
@@ -119,7 +119,7 @@ class ClusterUsage:
             self._changed.set()
             await asyncio.sleep(_RETRY)
 
-    async def _all_answers(self) -> None:
+    async def _all_responses(self) -> None:
         """Wait until each node has sent a report or an error."""
         while self._silent():
             self._changed.clear()

@@ -83,8 +83,8 @@ class EngineContainers:
         """Disconnect the container from the network that the engine calls `network`."""
         body = json.dumps({"Container": container.id, "Force": True}).encode()
         headers = [("Content-Type", "application/json")]
-        async with self._engine.request("POST", f"/networks/{network}/disconnect", None, headers, body) as answer:
-            await answer.read()
+        async with self._engine.request("POST", f"/networks/{network}/disconnect", None, headers, body) as response:
+            await response.read()
 
     async def endpoints(self, container: EngineContainer) -> Mapping[str, tuple[NetworkReference, NetworkAddress]]:
         """Return the container's aliases and address in each network.
@@ -126,12 +126,12 @@ class EngineContainers:
         self._nameservers = {key: servers for key, servers in self._nameservers.items() if key in kept}
 
     async def _get(self, path: str) -> Any:
-        """Return the engine's answer, or None if there is no such object."""
-        async with self._engine.request("GET", path, None) as answer:
-            found = await answer.json()
-        if answer.status not in (200, 404):
+        """Return the engine's response, or None if there is no such object."""
+        async with self._engine.request("GET", path, None) as response:
+            found = await response.json()
+        if response.status not in (200, 404):
             raise Unavailable(f"the Docker Engine answers GET {path}: {found.get('message')}")
-        return found if answer.status == 200 else None
+        return found if response.status == 200 else None
 
 
 def _read(listed: Mapping[str, Any], networks: Mapping[str, str]) -> EngineContainer:

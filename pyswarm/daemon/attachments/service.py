@@ -215,11 +215,11 @@ class NodeAttachments:
         if not (containers or self._reported or self._expected()):
             return
         message = pb.ReportContainersRequest(containers=[item.report() for item in containers], pending=pending)
-        answer = await self._ask(lambda stub: stub.ReportContainers(message, timeout=_CALL_SECONDS))
+        response = await self._ask(lambda stub: stub.ReportContainers(message, timeout=_CALL_SECONDS))
         self._reported = {container.id for container in containers}
         await self._containers.forget(self._reported)
         for container in containers:
-            if container.id in answer.unknown:
+            if container.id in response.unknown:
                 await self._attach_again(container)
             if container.state == "running":
                 await self._containers.redirect_dns(container)
@@ -272,5 +272,5 @@ def _attach(message: pb.AttachRequest, stub: Any) -> Awaitable[Any]:
 
 
 def _is_final(error: PyswarmError) -> bool:
-    """Return whether the error is the cluster's answer, so that no other manager needs to be asked."""
+    """Return whether the error is the cluster's response, so that no other manager needs to be asked."""
     return not isinstance(error, Unavailable | DeadlineExceeded)

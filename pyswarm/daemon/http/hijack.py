@@ -60,12 +60,12 @@ class Hijack:
             self._transport.resume_reading()
 
 
-async def connect_to_engine(client: Hijack, answer: aiohttp.ClientResponse) -> None:
-    """Copy data between client and engine until one of them closes its connection. `answer` has status 101."""
-    connection = answer.connection
+async def connect_to_engine(client: Hijack, response: aiohttp.ClientResponse) -> None:
+    """Copy data between client and engine until one of them closes its connection. `response` has status 101."""
+    connection = response.connection
     if connection is None or connection.transport is None:
         raise ConnectionResetError("the engine closed its connection")
-    from_client, to_client = client.begin(answer.status, answer.reason or "", answer.headers.items())
+    from_client, to_client = client.begin(response.status, response.reason or "", response.headers.items())
     from_engine, to_engine = take_over(connection.transport, connection.protocol, is_client=True)
 
     async def send_input() -> None:

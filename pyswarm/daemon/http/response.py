@@ -19,7 +19,7 @@ T = TypeVar("T")
 log = logger("pyswarm.engineapi")
 
 
-async def answer_list(request: web.Request, items: Sequence[T], show: Callable[[T], Any]) -> web.StreamResponse:
+async def list_response(request: web.Request, items: Sequence[T], show: Callable[[T], Any]) -> web.StreamResponse:
     """Send a JSON list. A long list is converted and sent in batches, because it would delay heartbeats otherwise."""
     if len(items) <= _BATCH:
         return web.Response(body=b"[" + _join(items, show) + b"]", headers=JSON)

@@ -75,7 +75,7 @@ class MetricsServer:
         if not self._address:
             return
         app = web.Application()
-        app.router.add_get("/metrics", self._answer)
+        app.router.add_get("/metrics", self._respond)
         self._runner = web.AppRunner(app, access_log=None)
         await self._runner.setup()
         server = self._runner.server
@@ -96,7 +96,7 @@ class MetricsServer:
         if self._runner is not None:
             await self._runner.cleanup()
 
-    async def _answer(self, request: web.Request) -> web.Response:
+    async def _respond(self, request: web.Request) -> web.Response:
         body = generate_latest(self._registry)
         if (manager := self._node.manager) is not None and manager.is_leader:
             body += await _from_leader(manager)

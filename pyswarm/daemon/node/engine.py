@@ -12,13 +12,13 @@ _SECONDS = 3.0
 
 
 async def engine_info(url: str) -> Mapping[str, Any]:
-    """Return the Docker Engine's answer to GET /info, or nothing if the engine does not answer within 3 s."""
+    """Return the Docker Engine's response to GET /info, or nothing if the engine does not answer within 3 s."""
     engine = LocalEngine(url)
     if not await engine.is_served():
         return {}
     try:
-        async with asyncio.timeout(_SECONDS), engine.request("GET", "/info", None) as answer:
-            found: Mapping[str, Any] = await answer.json() if answer.status == 200 else {}
+        async with asyncio.timeout(_SECONDS), engine.request("GET", "/info", None) as response:
+            found: Mapping[str, Any] = await response.json() if response.status == 200 else {}
             return found
     except (EngineGone, aiohttp.ClientError, TimeoutError, ValueError):
         return {}

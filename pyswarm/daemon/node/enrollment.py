@@ -165,18 +165,18 @@ async def clock_difference(manager: str, clock: Clock) -> int | None:
     before = clock.now()
     try:
         async with asyncio.timeout(TIMEOUT):
-            answer = await _get_root(bootstrap_address(manager), clock, [])
+            response = await _get_root(bootstrap_address(manager), clock, [])
     except TimeoutError:
         raise DeadlineExceeded(f"{manager} did not answer within {TIMEOUT:g} s") from None
-    if not answer.now:
+    if not response.now:
         return None
-    return answer.now - min(max(answer.now, before), clock.now())
+    return response.now - min(max(response.now, before), clock.now())
 
 
 async def _get_root(
     address: str, clock: Clock, unavailable: list[Unavailable], timeout_factor: int = 1
 ) -> pb.GetRootCAResponse:
-    """Return the server's answer with its unverified root certificate (PEM).
+    """Return the server's response with its unverified root certificate (PEM).
 
     Repeat the request if the server has renewed its certificate since `_read_certificate`.
     """
@@ -300,10 +300,10 @@ async def _request_certificate(
             raise (_Busy(address) if isinstance(error, ResourceExhausted) else error) from None
 
     async with _channel(address, root, timeout_factor) as channel:
-        answer = await _repeat(issue, Unavailable, unavailable)
-    if not answer.root.startswith(root):  # during a root rotation, the new root follows the old one
+        response = await _repeat(issue, Unavailable, unavailable)
+    if not response.root.startswith(root):  # during a root rotation, the new root follows the old one
         raise PermissionDenied(f"{address} answered with a root certificate that does not match the token")
-    return Credentials(key, bytes(answer.certificate), bytes(answer.root))
+    return Credentials(key, bytes(response.certificate), bytes(response.root))
 
 
 def _channel(address: str, trusted: bytes, timeout_factor: int) -> grpc.aio.Channel:

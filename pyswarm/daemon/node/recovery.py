@@ -25,7 +25,7 @@ from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import InitRequest, RestoreRequest
 
 _CONTACT_SECONDS = 3.0
-"""Time-out for reaching other managers, in seconds."""
+"""Timeout for reaching other managers, in seconds."""
 _STALL_SECONDS = 60.0
 """Time without data after which the upload of a backup is aborted, in seconds."""
 
@@ -49,15 +49,15 @@ async def has_lost_quorum(running: Callable[[], Manager | None]) -> bool:
     return first is not None and first is running()
 
 
-async def _check_no_quorum_answers(folder: Path, identity: NodeIdentity, log_keys: Sequence[bytes]) -> None:
+async def _check_no_quorum_responses(folder: Path, identity: NodeIdentity, log_keys: Sequence[bytes]) -> None:
     """Connect to every manager in the Raft log, and raise FailedPrecondition if a quorum accepts connections.
 
     Call this only while this node's manager is stopped. Also raises the errors of raft.voters.
     """
     voters = await asyncio.to_thread(with_log_key, log_keys, lambda key: raft.voters(folder, identity, key))
     others = [addr for node_id, addr in voters.items() if node_id != identity.node_id]
-    answers = await asyncio.gather(*map(_accepts_connection, others))
-    _check_quorum_lost(1 + sum(answers), 1 + len(others))
+    responses = await asyncio.gather(*map(_accepts_connection, others))
+    _check_quorum_lost(1 + sum(responses), 1 + len(others))
 
 
 async def _accepts_connection(addr: str) -> bool:
@@ -114,7 +114,7 @@ async def force_new_cluster(
     address = own_address(config, state, wanted)
     await stop()
     if not quorum_lost:
-        await _check_no_quorum_answers(state.raft, credentials.identity, keychain.log_keys)
+        await _check_no_quorum_responses(state.raft, credentials.identity, keychain.log_keys)
     now = WallClock().now()
     await asyncio.to_thread(
         recovery.remove_other_managers, state.raft, str(address), credentials.identity, now, keychain.log_keys

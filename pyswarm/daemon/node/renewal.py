@@ -129,8 +129,8 @@ class Renewer:
 
     async def _renew(self) -> None:
         key, csr = new_key_and_csr()
-        answer = await self._ask(csr)
-        await self._install(PemBundle(key, bytes(answer.certificate), bytes(answer.root)))
+        response = await self._ask(csr)
+        await self._install(PemBundle(key, bytes(response.certificate), bytes(response.root)))
         log.info("certificate renewed", role=self._credentials.identity.role.name.lower())
         if self._credentials.identity.role is not self._wanted.role:
             raise Unavailable(f"the cluster has not made this node a {self._wanted.role.name.lower()} yet")

@@ -61,8 +61,10 @@ async def create_container(request: web.Request, path: str, headers: Sequence[tu
             with_mac = version is not None and number(version) < SEVERAL_NETWORKS_API <= newest
             body = json.dumps(with_networks(config, ids, attached, with_mac=with_mac)).encode()
             kept = [(key, value) for key, value in headers if key.lower() != "content-length"]
-            async with request.app[ENGINE].request("POST", path, version, kept, body) as answer:
-                return web.Response(status=answer.status, body=await answer.read(), content_type=answer.content_type)
+            async with request.app[ENGINE].request("POST", path, version, kept, body) as response:
+                return web.Response(
+                    status=response.status, body=await response.read(), content_type=response.content_type
+                )
     except PyswarmError as error:
         raise attach_error(", ".join(network.spec.name for network in found.values()), error) from error
 
@@ -100,9 +102,9 @@ async def disconnect_container(request: web.Request, network: Network, options: 
     name = await _engine_name(request, network)
     if name is None:
         raise ApiError(404, f"container {options.get('Container')} is not connected to network {network.spec.name}")
-    answer = await _post(request, network, name, "disconnect", options)
+    response = await _post(request, network, name, "disconnect", options)
     await attachments.refresh()
-    return answer
+    return response
 
 
 def attach_error(network: str, error: PyswarmError) -> ApiError:
@@ -194,16 +196,16 @@ async def _find(request: web.Request, attachments: Attachments, ref: str) -> Net
 async def _engine_name(request: web.Request, network: Network) -> str | None:
     """Return the network's name in this node's engine, or None if the engine does not have the network."""
     query = urlencode({"filters": json.dumps({"label": [f"{LABEL}={network.id}"]})})
-    async with request.app[ENGINE].request("GET", f"/networks?{query}", None) as answer:
-        found = await answer.json()
-    return found[0]["Name"] if answer.status == 200 and found else None
+    async with request.app[ENGINE].request("GET", f"/networks?{query}", None) as response:
+        found = await response.json()
+    return found[0]["Name"] if response.status == 200 and found else None
 
 
 async def _inspect(request: web.Request, container: str) -> Json:
-    async with request.app[ENGINE].request("GET", f"/containers/{quote(container, safe='')}/json", None) as answer:
-        found: Json = await answer.json()
-    if answer.status != 200:
-        raise ApiError(answer.status, found.get("message", ""))
+    async with request.app[ENGINE].request("GET", f"/containers/{quote(container, safe='')}/json", None) as response:
+        found: Json = await response.json()
+    if response.status != 200:
+        raise ApiError(response.status, found.get("message", ""))
     return found
 
 
@@ -213,9 +215,9 @@ async def _post(request: web.Request, network: Network, engine_name: str, change
     Old API versions ignore MAC addresses. So the request uses the newest version.
     """
     path = f"/networks/{engine_name}/{change}"
-    async with request.app[ENGINE].request("POST", path, None, _JSON, json.dumps(body).encode()) as answer:
-        text = (await answer.read()).replace(engine_name.encode(), network.spec.name.encode())
-        return web.Response(status=answer.status, body=text, content_type=answer.content_type)
+    async with request.app[ENGINE].request("POST", path, None, _JSON, json.dumps(body).encode()) as response:
+        text = (await response.read()).replace(engine_name.encode(), network.spec.name.encode())
+        return web.Response(status=response.status, body=text, content_type=response.content_type)
 
 
 def _parsed(body: bytes) -> Json | None:

@@ -75,7 +75,7 @@ async def local_containers(request: web.Request, cluster_network: str) -> Json |
 
 
 async def _read(request: web.Request, path: str) -> Any:
-    """Return the engine's answer to GET `path`. Return None if the engine has no such object or does not answer."""
+    """Return the engine's response to GET `path`. Return None if the engine has no such object or does not answer."""
     engine = request.app[ENGINE]
     if not await engine.is_served():
         return None

@@ -62,12 +62,14 @@ async def show_containers(request: web.Request) -> web.StreamResponse:
     names = NetworkNames(request.app[NODE].networks())
     path = names.in_filters(found)
     version = request.match_info.get("version")
-    async with request.app[ENGINE].request("GET", path, version, forwarded_headers(request.headers.items())) as answer:
-        if answer.status != 200 or answer.headers.get("Content-Encoding"):
-            return await _send_response(request, answer)
-        body = names.show_in(await answer.read())
+    async with request.app[ENGINE].request(
+        "GET", path, version, forwarded_headers(request.headers.items())
+    ) as response:
+        if response.status != 200 or response.headers.get("Content-Encoding"):
+            return await _send_response(request, response)
+        body = names.show_in(await response.read())
     kept = [
-        (name, value) for name, value in forwarded_headers(answer.headers.items()) if name.lower() != "content-length"
+        (name, value) for name, value in forwarded_headers(response.headers.items()) if name.lower() != "content-length"
     ]
     return web.Response(body=body, headers=kept)
 
@@ -88,8 +90,10 @@ async def _create(request: web.Request, path: str, headers: list[tuple[str, str]
             return await _exchange(request, path, headers, body)
         async with request.app[ENGINE].request(
             "POST", path, request.match_info.get("version"), headers, body
-        ) as answer:
-            created = web.Response(status=answer.status, body=await answer.read(), content_type=answer.content_type)
+        ) as response:
+            created = web.Response(
+                status=response.status, body=await response.read(), content_type=response.content_type
+            )
     return with_warnings(created, warnings)
 
 
@@ -97,22 +101,22 @@ async def _exchange(
     request: web.Request, path: str, headers: list[tuple[str, str]], body: AsyncIterator[bytes] | bytes | None
 ) -> web.StreamResponse:
     version = request.match_info.get("version")
-    async with request.app[ENGINE].request(request.method, path, version, headers, body) as answer:
-        return await _send_response(request, answer)
+    async with request.app[ENGINE].request(request.method, path, version, headers, body) as response:
+        return await _send_response(request, response)
 
 
 async def _open_raw_stream(request: web.Request, path: str, headers: list[tuple[str, str]]) -> web.StreamResponse:
     body, version = await request.read(), request.match_info.get("version")
     with closing(Hijack(request)) as client:
-        async with request.app[ENGINE].request(request.method, path, version, headers, body) as answer:
-            if answer.status == 101:
-                await connect_to_engine(client, answer)
+        async with request.app[ENGINE].request(request.method, path, version, headers, body) as response:
+            if response.status == 101:
+                await connect_to_engine(client, response)
                 return web.Response()
             client.close()  # otherwise the server would not notice that the client disconnects
-            return await _send_response(request, answer)
+            return await _send_response(request, response)
 
 
-async def _send_response(request: web.Request, answer: aiohttp.ClientResponse) -> web.StreamResponse:
+async def _send_response(request: web.Request, response: aiohttp.ClientResponse) -> web.StreamResponse:
     return await forward_response(
-        request, answer.status, answer.reason, answer.headers.items(), answer.content.iter_any()
+        request, response.status, response.reason, response.headers.items(), response.content.iter_any()
     )

@@ -6,7 +6,7 @@ from aiohttp import web
 
 from core.errors import InvalidArgument
 from core.socket_mounts import container_warnings
-from pyswarm.common.http import answer, parse_json
+from pyswarm.common.http import parse_json, json_response
 from pyswarm.daemon.wire.fields import Fields
 
 _CREATED = 201
@@ -30,4 +30,4 @@ def with_warnings(response: web.Response, warnings: list[str]) -> web.Response:
     if not warnings or response.status != _CREATED:
         return response
     created = json.loads(response.text or "{}")
-    return answer({**created, "Warnings": [*(created.get("Warnings") or ()), *warnings]}, _CREATED)
+    return json_response({**created, "Warnings": [*(created.get("Warnings") or ()), *warnings]}, _CREATED)

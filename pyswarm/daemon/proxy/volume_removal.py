@@ -40,13 +40,13 @@ async def _remove(request: web.Request, path: str, headers: Headers, body: bytes
     engine, version = request.app[ENGINE], request.match_info.get("version")
     async with (
         request.app[NODE].volume_removal(name),
-        engine.request(request.method, path, version, headers, body) as answer,
+        engine.request(request.method, path, version, headers, body) as response,
     ):
         try:
-            content = await answer.read()
+            content = await response.read()
         except aiohttp.ClientError:
             raise EngineGone(engine.url) from None
-        return web.Response(status=answer.status, body=content, headers=forwarded_headers(answer.headers.items()))
+        return web.Response(status=response.status, body=content, headers=forwarded_headers(response.headers.items()))
 
 
 def _advice(node: NodeApi, name: str) -> str:

@@ -17,7 +17,7 @@ from pyswarm.daemon.http.audit import log_access
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.remote.commands import COMMANDS, Command
 from pyswarm.daemon.remote.target import Remote
-from pyswarm.daemon.remote.terminal import answer_with, attach, run_command
+from pyswarm.daemon.remote.terminal import attach, respond_with, run_command
 from pyswarm.daemon.task_lookup import container_of, find_task, hostname, is_exact
 from worker.engine_calls.allowed import Call, parse_any_container_call, parse_call
 from worker.engine_calls.late_size import with_size
@@ -75,14 +75,14 @@ async def _log(request: web.Request, call: Call, task: Task, node: str) -> None:
 async def _local_container(request: web.Request, ref: str) -> str:
     """Return the id of the container `ref` of this node's engine; empty if there is none."""
     with suppress(EngineGone, aiohttp.ClientError):
-        async with request.app[ENGINE].request("GET", f"/containers/{ref}/json", None) as answer:
-            if answer.status == 200:
-                return str((await answer.json())["Id"])
+        async with request.app[ENGINE].request("GET", f"/containers/{ref}/json", None) as response:
+            if response.status == 200:
+                return str((await response.json())["Id"])
     return ""
 
 
 async def forward(remote: Remote) -> web.StreamResponse:
-    """Make the call on the other node, and return the answer of its engine."""
+    """Make the call on the other node, and return the response of its engine."""
     request, call, command = remote.request, remote.call, remote.command
     if call.action == "exec":
         return await _create_command(remote)
@@ -109,15 +109,15 @@ async def _create_command(remote: Remote) -> web.Response:
     body = await request.read()
     await _log(request, remote.call, remote.task, remote.node)
     async with remote.open(body=body) as stream:
-        answer = (await stream.receive()).answer
+        response = (await stream.receive()).response
         data = b"".join([data async for data in stream.data()])
-    if answer.status == 201:
+    if response.status == 201:
         request.app[COMMANDS].add(Command(json.loads(data)["Id"], remote.task))
-    return web.Response(status=answer.status, body=data, content_type="application/json")
+    return web.Response(status=response.status, body=data, content_type="application/json")
 
 
 async def _exchange(remote: Remote) -> web.StreamResponse:
-    """Send the request to the other node, and return the answer of its engine.
+    """Send the request to the other node, and return the response of its engine.
 
     A file is sent while the client uploads it. All other bodies are small, so they are read first.
     """
@@ -125,8 +125,8 @@ async def _exchange(remote: Remote) -> web.StreamResponse:
     async with remote.open(more_body=is_upload, body=b"" if is_upload else await request.read()) as stream:
         uploading = asyncio.create_task(_upload(request, stream)) if is_upload else None
         try:
-            answer = (await stream.receive()).answer
-            return await answer_with(request, answer, stream)
+            response = (await stream.receive()).response
+            return await respond_with(request, response, stream)
         finally:
             if uploading is not None:
                 uploading.cancel()
@@ -134,7 +134,7 @@ async def _exchange(remote: Remote) -> web.StreamResponse:
 
 
 async def _upload(request: web.Request, stream: Stream) -> None:
-    """Send the client's file. Ignore errors, because `_exchange` raises them when it reads the answer."""
+    """Send the client's file. Ignore errors, because `_exchange` raises them when it reads the response."""
     with suppress(PyswarmError):
         async for data in request.content.iter_any():
             await stream.send_data(data)

@@ -11,13 +11,13 @@ from core.errors import PyswarmError
 from core.hijack import until_closed
 from core.log_frames import STDERR, framed
 from core.streams import MAX_DATA, Stream
-from proto.streams_pb2 import EngineAnswer, Header
+from proto.streams_pb2 import EngineResponse, Header
 from pyswarm.daemon.http.forwarding import forward_response
 from pyswarm.daemon.http.hijack import Hijack
 from pyswarm.daemon.remote.commands import LOST, NOT_STARTED, Command
 from pyswarm.daemon.remote.target import Remote
 
-_TERMINAL = EngineAnswer(
+_TERMINAL = EngineResponse(
     status=101,
     reason="UPGRADED",
     headers=[
@@ -41,9 +41,9 @@ class Client:
     def begun(self) -> bool:
         return self._hijack.begun
 
-    def begin(self, answer: EngineAnswer) -> None:
+    def begin(self, response: EngineResponse) -> None:
         """Send the head of the response."""
-        self._reader, self._writer = self._hijack.begin(answer.status, answer.reason, _headers(answer))
+        self._reader, self._writer = self._hijack.begin(response.status, response.reason, _headers(response))
 
     def show_error(self, text: str) -> None:
         data = f"{text}\r\n".encode()
@@ -86,23 +86,23 @@ class Client:
             await stream.end()
 
 
-async def answer_with(request: web.Request, answer: EngineAnswer, stream: Stream) -> web.StreamResponse:
-    """Send the answer of the node's engine to the client."""
-    return await forward_response(request, answer.status, answer.reason, _headers(answer), stream.data())
+async def respond_with(request: web.Request, response: EngineResponse, stream: Stream) -> web.StreamResponse:
+    """Send the response of the node's engine to the client."""
+    return await forward_response(request, response.status, response.reason, _headers(response), stream.data())
 
 
-def _headers(answer: EngineAnswer) -> list[tuple[str, str]]:
-    return [(header.name, header.value) for header in answer.headers]
+def _headers(response: EngineResponse) -> list[tuple[str, str]]:
+    return [(header.name, header.value) for header in response.headers]
 
 
 async def attach(remote: Remote) -> web.StreamResponse:
     client = Client(remote.request, remote.task.spec.container.tty)
     try:
         async with remote.open(is_raw=True) as stream:
-            answer = (await stream.receive()).answer
-            if answer.status != 101:
-                return await answer_with(remote.request, answer, stream)
-            client.begin(answer)
+            response = (await stream.receive()).response
+            if response.status != 101:
+                return await respond_with(remote.request, response, stream)
+            client.begin(response)
             await client.exchange(stream)
     except PyswarmError as error:
         if not client.begun:
@@ -128,15 +128,15 @@ async def run_command(remote: Remote, command: Command, options: dict[str, Any])
             if command.size.height:
                 options = {**options, "ConsoleSize": [command.size.height, command.size.width]}
         async with remote.open(is_raw=True, body=json.dumps(options).encode()) as stream:
-            answer = (await stream.receive()).answer
-            if answer.status != 101:
+            response = (await stream.receive()).response
+            if response.status != 101:
                 command.failed(NOT_STARTED)
                 if not client.begun:
-                    return await answer_with(remote.request, answer, stream)
+                    return await respond_with(remote.request, response, stream)
                 client.show_error(json.loads(b"".join([data async for data in stream.data()]))["message"])
                 return web.Response()
             if not client.begun:
-                client.begin(answer)
+                client.begin(response)
             command.stream = stream
             description = await client.exchange(stream)
             is_known = bool(description)

@@ -52,7 +52,7 @@ def read_page(address: str) -> Page:
 
 
 def reads_for(page: Page, cluster: Cluster, now: float) -> list[str]:
-    """Return the paths of API calls whose answers the page needs, besides the state that all pages share."""
+    """Return the paths of API calls whose responses the page needs, besides the state that all pages share."""
     own = _READS.get(page.path[0]) if page.path else home_reads
     return [*(own(cluster, page) if own else []), *problem_reads(cluster, page, now)]
 

@@ -7,7 +7,7 @@ from pyswarm.dashboard.views.reasons import split_reason
 
 
 def placement_table(context: Context, explanation: Json) -> Json:
-    """Return a table of the nodes in the API's answer to `explain`."""
+    """Return a table of the nodes in the API's response to `explain`."""
     return table(context.page, _COLUMNS, explanation["Nodes"], lambda node: str(node["ID"]), title="Nodes")
 
 

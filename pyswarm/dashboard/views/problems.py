@@ -134,7 +134,7 @@ def _of_services(cluster: Cluster, now: float) -> Iterator[Problem]:
     for service in sorted(cluster.services.values(), key=lambda item: natural_sort_key(item["Spec"]["Name"])):
         name, since = service["Spec"]["Name"], _problem_since(cluster, service, now)
         paths = (explanation_of(service["ID"]), _findings_of(service["ID"]))
-        response = cluster.answers.get(paths[0] if _is_suspect(cluster, service, now) else paths[1])
+        response = cluster.responses.get(paths[0] if _is_suspect(cluster, service, now) else paths[1])
         problems = problems_in(findings_of(response)) if response else []
         if response is None or "Findings" not in response:
             lines = _unexplained(cluster, service, since)

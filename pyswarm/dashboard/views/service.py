@@ -106,7 +106,7 @@ def _settings(context: Context, service: Json) -> list[Json]:
 
 
 def _placement(context: Context, service: Json) -> list[Json]:
-    explanation = context.cluster.answers.get(explanation_of(service["ID"]))
+    explanation = context.cluster.responses.get(explanation_of(service["ID"]))
     if explanation is None:
         return [_LOADING]
     texts = [with_commands(text) for text in (explanation["Message"], *explanation.get("Volumes", ()))]
@@ -114,5 +114,5 @@ def _placement(context: Context, service: Json) -> list[Json]:
 
 
 def _history(context: Context, service: Json) -> list[Json]:
-    answer = context.cluster.answers.get(history_of(service["ID"]))
-    return [_LOADING] if answer is None else [events_table(context, answer["Events"], "Last hour")]
+    response = context.cluster.responses.get(history_of(service["ID"]))
+    return [_LOADING] if response is None else [events_table(context, response["Events"], "Last hour")]

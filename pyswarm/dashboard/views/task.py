@@ -65,11 +65,11 @@ def _state(context: Context, task: Json) -> list[Json]:
     parts: list[Json] = []
     if error := error_of(task):
         parts.append({"kind": "text", "text": error, "tone": "bad"})
-    explanation = context.cluster.answers.get(_explanation_of(task))
+    explanation = context.cluster.responses.get(_explanation_of(task))
     if explanation and _waits(task):
         parts.append(placement_table(context, explanation))
     parts += plots(context.usage.tasks.get(task["ID"]), task["ID"])
-    if history := context.cluster.answers.get(history_of(task["ServiceID"])):
+    if history := context.cluster.responses.get(history_of(task["ServiceID"])):
         events = [event for event in history["Events"] if task["ID"] in event.get("Tasks", ())]
         parts.append(events_table(context, events, "What happened"))
     return [*parts, *_others(context, task)]

@@ -19,7 +19,7 @@ def volume_reads(services: Iterable[Json]) -> list[str]:
 
 def volume_problems(cluster: Cluster, service: Json) -> list[str]:
     """Return the problems that are known from `volume_reads`."""
-    return list(cluster.answers.get(_path(service), {}).get("Problems", ()))
+    return list(cluster.responses.get(_path(service), {}).get("Problems", ()))
 
 
 def without_repeats(cluster: Cluster, service: Json, texts: Iterable[str]) -> list[str]:

@@ -60,7 +60,7 @@ class Listener(NamedTuple):
 
 
 class Reply(StrEnum):
-    """The answer of a port on another node."""
+    """The response of a port on another node."""
 
     OPEN = "open"
     REFUSED = "refused"
@@ -78,7 +78,7 @@ def judged(check: str, problems: Iterable[str], fine: str, status: Status = Stat
 
 
 def engine_findings(info: Mapping[str, Any]) -> Iterator[Finding]:
-    """Judge `info`, the Docker Engine's answer to GET /info. `info` is empty if the engine does not answer."""
+    """Judge `info`, the Docker Engine's response to GET /info. `info` is empty if the engine does not answer."""
     if not info:
         advice = "run `systemctl start docker`, or install it with `apt install docker.io`"
         yield Finding("engine", Status.ERROR, f"the Docker Engine does not answer: {advice}")
@@ -101,7 +101,7 @@ def engine_findings(info: Mapping[str, Any]) -> Iterator[Finding]:
 
 
 def node_findings(info: Mapping[str, Any], others: Iterable[Finding]) -> Iterator[Finding]:
-    """Judge `info`, the daemon's answer to GET /info. Leave out the warnings that `others` contain."""
+    """Judge `info`, the daemon's response to GET /info. Leave out the warnings that `others` contain."""
     known = {finding.details for finding in others}
     warnings = (text.removeprefix("WARNING: ") for text in info.get("Warnings") or ())
     found = [Finding("node", Status.WARNING, text) for text in warnings if text not in known]

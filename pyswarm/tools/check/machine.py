@@ -42,7 +42,7 @@ _SYNCED_BYTES = 4096
 def quick_findings(engine: Mapping[str, Any], state_dir: Path, ports: Collection[Port]) -> Iterator[Finding]:
     """Judge all facts that can be read within milliseconds.
 
-    `engine` is the engine's answer to GET /info, or empty if the engine does not answer. pyswarm needs `ports`, so no
+    `engine` is the engine's response to GET /info, or empty if the engine does not answer. pyswarm needs `ports`, so no
     other program may use them.
     """
     yield from engine_findings(engine)

@@ -36,10 +36,10 @@ def main() -> int:
         say(f"failed: {error}")
         lab.down()
         return 1
-    complete = all(len(answers) == REPLICAS for answers in seen.values())
+    complete = all(len(responses) == REPLICAS for responses in seen.values())
     for host in hosts:
-        answers = ", ".join(f"{task} x{count}" for task, count in sorted(seen[host.name].items())) or "nothing"
-        say(f"http://{host.address}:{PORT} ({host.name}) answered with {answers}")
+        responses = ", ".join(f"{task} x{count}" for task, count in sorted(seen[host.name].items())) or "nothing"
+        say(f"http://{host.address}:{PORT} ({host.name}) answered with {responses}")
     if not complete:
         say(f"not every host answered with all {REPLICAS} tasks within {_ANSWER_SECONDS:g} s; the hosts keep running")
         return 1
@@ -84,10 +84,10 @@ def request_from_every_host(hosts: Sequence[Host]) -> dict[str, "Counter[str]"]:
     """
     seen: dict[str, Counter[str]] = {host.name: Counter() for host in hosts}
     end = time.monotonic() + _ANSWER_SECONDS
-    while time.monotonic() < end and any(len(answers) < REPLICAS for answers in seen.values()):
+    while time.monotonic() < end and any(len(responses) < REPLICAS for responses in seen.values()):
         for host in hosts:
-            if answer := request(host.address):
-                seen[host.name][answer] += 1
+            if response := request(host.address):
+                seen[host.name][response] += 1
     return seen
 
 

@@ -11,7 +11,7 @@ from tests.support.raft_sim.world import World
 
 
 def read(world: World, member: Member) -> None:
-    """Start a read. If the member answers, check the answer and count the read."""
+    """Start a read. If the member answers, check the response and count the read."""
     acknowledged = list(world.acked)
 
     async def asking() -> None:

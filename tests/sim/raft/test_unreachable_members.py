@@ -49,7 +49,7 @@ def test_leader_detects_lost_and_returned_follower(tmp_path: Path) -> None:
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.parametrize("size", [3, 5])
 def test_follower_detects_lost_quorum_within_two_seconds(seed: int, size: int, tmp_path: Path) -> None:
-    """All other hosts lose power. No connection is closed, so only missing answers show the loss."""
+    """All other hosts lose power. No connection is closed, so only missing responses show the loss."""
     with simulated(seed, tmp_path, size, timing=MANAGER_TIMING) as world:
         leader = world.await_leader()
         world.run(world.rng.uniform(1, 2))

@@ -19,7 +19,7 @@ _ATTEMPTS = 6
 _LARGE_BYTES = 5000
 Action = int | tuple[int, ...]
 """The appended value, or the list that was read."""
-Answer = TypeVar("Answer")
+Response = TypeVar("Response")
 
 
 class History:
@@ -120,17 +120,17 @@ class Clients:
             world.invariants.refused.add(request_id)
 
     async def _repeat_acknowledged(self, member: Member, request_id: bytes, command: bytes) -> None:
-        """Send an acknowledged write again. `Invariants` checks that it gets the same answer as the first time."""
+        """Send an acknowledged write again. `Invariants` checks that it gets the same response as the first time."""
         self._world.count("repeated after the answer")
         try:
             await self._call_with_timeout(member, member.write(request_id, command))
         except (PyswarmError, TimeoutError):
             return
 
-    async def _call_with_timeout(self, member: Member, call: Coroutine[Any, Any, Answer]) -> Answer:
-        """Return the answer of `call`.
+    async def _call_with_timeout(self, member: Member, call: Coroutine[Any, Any, Response]) -> Response:
+        """Return the response of `call`.
 
-        If there is no answer within a random time, raise TimeoutError, but let the call continue.
+        If there is no response within a random time, raise TimeoutError, but let the call continue.
         """
         self._world.events += 1
         task = self._world.loop.create_task(call)

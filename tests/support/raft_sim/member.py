@@ -46,7 +46,7 @@ class Member(Process):
         return len(self.thread.algorithm._state.membership.current.peers)
 
     def start_election(self, *, at_once: bool = False) -> None:
-        """End the election time-out. With `at_once`, also skip PreVote, as after a transfer of the leadership."""
+        """End the election timeout. With `at_once`, also skip PreVote, as after a transfer of the leadership."""
         self.thread.algorithm._core.election_deadline = 0
         self.thread.algorithm._elections.campaign = at_once
         self.thread.wake()

@@ -16,7 +16,7 @@ from tests.support.raft_sim.stage import Stage
 from tests.support.raft_sim.world import TIMING
 
 LONG_TIMEOUTS = replace(TIMING, check_quorum=60 * SECOND, request=30 * SECOND)
-"""Time-outs that are longer than the scenario, so that no write times out."""
+"""Timeouts that are longer than the scenario, so that no write times out."""
 
 
 def S5_crash_while_installing_a_received_snapshot_keeps_all_entries(stage: Stage) -> None:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 CLUSTER = base36(7, 25)
 _FAR_FUTURE = 1e6
-Answer = TypeVar("Answer")
+Response = TypeVar("Response")
 
 
 class OrderedTasks(dict["asyncio.Task[Any]", None]):
@@ -125,7 +125,7 @@ class Process:
         """Pause the process as SIGSTOP does."""
         self.frozen_until = max(self.frozen_until, self.world.loop.now + seconds)
 
-    def spawn(self, work: Coroutine[Any, Any, Answer]) -> "asyncio.Task[Answer]":
+    def spawn(self, work: Coroutine[Any, Any, Response]) -> "asyncio.Task[Response]":
         """Start a task that ends with the process."""
         task = self.world.loop.create_task(work, context=self.context)
         self._tasks.add(task)
@@ -174,10 +174,10 @@ class Process:
 
     # -- client requests
 
-    async def ask(self, work: Callable[[RaftNode], Awaitable[Answer]]) -> Answer:
+    async def ask(self, work: Callable[[RaftNode], Awaitable[Response]]) -> Response:
         """Run `work` on this member, and return the result.
 
-        Raise NotReached if the request did not arrive, and UnknownOutcome if the answer was lost.
+        Raise NotReached if the request did not arrive, and UnknownOutcome if the response was lost.
         """
         life = self.life
         await asyncio.sleep(self.world.latency())
@@ -208,5 +208,5 @@ class Process:
         return await self.ask(work)
 
 
-async def _awaited(answer: Awaitable[Answer]) -> Answer:
-    return await answer
+async def _awaited(response: Awaitable[Response]) -> Response:
+    return await response

@@ -37,7 +37,7 @@ class World:
         self.folder = folder
         self.timing = timing
         self.timeout_factors = timeout_factors
-        """Factors for the time-outs of members 1, 2 and so on. If there are more members, the factors repeat."""
+        """Factors for the timeouts of members 1, 2 and so on. If there are more members, the factors repeat."""
         self.loss = self.repeat_rate = self.loop_lag = self.crash_in_compaction = 0.0
         self.delay = 0.005
         self.delays: dict[tuple[str, str], float] = {}

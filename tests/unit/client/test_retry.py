@@ -19,14 +19,14 @@ def test_error_about_a_missing_daemon_ends_with_the_given_advice(monkeypatch):
     assert failed.value.message.endswith("\nThe update continues.")
 
 
-def answering(*answers):
-    left = list(answers)
+def answering(*responses):
+    left = list(responses)
 
     def ask():
-        answer = left.pop(0)
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+        response = left.pop(0)
+        if isinstance(response, Exception):
+            raise response
+        return response
 
     return ask
 

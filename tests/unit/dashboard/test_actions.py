@@ -120,7 +120,9 @@ def test_drain_names_services_that_no_other_node_can_run(found: Cluster):
     asked = request(found, "drain", name="w1")
     for path in reads_for_plan(found, asked):
         objections = [{"Filter": "constraints", "Reasons": ["wrong host"]}] if "id-db" in path else []
-        found.answers[path] = {"Nodes": [{"ID": "id-w1", "Objections": []}, {"ID": "id-w2", "Objections": objections}]}
+        found.responses[path] = {
+            "Nodes": [{"ID": "id-w1", "Objections": []}, {"ID": "id-w2", "Objections": objections}]
+        }
     drained = plan(found, asked)
     assert drained.effect == "3 tasks of 2 services must leave the node. No other node can run: db."
     assert drained.is_risky
@@ -130,12 +132,12 @@ def test_drain_with_volumes_is_risky_unless_they_move(found: Cluster):
     found.volumes = {"id-data": volume("data", "db"), "id-cache": volume("cache", "web", Placement="any")}
     asked = request(found, "drain", name="w1")
     for path in reads_for_plan(found, asked):
-        found.answers[path] = {"Nodes": [{"ID": "id-w2", "Objections": []}], "Drain": ["db stops"]}
+        found.responses[path] = {"Nodes": [{"ID": "id-w2", "Objections": []}], "Drain": ["db stops"]}
     stays, moves = plan(found, asked), plan(found, {**asked, "value": "on"})
     assert (stays.notes, stays.is_risky, moves.is_risky) == (["db stops"], True, False)
     assert moves.show()["command"] == "pyswarm node update --availability drain --move-volumes w1"
     assert moves.notes[0].startswith("Moves data to other nodes.")
-    found.answers.clear()
+    found.responses.clear()
     assert "not checked" in plan(found, asked).notes[0]
 
 

@@ -70,7 +70,7 @@ def test_list_shows_the_state_of_a_volume(fields: Json, column: str, expected: J
 def test_task_on_a_node_that_is_down_does_not_count_as_running():
     found = shop("down", NodeState="down", Problems=[DOWN])
     (path,) = [path for path in reads_for(read_page("/"), found, NOW) if path.endswith("/volumes")]
-    found.answers[path] = {"Problems": [f"db.1 waits for its data: {DOWN}"]}
+    found.responses[path] = {"Problems": [f"db.1 waits for its data: {DOWN}"]}
     home = view(found, "/")
     assert rows(home, "Services")["db"]["Running"] == {"text": "0/1", "tone": "bad"}
     assert rows(view(found, "/service/db"))["db.1"]["State"] == {"text": "node is down", "tone": "bad"}
@@ -87,7 +87,7 @@ def test_running_service_with_other_driver_options_needs_attention(address: str,
     found = shop()
     assert problems(view(found, address)) == {}
     (path,) = (path for path in reads_for(read_page(address), found, NOW) if path.endswith("/volumes"))
-    found.answers[path] = {"Problems": ["volume data has other driver_opts"]}
+    found.responses[path] = {"Problems": ["volume data has other driver_opts"]}
     assert problems(view(found, address))[name]["text"] == "volume data has other driver_opts"
 
 

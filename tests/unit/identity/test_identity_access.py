@@ -1,6 +1,6 @@
 """Tests `AccessInterceptor` with a real gRPC server.
 
-gRPC has four kinds of call: the request and the answer can each be one message or a stream.
+gRPC has four kinds of call: the request and the response can each be one message or a stream.
 
 The ids in the test names refer to docs/swarm-behaviour.md.
 """
@@ -106,7 +106,7 @@ async def test_a_certificate_that_expires_on_an_open_connection_is_refused(metho
 
 
 class OpenStream(grpc.GenericRpcHandler):
-    """Sends one answer and keeps the stream open."""
+    """Sends one response and keeps the stream open."""
 
     def service(self, details: grpc.HandlerCallDetails) -> Any:
         async def answers(request: Any, context: Any) -> AsyncIterator[bytes]:
@@ -119,7 +119,7 @@ class OpenStream(grpc.GenericRpcHandler):
 
 
 async def _open(channel: grpc.aio.Channel, path: str) -> Any:
-    """Return a call that has received its first answer.
+    """Return a call that has received its first response.
 
     The call sends no data. If the server refused a call while the client was writing, gRPC would lose the status.
     """
@@ -194,8 +194,8 @@ async def test_changes_of_the_cluster_that_keep_its_root_check_no_certificates(m
         assert len(checks) == before == 2, "one check when the stream begins, and one in the first call"
 
 
-class LargeAnswer(grpc.GenericRpcHandler):
-    """Sends a first answer that is larger than gRPC's buffers, so gRPC waits until the caller reads."""
+class LargeResponse(grpc.GenericRpcHandler):
+    """Sends a first response that is larger than gRPC's buffers, so gRPC waits until the caller reads."""
 
     def __init__(self) -> None:
         self.started = asyncio.Event()
@@ -214,13 +214,13 @@ class LargeAnswer(grpc.GenericRpcHandler):
 
 
 @asynccontextmanager
-async def stream_ended_during_its_first_answer() -> AsyncIterator[tuple[Any, LargeAnswer]]:
-    """Yield a stream and its handler. The server ends the stream before the first answer is sent completely."""
+async def stream_ended_during_its_first_response() -> AsyncIterator[tuple[Any, LargeResponse]]:
+    """Yield a stream and its handler. The server ends the stream before the first response is sent completely."""
     old = Issuer()
     new = Issuer(old.cluster_id)
     root = b""
     interceptor = AccessInterceptor(allow_all, root=lambda: root)
-    handler = LargeAnswer()
+    handler = LargeResponse()
     async with (
         serving(old.credentials(role=Role.MANAGER).server_credentials(), handler, interceptor) as address,
         old.credentials().channel(address) as channel,
@@ -235,7 +235,7 @@ async def stream_ended_during_its_first_answer() -> AsyncIterator[tuple[Any, Lar
 
 
 async def test_CA_06_caller_gets_the_status_of_a_stream_that_ends_early() -> None:
-    async with stream_ended_during_its_first_answer() as (stream, _):
+    async with stream_ended_during_its_first_response() as (stream, _):
         assert len(await stream.read()) == 16 << 20
         with pytest.raises(grpc.aio.AioRpcError) as end:
             await stream.read()
@@ -246,12 +246,12 @@ async def test_CA_06_stream_ends_even_if_the_caller_does_not_read(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(access, "_FIRST_ANSWER", 0.05)
-    async with stream_ended_during_its_first_answer() as (_, handler):
+    async with stream_ended_during_its_first_response() as (_, handler):
         await handler.ended.wait()
 
 
 class Failing(grpc.GenericRpcHandler):
-    """Raises `error`: in unary calls at once, in streams after the first answer."""
+    """Raises `error`: in unary calls at once, in streams after the first response."""
 
     def __init__(self, error: PyswarmError) -> None:
         self._error = error
@@ -289,19 +289,19 @@ async def test_handler_error_becomes_the_status_of_the_call(error: PyswarmError)
             method = next(method for method in all_methods() if method.path.endswith(name))
             with pytest.raises(type(error), match=error.message):
                 await call(channel, method)
-        answers = [answer async for answer in _until_error(channel.unary_stream("/pyswarm.v1.Control/Logs")(b""))]
+        responses = [response async for response in _until_error(channel.unary_stream("/pyswarm.v1.Control/Logs")(b""))]
         written = [
-            answer async for answer in _until_error(channel.stream_stream("/pyswarm.v1.Raft/Exchange")(iter([b""])))
+            response async for response in _until_error(channel.stream_stream("/pyswarm.v1.Raft/Exchange")(iter([b""])))
         ]
-    assert answers == [b"first"]
+    assert responses == [b"first"]
     assert written == [b"b" * 25]
 
 
-async def _until_error(answers: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    """Yield the answers that arrive before the call fails."""
+async def _until_error(responses: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    """Yield the responses that arrive before the call fails."""
     with suppress(grpc.aio.AioRpcError):
-        async for answer in answers:
-            yield answer
+        async for response in responses:
+            yield response
 
 
 async def test_caller_without_a_certificate_is_refused() -> None:

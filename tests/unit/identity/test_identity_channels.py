@@ -14,10 +14,10 @@ CALLS = 3_500
 
 @pytest.mark.slow
 async def test_thousands_of_calls_can_wait_for_a_busy_manager():
-    async def answer(request, context):
+    async def respond(request, context):
         return request
 
-    handler = grpc.method_handlers_generic_handler("test", {"Call": grpc.unary_unary_rpc_method_handler(answer)})
+    handler = grpc.method_handlers_generic_handler("test", {"Call": grpc.unary_unary_rpc_method_handler(respond)})
     server = grpc.aio.server(options=SERVER_OPTIONS)
     server.add_generic_rpc_handlers([handler])
     address = f"127.0.0.1:{free_port()}"
@@ -26,6 +26,6 @@ async def test_thousands_of_calls_can_wait_for_a_busy_manager():
     async with grpc.aio.insecure_channel(address, options=CHANNEL_OPTIONS) as channel:
         call = channel.unary_unary("/test/Call")
         assert await call(b"first") == b"first"
-        answers = await asyncio.gather(*(call(b"more") for _ in range(CALLS)), return_exceptions=True)
+        responses = await asyncio.gather(*(call(b"more") for _ in range(CALLS)), return_exceptions=True)
     await server.stop(None)
-    assert answers == [b"more"] * CALLS
+    assert responses == [b"more"] * CALLS

@@ -109,11 +109,11 @@ async def call_node(client: Credentials, server: Credentials) -> None:
 
 
 async def connect_relays(client: Credentials, server: Credentials) -> None:
-    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"hello")
         writer.close()
 
-    listening = await asyncio.start_server(answer, "127.0.0.1", 0, ssl=server.tls_context(server_side=True))
+    listening = await asyncio.start_server(respond, "127.0.0.1", 0, ssl=server.tls_context(server_side=True))
     async with listening:
         port = listening.sockets[0].getsockname()[1]
         context = client.tls_context(server_side=False)

@@ -9,7 +9,7 @@ from ingress.channel import Channel
 from ingress.control import pack
 
 
-async def test_call_that_is_cancelled_when_its_answer_arrives_does_not_return():
+async def test_call_that_is_cancelled_when_its_response_arrives_does_not_return():
     """Otherwise, the caller would continue, and the stopping daemon would wait for it forever."""
     own, relay = socket.socketpair()
     with relay:

@@ -155,7 +155,7 @@ async def test_change_of_the_forwarding_does_not_acknowledge_a_state_that_the_re
     state = IngressState(1, (PublishedPort("service", Protocol.SCTP, 9000),), ("node2",))
     await ports.apply(state)
     applying = asyncio.create_task(ports.apply(replace(state, version=2)))
-    await asyncio.sleep(0)  # `apply` sends the plan, and waits for the relay's answer
+    await asyncio.sleep(0)  # `apply` sends the plan, and waits for the relay's response
     await ports.use_network(IngressNetwork("bridge", "device", {}, {}))
     assert acks == [IngressAck(0)]
     assert await applying == IngressAck(2)

@@ -34,7 +34,7 @@ class Upstream:
         self.port = port
         self.code = code
         self.texts = 1
-        """The number of TXT records in an answer. UDP answers with more than one record are truncated."""
+        """The number of TXT records in a response. UDP responses with more than one record are truncated."""
         self.queries: list[str] = []
         self.silent = False
         self._transport: asyncio.DatagramTransport | None = None
@@ -52,30 +52,30 @@ class Upstream:
         self._transport.close()
         self._server.close()
 
-    def answer(self, data: bytes, udp: bool) -> bytes | None:
+    def respond(self, data: bytes, udp: bool) -> bytes | None:
         query = dns.message.from_wire(data)
         question = query.question[0]
         self.queries.append(f"{question.name.to_text()} {dns.rdatatype.to_text(question.rdtype)}")
         if self.silent:
             return None
-        answer = dns.message.make_response(query)
-        answer.set_rcode(self.code)
+        response = dns.message.make_response(query)
+        response.set_rcode(self.code)
         if self.code:
-            return answer.to_wire()
+            return response.to_wire()
         if question.rdtype == dns.rdatatype.TXT:
             if udp and self.texts > 1:
-                answer.flags |= dns.flags.TC
+                response.flags |= dns.flags.TC
             else:
                 texts = [f'"{number:0200}"' for number in range(self.texts)]
-                answer.answer.append(dns.rrset.from_text_list(question.name, 60, "IN", "TXT", texts))
+                response.response.append(dns.rrset.from_text_list(question.name, 60, "IN", "TXT", texts))
         elif question.rdtype == dns.rdatatype.A:
-            answer.answer.append(dns.rrset.from_text(question.name, 60, "IN", "A", self.address))
-        return answer.to_wire()
+            response.response.append(dns.rrset.from_text(question.name, 60, "IN", "A", self.address))
+        return response.to_wire()
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         size = int.from_bytes(await reader.readexactly(2), "big")
-        if answer := self.answer(await reader.readexactly(size), udp=False):
-            writer.write(len(answer).to_bytes(2, "big") + answer)
+        if response := self.respond(await reader.readexactly(size), udp=False):
+            writer.write(len(response).to_bytes(2, "big") + response)
         writer.close()
 
 
@@ -87,8 +87,8 @@ class _Datagrams(asyncio.DatagramProtocol):
         self._transport = transport
 
     def datagram_received(self, data: bytes, address: tuple[str, int]) -> None:
-        if answer := self._upstream.answer(data, udp=True):
-            self._transport.sendto(answer, address)
+        if response := self._upstream.respond(data, udp=True):
+            self._transport.sendto(response, address)
 
 
 class Node:
@@ -130,9 +130,9 @@ class Node:
         return await send(query, gateway, LIMIT, self.port, source)
 
     async def addresses(self, name: str, kind: str = "A", source: str = CONTAINER, gateway: str = GATEWAY) -> set[str]:
-        answer = await self.ask(name, kind, source, gateway)
-        assert answer.rcode() == dns.rcode.NOERROR
-        return {record.address for records in answer.answer for record in records}
+        response = await self.ask(name, kind, source, gateway)
+        assert response.rcode() == dns.rcode.NOERROR
+        return {record.address for records in response.response for record in records}
 
 
 @pytest.fixture
@@ -163,16 +163,16 @@ async def test_names_resolve_without_regard_to_case_or_a_final_dot(node: Node) -
 
 async def test_answer_is_authoritative_and_may_be_cached_for_one_second_at_most(node: Node) -> None:
     await node.apply(zone(web=("10.0.1.2",)), client())
-    answer = await node.ask("web")
-    assert answer.flags & dns.flags.AA
-    assert answer.answer[0].ttl <= 1
+    response = await node.ask("web")
+    assert response.flags & dns.flags.AA
+    assert response.response[0].ttl <= 1
 
 
 async def test_known_name_has_only_address_records(node: Node) -> None:
     await node.apply(zone(web=("10.0.1.2",), six=("fd00::2", "10.0.1.3")), client())
     for kind in ("AAAA", "MX", "TXT", "HTTPS"):
-        answer = await node.ask("web", kind)
-        assert (answer.rcode(), answer.answer) == (dns.rcode.NOERROR, [])
+        response = await node.ask("web", kind)
+        assert (response.rcode(), response.response) == (dns.rcode.NOERROR, [])
     assert await node.addresses("six", "AAAA") == {"fd00::2"}
     assert await node.addresses("six") == {"10.0.1.3"}
 
@@ -189,22 +189,22 @@ async def test_answer_begins_with_a_random_address(node: Node) -> None:
     await node.apply(zone(web=addresses), client())
     seen = set()
     while len(seen) < 4:
-        answer = await node.ask("web")
-        assert {record.address for record in answer.answer[0]} == set(addresses)
-        seen.add(answer.answer[0][0].address)
+        response = await node.ask("web")
+        assert {record.address for record in response.response[0]} == set(addresses)
+        seen.add(response.response[0][0].address)
 
 
-async def test_long_answers_are_truncated_over_udp_and_complete_over_tcp(node: Node) -> None:
+async def test_long_responses_are_truncated_over_udp_and_complete_over_tcp(node: Node) -> None:
     addresses = {f"10.0.{part}.{number}" for part in range(4) for number in range(1, 251)}
     await node.apply(zone(web=tuple(addresses)), client())
     for edns, payload, count in ((-1, 0, 29), (0, 1232, 73), (0, 65535, 73)):
-        answer = await node.ask("web", edns=edns, payload=payload)
-        assert answer.flags & dns.flags.TC
-        assert len(answer.answer[0]) >= count
-        assert len(answer.to_wire()) <= (1232 if payload else 512)
+        response = await node.ask("web", edns=edns, payload=payload)
+        assert response.flags & dns.flags.TC
+        assert len(response.response[0]) >= count
+        assert len(response.to_wire()) <= (1232 if payload else 512)
     complete = await node.ask("web", tcp=True)
     assert not complete.flags & dns.flags.TC
-    assert {record.address for record in complete.answer[0]} == addresses
+    assert {record.address for record in complete.response[0]} == addresses
 
 
 async def test_queries_with_edns_get_answers_with_edns(node: Node) -> None:
@@ -237,8 +237,8 @@ async def test_first_zone_with_the_name_answers_even_without_addresses(node: Nod
 async def test_reverse_lookup_returns_the_name(node: Node) -> None:
     records = {"2.1.0.10.in-addr.arpa": ("Web.1.back.",), "3.1.0.10.in-addr.arpa": ("a" * 64 + ".",)}
     await node.apply(DNSZone("net1", GATEWAY, records), client())
-    assert str((await node.ask("2.1.0.10.IN-ADDR.arpa", "PTR")).answer[0][0]) == "Web.1.back."
-    assert (await node.ask("3.1.0.10.in-addr.arpa", "PTR")).answer == []
+    assert str((await node.ask("2.1.0.10.IN-ADDR.arpa", "PTR")).response[0][0]) == "Web.1.back."
+    assert (await node.ask("3.1.0.10.in-addr.arpa", "PTR")).response == []
 
 
 async def test_names_in_the_search_domain_are_never_forwarded(node: Node) -> None:
@@ -307,16 +307,16 @@ async def test_unknown_names_are_forwarded(node: Node) -> None:
     upstream = await node.upstream(90)
     await node.apply(zone(web=("10.0.1.2",)), client(nameservers=(upstream.address,)))
     assert await node.addresses("example.com") == {"127.0.0.90"}
-    answers = await asyncio.gather(*(node.addresses(f"host{number}.example.com") for number in range(100)))
-    assert answers == [{"127.0.0.90"}] * 100
+    responses = await asyncio.gather(*(node.addresses(f"host{number}.example.com") for number in range(100)))
+    assert responses == [{"127.0.0.90"}] * 100
 
 
-async def test_forwarded_answer_that_is_truncated_over_udp_is_complete_over_tcp(node: Node) -> None:
+async def test_forwarded_response_that_is_truncated_over_udp_is_complete_over_tcp(node: Node) -> None:
     upstream = await node.upstream(90)
     upstream.texts = 50
     await node.apply(zone(), client(nameservers=(upstream.address,)))
     assert (await node.ask("long.example.com", "TXT")).flags & dns.flags.TC
-    assert len((await node.ask("long.example.com", "TXT", tcp=True)).answer[0]) == 50
+    assert len((await node.ask("long.example.com", "TXT", tcp=True)).response[0]) == 50
 
 
 async def test_next_server_is_asked_if_one_fails_or_does_not_answer(node: Node) -> None:

@@ -34,10 +34,10 @@ class Cluster(Pair):
 
     def open(self) -> tuple[Collector, Stream]:
         """Return a connected client and its stream."""
-        answers: list[bool] = []
-        stream = self.near.open("task", 80, answers.append)
+        responses: list[bool] = []
+        stream = self.near.open("task", 80, responses.append)
         self.exchange()
-        assert answers == [True]
+        assert responses == [True]
         client = Collector()
         join(client, stream)
         return client, stream
@@ -154,10 +154,10 @@ def test_bulk_streams_take_turns_frame_by_frame() -> None:
 
 def test_refused_stream_is_answered_and_removed() -> None:
     pair = Pair(lambda stream, task_id, port: stream.refuse())
-    answers: list[bool] = []
-    pair.near.open("task", 80, answers.append)
+    responses: list[bool] = []
+    pair.near.open("task", 80, responses.append)
     pair.exchange()
-    assert answers == [False]
+    assert responses == [False]
     assert (pair.near.streams, pair.far.streams) == (0, 0)
 
 
@@ -174,11 +174,11 @@ def test_reset_stream_also_resets_the_connection_to_the_task() -> None:
 def test_lost_connection_aborts_its_clients_and_refuses_pending_streams() -> None:
     cluster = Cluster()
     client, _ = cluster.open()
-    answers: list[bool] = []
-    cluster.near.open("task", 80, answers.append)
+    responses: list[bool] = []
+    cluster.near.open("task", 80, responses.append)
     cluster.near.lost("cut")
     assert client.aborted
-    assert answers == [False]
+    assert responses == [False]
     assert cluster.reasons == ["cut"]
     assert cluster.near_wire.closed
 
@@ -201,11 +201,11 @@ def test_retired_connection_closes_after_its_last_stream() -> None:
 def test_pending_stream_is_refused_when_its_connection_retires() -> None:
     cluster = Cluster()
     cluster.open()
-    answers: list[bool] = []
-    cluster.near.open("task", 80, answers.append)
+    responses: list[bool] = []
+    cluster.near.open("task", 80, responses.append)
     cluster.far.retire()
     cluster.exchange()
-    assert answers == [False]
+    assert responses == [False]
 
 
 def test_late_frames_of_an_ended_stream_are_ignored() -> None:

@@ -42,7 +42,7 @@ async def cluster() -> AsyncIterator[Relays]:
 
 
 class Echo(asyncio.DatagramProtocol):
-    """A task's UDP server. Each answer contains the task's name and the client's datagram."""
+    """A task's UDP server. Each response contains the task's name and the client's datagram."""
 
     def __init__(self, name: str, node: int) -> None:
         self.name = name
@@ -87,8 +87,8 @@ class UdpClient:
             try:
                 async with asyncio.timeout(1):
                     while True:
-                        answer = await asyncio.get_running_loop().sock_recv(self.sock, 65535)
-                        name, _, echoed = answer.partition(b":")
+                        response = await asyncio.get_running_loop().sock_recv(self.sock, 65535)
+                        name, _, echoed = response.partition(b":")
                         if echoed == data:
                             return name.decode()
             except TimeoutError:
@@ -198,9 +198,9 @@ async def test_other_nodes_reach_only_the_published_protocol(cluster: Relays) ->
     echo = await Echo("a", 2).start()
     await cluster.apply(udp_state(1, free_port(), echo))
     peer = await Peer.connect(2, cluster.relay_port, cluster.issuer.credentials("node3").bundle)
-    for number, (task, answer) in enumerate((("a", REFUSED), ("b/udp", REFUSED), ("a/udp", OPENED)), start=1):
+    for number, (task, response) in enumerate((("a", REFUSED), ("b/udp", REFUSED), ("a/udp", OPENED)), start=1):
         peer.send(OPEN, number, open_payload(task, echo.port))
-        assert await peer.receive() == (answer, number, b"")
+        assert await peer.receive() == (response, number, b"")
     await peer.close()
 
 

@@ -1,4 +1,4 @@
-"""Raft's time-outs grow with the cluster."""
+"""Raft's timeouts grow with the cluster."""
 
 import pytest
 
@@ -12,4 +12,4 @@ from manager.config import TIMING, timing_for
 def test_election_timeout_grows_with_nodes_and_tasks(timeout_factor, nodes, tasks, factor):
     timing = timing_for(timeout_factor, nodes, tasks)
     assert timing.election_min == factor * TIMING.election_min
-    assert (timing.lease, timing.answer) == (TIMING.lease, timeout_factor * TIMING.answer)
+    assert (timing.lease, timing.response) == (TIMING.lease, timeout_factor * TIMING.response)

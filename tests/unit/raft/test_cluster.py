@@ -69,7 +69,7 @@ async def test_RFT_01_writes_need_a_quorum(tmp_path: Path) -> None:
         dead = [manager for manager in group.managers if manager is not leader][:3]
         for manager in dead:
             await manager.kill()
-        leader.shorten_answer_timeout()
+        leader.shorten_response_timeout()
         with pytest.raises(UnknownOutcome, match="2 of 5 managers can be reached"):
             await leader.propose(b"in doubt")
         with pytest.raises(NoQuorum, match="2 of 5 managers can be reached and 3 are needed"):
@@ -81,11 +81,11 @@ async def test_RFT_01_writes_need_a_quorum(tmp_path: Path) -> None:
         assert all(b"refused" not in manager.notebook.commands for manager in survivors)
 
 
-async def test_RFT_01_leader_that_gets_no_answers_refuses_writes(tmp_path: Path) -> None:
+async def test_RFT_01_leader_that_gets_no_responses_refuses_writes(tmp_path: Path) -> None:
     """The connections stay open, as if a switch dropped all packets."""
     async with cluster(tmp_path, 3) as group:
         leader = await group.leader()
-        leader.shorten_answer_timeout()
+        leader.shorten_response_timeout()
         for manager in group.managers:
             manager.raft._links.send = lambda receiver, message: None  # type: ignore[method-assign]
         with pytest.raises(UnknownOutcome, match="1 of 3 managers can be reached"):
@@ -194,7 +194,7 @@ async def test_heartbeats_continue_while_a_snapshot_is_sent(tmp_path: Path, monk
         monkeypatch.setattr("raft.transport.snapshots.SnapshotWriter.finish", stuck)
         await away.start()
         await until(arrived.is_set)
-        leader.shorten_answer_timeout()
+        leader.shorten_response_timeout()
         before = leader.raft._algorithm.guard.answered(away.id)
         await until(lambda: leader.raft._algorithm.guard.answered(away.id) > before + SECOND)
         assert away.leadership.leader_id == leader.id

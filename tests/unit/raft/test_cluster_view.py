@@ -21,7 +21,7 @@ def view(status: Status, linked: str, is_leader: bool = False) -> ClusterView:
 
 
 def leading(linked: str, unresponsive: str = "") -> ClusterView:
-    """Return the state of the member `a` as leader. It gets no answers from the members in `unresponsive`."""
+    """Return the state of the member `a` as leader. It gets no responses from the members in `unresponsive`."""
     return view(Status(5, "a", True, 1, frozenset(unresponsive)), linked, is_leader=True)
 
 
@@ -79,10 +79,10 @@ def test_leader_does_not_name_itself_before_it_has_applied_its_log() -> None:
 
 
 def test_error_of_an_unanswered_read_states_the_cause() -> None:
-    assert isinstance(view(Status(5, "b", False, 0), "ab").no_answer(), NoQuorum)
-    assert isinstance(leading("abcde", unresponsive="cde").no_answer(), NoQuorum)
-    assert isinstance(view(Status(5, "", False, 0), "abc").no_answer(), NotLeader)
-    error = view(Status(5, "b", False, 0), "abc").no_answer()
+    assert isinstance(view(Status(5, "b", False, 0), "ab").no_response(), NoQuorum)
+    assert isinstance(leading("abcde", unresponsive="cde").no_response(), NoQuorum)
+    assert isinstance(view(Status(5, "", False, 0), "abc").no_response(), NotLeader)
+    error = view(Status(5, "b", False, 0), "abc").no_response()
     assert type(error) is Unavailable
     assert error.message == "the leader, b:2377, does not answer; try again in a moment"
 

@@ -6,7 +6,7 @@ MEMBERS = ("a", "b")
 OTHERS = frozenset("ab")
 
 
-def test_follower_is_silent_after_the_time_limit_until_its_next_answer() -> None:
+def test_follower_is_silent_after_the_time_limit_until_its_next_response() -> None:
     followers, answered = FollowerFailureDetector(limit=1000, heartbeat=100), {"a": 0, "b": 0}
     for now in range(1000, 3000, 100):
         answered["a"] = now

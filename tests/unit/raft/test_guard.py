@@ -94,8 +94,8 @@ def test_S2_repeated_append_does_not_truncate_or_acknowledge_later_entries() -> 
     bench = Bench(FakeView([0, 1, 1, 1, 1]))
     (action,) = bench.receive(A, Append(5, 1, 0, 9, entries(2, 1, 1), sent=77))
     assert action == Deliver(Append(5, 5, 1, 3, (), 77))
-    answer = bench.guard.send(A, AppendReply(5, 6, True, False), 10_001)
-    assert answer == AppendReply(5, 4, True, False, 77)
+    response = bench.guard.send(A, AppendReply(5, 6, True, False), 10_001)
+    assert response == AppendReply(5, 4, True, False, 77)
 
 
 def test_S2_log_is_truncated_only_after_a_conflict() -> None:

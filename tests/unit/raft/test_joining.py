@@ -135,7 +135,7 @@ async def test_join_is_repeated_after_an_unknown_outcome(tmp_path: Path) -> None
         leader = await group.leader()
         follower = next(manager for manager in group.managers if manager is not leader)
         await follower.kill()
-        leader.shorten_answer_timeout()
+        leader.shorten_response_timeout()
         joiner = Manager(group.authority, group.folder, group.timing)
         await joiner.start()
         group.managers.append(joiner)

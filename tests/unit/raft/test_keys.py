@@ -125,10 +125,10 @@ def test_RFT_08_received_snapshot_with_a_deleted_key_is_refused(tmp_path: Path) 
     member.rotate()
     path = tmp_path / "snapshot.arrived"
     SnapshotWriter(path, member.state.owner, old, member.state.open_snapshot().state).finish()
-    answers: list[tuple[int, int]] = []
-    member.algorithm.post(ev.SnapshotArrived(NODE, 99, path, lambda term, index: answers.append((term, index))))
-    member.turn_until(lambda: bool(answers))
-    assert answers[0][1] == 0
+    responses: list[tuple[int, int]] = []
+    member.algorithm.post(ev.SnapshotArrived(NODE, 99, path, lambda term, index: responses.append((term, index))))
+    member.turn_until(lambda: bool(responses))
+    assert responses[0][1] == 0
     assert not path.exists()
     member.close()
     assert commands(tmp_path) == numbers(3)

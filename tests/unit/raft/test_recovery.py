@@ -98,7 +98,7 @@ async def test_forced_cluster_keeps_uncommitted_entries(tmp_path: Path) -> None:
         for manager in group.managers:
             if manager is not leader:
                 await manager.kill()
-        leader.shorten_answer_timeout()
+        leader.shorten_response_timeout()
         with pytest.raises(UnknownOutcome, match="may still be made"):
             await leader.propose(b"in doubt")
         await leader.kill()

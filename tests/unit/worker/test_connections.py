@@ -14,7 +14,7 @@ from tests.support.ports import free_port
 from worker.connections import Connections
 
 LOOP = asyncio.SelectorEventLoop
-TIMEOUTS = Timeouts(connection=5, attempt=30, ping=5, ping_answer=5)
+TIMEOUTS = Timeouts(connection=5, attempt=30, ping=5, ping_response=5)
 
 
 class Channels:

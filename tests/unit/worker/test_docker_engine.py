@@ -65,7 +65,7 @@ async def test_socket_of_systemd_is_served_only_while_an_engine_runs(listener, a
 
 
 class SimulatedEngine:
-    """Answers on `listener`, and closes each connection after the answer."""
+    """Answers on `listener`, and closes each connection after the response."""
 
     def __init__(self, api_version="1.41"):
         self.api_version = api_version
@@ -74,7 +74,7 @@ class SimulatedEngine:
     @asynccontextmanager
     async def serve(self, listener):
         app = web.Application()
-        app.router.add_get("/{path:.*}", self._answer)
+        app.router.add_get("/{path:.*}", self._respond)
         runner = web.AppRunner(app, shutdown_timeout=0)
         await runner.setup()
         await web.SockSite(runner, listener.dup()).start()
@@ -83,7 +83,7 @@ class SimulatedEngine:
         finally:
             await runner.cleanup()
 
-    async def _answer(self, request):
+    async def _respond(self, request):
         self.paths.append(request.path)
         response = web.json_response({"ApiVersion": self.api_version})
         response.force_close()

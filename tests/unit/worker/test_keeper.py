@@ -36,18 +36,18 @@ async def test_cancelled_search_ends_even_if_grpc_raises_another_error() -> None
 
 
 async def test_removal_error_is_kept_until_a_manager_accepts_the_node() -> None:
-    answers: list[PyswarmError] = [Removed("n1"), Unavailable("this manager does not know node n1 yet")]
+    responses: list[PyswarmError] = [Removed("n1"), Unavailable("this manager does not know node n1 yet")]
     refusals: list[str] = []
     done = asyncio.Event()
 
     async def hold(addr: str, timeouts: Timeouts) -> None:
         refusals.append(keeper.refusal)
-        if not answers:
+        if not responses:
             keeper.welcomed()
             refusals.append(keeper.refusal)
             done.set()
             await asyncio.Event().wait()
-        raise answers.pop(0)
+        raise responses.pop(0)
 
     keeper = SessionKeeper(ManagerList(["two:2377", "one:2377"]), Random(1), hold)
     keeping = asyncio.create_task(keeper.run())

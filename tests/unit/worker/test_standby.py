@@ -169,7 +169,7 @@ async def test_agent_without_a_session_asks_the_followers_on_its_standby_session
 
 async def test_refused_standby_session_is_opened_again_at_the_next_check(cluster, sessions):
     agent, _, second, _ = sessions
-    second.fail(NotLeader(M1))  # the answer of an older version
+    second.fail(NotLeader(M1))  # the response of an older version
     await asyncio.sleep(CHECK / 10)
     await standby_at(cluster, M2)
     assert agent.connected

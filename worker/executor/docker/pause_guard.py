@@ -80,11 +80,11 @@ def find_freezer(container: str) -> Path | None:
 def _pause(url: str, record: Path) -> None:
     _request(url, "GET", f"{record.name}/json")  # waits for commands that are starting, so deadlocks become rare
     record.touch()
-    status, answer = _request(url, "POST", f"{record.name}/pause")
+    status, response = _request(url, "POST", f"{record.name}/pause")
     if status != HTTPStatus.NO_CONTENT:
         record.unlink()
         if status not in (HTTPStatus.CONFLICT, HTTPStatus.NOT_FOUND):  # else a user has paused it, or it has ended
-            raise OSError(answer.get("message"))
+            raise OSError(response.get("message"))
 
 
 def _resume(url: str, record: Path) -> None:
@@ -121,7 +121,7 @@ def _set_frozen(container: str, is_frozen: bool) -> None:
 
 
 def _request(url: str, method: str, path: str, seconds: float = _REQUEST_SECONDS) -> tuple[int, Any]:
-    """Return the status and the content of the engine's answer about a container."""
+    """Return the status and the content of the engine's response about a container."""
     is_unix = url.startswith(_UNIX)
     with closing(HTTPConnection("localhost" if is_unix else url.split("/")[2], timeout=seconds)) as connection:
         if is_unix:

@@ -67,9 +67,9 @@ class PausingEngine(Engine):
             to_pause = [container for container, details in running.items() if not details["State"]["Paused"]]
             try:
                 async with self._guard(to_pause, seconds) as guard, asyncio.timeout(seconds):
-                    answer = (await guard.stdout.readline()).decode().strip()
-                    if answer != pause_guard.PAUSED:
-                        raise TaskError(f"cannot pause the containers: {answer or 'the guard process has ended'}")
+                    response = (await guard.stdout.readline()).decode().strip()
+                    if response != pause_guard.PAUSED:
+                        raise TaskError(f"cannot pause the containers: {response or 'the guard process has ended'}")
                     yield
                     if not running.keys() <= {entry["Id"] for entry in await self.paused_containers()}:
                         raise TaskError("a container was stopped or resumed during the pause: try again")

@@ -9,7 +9,7 @@ from aiohttp import web
 
 from core.errors import InvalidArgument, Unavailable
 from core.logs import logger
-from pyswarm.common.http import answer
+from pyswarm.common.http import json_response
 from pyswarm.daemon.http.request import NODE, control
 from pyswarm.daemon.node_api import RestoreRequest
 
@@ -51,7 +51,7 @@ async def restore(request: web.Request) -> web.Response:
         advertise_addr=request.query.get("advertiseAddr", ""),
         passphrase=_passphrase(request),
     )
-    return answer(await request.app[NODE].restore(wanted, _body(request)))
+    return json_response(await request.app[NODE].restore(wanted, _body(request)))
 
 
 async def _body(request: web.Request) -> AsyncIterator[bytes]:

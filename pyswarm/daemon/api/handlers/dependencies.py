@@ -6,7 +6,7 @@ from aiohttp import web
 
 from core.ids import is_id
 from core.model import Config, Secret, SecretOrConfigKind, SecretOrConfigSpec
-from pyswarm.common.http import answer, read_body
+from pyswarm.common.http import read_body, json_response
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, new_request_id, version
@@ -25,7 +25,7 @@ class _Writes:
     async def create(self, request: web.Request) -> web.Response:
         cluster = control(request)
         spec = self._spec(await read_body(request))
-        return answer({"ID": await rpc(cluster.create_secret_or_config(spec, new_request_id()))}, status=201)
+        return json_response({"ID": await rpc(cluster.create_secret_or_config(spec, new_request_id()))}, status=201)
 
     async def update(self, request: web.Request) -> web.Response:
         """Change the labels. Nothing else can be changed."""
@@ -48,14 +48,14 @@ class _Writes:
                 self._kind, ref, data, new_request_id(), keep_services=keep_services, by=author(request)
             )
         )
-        return answer({"ID": version_id}, status=201)
+        return json_response({"ID": version_id}, status=201)
 
     async def compare(self, request: web.Request) -> web.Response:
         """Return in `Same` whether the newest version of a secret or config has the `Data` of the body."""
         cluster = control(request)
         data, _ = read_new_data(await read_body(request))
         is_same = await rpc(cluster.has_data(self._kind, request.match_info["ref"], data))
-        return answer({"Same": is_same})
+        return json_response({"Same": is_same})
 
     async def remove(self, request: web.Request) -> web.Response:
         await rpc(control(request).remove_secret_or_config(self._kind, request.match_info["ref"]))

@@ -6,10 +6,10 @@ from aiohttp import web
 
 from core.model import Network, Node, Service, Task
 from manager.control import TaskCounts
-from pyswarm.common.http import answer, as_json
+from pyswarm.common.http import as_json, json_response
 from pyswarm.daemon.http.errors import ApiError, rpc
 from pyswarm.daemon.http.request import JSON_CACHE, control, filters, flag
-from pyswarm.daemon.http.response import answer_list, merge
+from pyswarm.daemon.http.response import list_response, merge
 from pyswarm.daemon.wire.discovery import NETWORK, NODE, SERVICE, TASK, only
 from pyswarm.daemon.wire.json_types import Json
 from pyswarm.daemon.wire.networks import show_network
@@ -27,37 +27,37 @@ async def list_services(request: web.Request) -> web.StreamResponse:
         data = _service(request, service)
         return merge(data, as_json({"ServiceStatus": show_counts(counts)})) if with_counts else data
 
-    return await answer_list(request, await rpc(control(request).list_services(filters(request))), show)
+    return await list_response(request, await rpc(control(request).list_services(filters(request))), show)
 
 
 async def inspect_service(request: web.Request) -> web.Response:
-    return answer(_service(request, await rpc(control(request).get_service(request.match_info["ref"]))))
+    return json_response(_service(request, await rpc(control(request).get_service(request.match_info["ref"]))))
 
 
 async def list_tasks(request: web.Request) -> web.StreamResponse:
     tasks = await rpc(control(request).list_tasks(filters(request)))
-    return await answer_list(request, tasks, await _task_converter(request))
+    return await list_response(request, tasks, await _task_converter(request))
 
 
 async def inspect_task(request: web.Request) -> web.Response:
     task = await rpc(control(request).get_object(Task, request.match_info["ref"]))
-    return answer((await _task_converter(request))(task))
+    return json_response((await _task_converter(request))(task))
 
 
 async def list_networks(request: web.Request) -> web.StreamResponse:
-    return await answer_list(request, await rpc(control(request).list_objects(Network, filters(request))), _network)
+    return await list_response(request, await rpc(control(request).list_objects(Network, filters(request))), _network)
 
 
 async def inspect_network(request: web.Request) -> web.Response:
-    return answer(_network(await rpc(control(request).get_object(Network, request.match_info["ref"]))))
+    return json_response(_network(await rpc(control(request).get_object(Network, request.match_info["ref"]))))
 
 
 async def list_nodes(request: web.Request) -> web.StreamResponse:
-    return await answer_list(request, await rpc(control(request).list_nodes(filters(request))), _node)
+    return await list_response(request, await rpc(control(request).list_nodes(filters(request))), _node)
 
 
 async def inspect_node(request: web.Request) -> web.Response:
-    return answer(_node(await rpc(control(request).get_node(request.match_info["ref"]))))
+    return json_response(_node(await rpc(control(request).get_node(request.match_info["ref"]))))
 
 
 async def refuse(request: web.Request) -> web.StreamResponse:

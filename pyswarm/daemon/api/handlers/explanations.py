@@ -3,7 +3,7 @@
 from aiohttp import web
 
 from manager.control.findings import Finding
-from pyswarm.common.http import answer
+from pyswarm.common.http import json_response
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control
@@ -16,7 +16,7 @@ async def service_findings(request: web.Request) -> web.Response:
 
     Each of the `Findings` has a `Kind`, a `Severity`, a `Message` and possibly a `Remedy`.
     """
-    return answer(await _shown(request, await rpc(control(request).service_findings(request.match_info["ref"]))))
+    return json_response(await _shown(request, await rpc(control(request).service_findings(request.match_info["ref"]))))
 
 
 async def explain_service(request: web.Request) -> web.Response:
@@ -26,14 +26,14 @@ async def explain_service(request: web.Request) -> web.Response:
     """
     explanation = await rpc(control(request).explain_service(request.match_info["ref"]))
     findings = await rpc(control(request).service_findings(explanation.service_id))
-    return answer(show_explanation(explanation) | await _shown(request, findings))
+    return json_response(show_explanation(explanation) | await _shown(request, findings))
 
 
 async def explain_task(request: web.Request) -> web.Response:
     """Explain why a task does not run. The response has the same fields as for a service."""
     explanation = await rpc(control(request).explain_task(request.match_info["ref"]))
     findings = await rpc(control(request).task_findings(explanation.task_id))
-    return answer(show_explanation(explanation) | await _shown(request, findings))
+    return json_response(show_explanation(explanation) | await _shown(request, findings))
 
 
 async def _shown(request: web.Request, findings: list[Finding]) -> Json:

@@ -9,7 +9,7 @@ from core.errors import NotFound
 from core.model import Network, Node, Service, Task, Volume
 from manager.control.api import ControlApi
 from manager.watch import Selector
-from pyswarm.common.http import answer
+from pyswarm.common.http import json_response
 from pyswarm.daemon.api.history.entries import Entry
 from pyswarm.daemon.api.history.timeline import Stored, history
 from pyswarm.daemon.http.errors import rpc
@@ -30,7 +30,7 @@ async def service_history(request: web.Request) -> web.Response:
     cluster, now = control(request), time_ns()
     since = moment(request, "since")
     since = now - DEFAULT_AGE if since is None else since
-    return answer(await _history(cluster, request.match_info["ref"], since, now))
+    return json_response(await _history(cluster, request.match_info["ref"], since, now))
 
 
 async def _history(cluster: ControlApi, ref: str, since: int, now: int) -> Json:

@@ -13,7 +13,7 @@ from manager.attachments.changes import not_attachable
 from manager.control.filters import filter_networks
 from manager.control.lookup import find_network_in
 from manager.control.networks import uses
-from pyswarm.common.http import answer, parse_json, read_body
+from pyswarm.common.http import parse_json, read_body, json_response
 from pyswarm.daemon.api.prune_filter import PruneFilter
 from pyswarm.daemon.http.errors import ApiError, rpc
 from pyswarm.daemon.http.request import ENGINE, NODE, control, filters, flag, new_request_id
@@ -49,7 +49,7 @@ async def list_networks(request: web.Request) -> web.Response:
     except Unavailable:
         used = (network.as_object() for network in request.app[NODE].networks())
         found = filter_networks(used, wanted, is_used=lambda _: True)
-    return answer(shown + [show_network(network) for network in found])
+    return json_response(shown + [show_network(network) for network in found])
 
 
 async def inspect(request: web.Request) -> web.StreamResponse:
@@ -57,13 +57,13 @@ async def inspect(request: web.Request) -> web.StreamResponse:
     ref, scope = request.match_info["ref"], request.query.get("scope", "")
     network = await _find(request, ref) if scope in ("", "swarm") else None
     if network is None:
-        return answer(await _find_for_services(request, ref)) if scope == "swarm" else await proxy_request(request)
+        return json_response(await _find_for_services(request, ref)) if scope == "swarm" else await proxy_request(request)
     shown = show_network(network)
     if flag(request, "verbose"):
         shown |= await _show_users(request, network)
     if not scope:
         shown["Containers"] = await local_containers(request, network.id)
-    return answer(shown)
+    return json_response(shown)
 
 
 async def create(request: web.Request) -> web.StreamResponse:
@@ -82,7 +82,7 @@ async def create(request: web.Request) -> web.StreamResponse:
     if await _is_local(request, name):
         raise _name_in_use(name)
     network = await rpc(cluster.create_network(spec, new_request_id()))
-    return answer({"Id": network.id, "Warning": ""}, status=201)
+    return json_response({"Id": network.id, "Warning": ""}, status=201)
 
 
 async def remove(request: web.Request) -> web.StreamResponse:
@@ -132,7 +132,7 @@ async def prune(request: web.Request) -> web.StreamResponse:
     async with request.app[ENGINE].request("POST", path, request.match_info.get("version")) as engine_response:
         result = await engine_response.json()
     if engine_response.status != 200:
-        return answer(result, engine_response.status)
+        return json_response(result, engine_response.status)
     deleted = result.get("NetworksDeleted") or []
     matches = PruneFilter(wanted).matches
     with suppress(Unavailable):
@@ -142,7 +142,7 @@ async def prune(request: web.Request) -> web.StreamResponse:
                 with suppress(NotFound, FailedPrecondition):  # The network was removed, or is now in use.
                     await cluster.remove_network(network.id)
                     deleted.append(network.spec.name)
-    return answer({"NetworksDeleted": deleted or None})
+    return json_response({"NetworksDeleted": deleted or None})
 
 
 async def _find(request: web.Request, ref: str) -> Network | None:

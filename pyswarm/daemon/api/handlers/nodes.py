@@ -7,22 +7,22 @@ from aiohttp import web
 from core.ids import is_id
 from core.model import Node
 from manager.control.cluster import read_cluster, without_keys
-from pyswarm.common.http import answer, read_body
+from pyswarm.common.http import read_body, json_response
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import JSON_CACHE, NODE, control, filters, flag, version
-from pyswarm.daemon.http.response import answer_list, done
+from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.node import read_node_spec, show_node
 from pyswarm.daemon.wire.tls import Roots, roots_of
 
 
 async def list_nodes(request: web.Request) -> web.StreamResponse:
     nodes = await rpc(control(request).list_nodes(filters(request)))
-    return await answer_list(request, nodes, _shower(request))
+    return await list_response(request, nodes, _shower(request))
 
 
 async def inspect(request: web.Request) -> web.Response:
     node = await rpc(control(request).get_node(request.match_info["ref"]))
-    return answer(_shower(request)(node))
+    return json_response(_shower(request)(node))
 
 
 async def update(request: web.Request) -> web.Response:

@@ -8,10 +8,10 @@ from typing import Any
 from aiohttp import web
 
 from manager.store import Kind
-from pyswarm.common.http import answer, read_body
+from pyswarm.common.http import read_body, json_response
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, filters, new_request_id
-from pyswarm.daemon.http.response import answer_list, done
+from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.kinds import SHOWN, Codec
 
 
@@ -23,17 +23,17 @@ class _Handlers:
     async def list_all(self, request: web.Request) -> web.StreamResponse:
         """Return the objects that match `filters`."""
         items = await rpc(control(request).list_objects(self._kind, filters(request)))
-        return await answer_list(request, items, self._codec.show)
+        return await list_response(request, items, self._codec.show)
 
     async def inspect(self, request: web.Request) -> web.Response:
         """Return the object with this name or id."""
-        return answer(self._codec.show(await rpc(control(request).get_object(self._kind, request.match_info["ref"]))))
+        return json_response(self._codec.show(await rpc(control(request).get_object(self._kind, request.match_info["ref"]))))
 
     async def create(self, request: web.Request) -> web.Response:
         """Create an object from the spec in the body, and return its `ID`."""
         cluster = control(request)
         item = self._kind(spec=self._codec.read_spec(await read_body(request)))
-        return answer({"ID": await cluster.create_object(item, new_request_id())}, status=201)
+        return json_response({"ID": await cluster.create_object(item, new_request_id())}, status=201)
 
     async def remove(self, request: web.Request) -> web.Response:
         """Remove the object with this name or id."""

@@ -13,7 +13,7 @@ from core.model import Task
 from core.streams import Stream
 from manager.streams import Streams
 from proto.streams_pb2 import PortConnection, StreamRequest
-from pyswarm.common.http import answer
+from pyswarm.common.http import json_response
 from pyswarm.daemon.http.audit import log_connection
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control
@@ -28,7 +28,7 @@ log = logger("pyswarm.engineapi")
 async def show_tasks(request: web.Request) -> web.Response:
     """Return the `ID` and `Name` of each running task of a service, in the order in which connections try them."""
     tasks = await _tasks(request)
-    return answer([{"ID": task.id, "Name": f"{task.service_name}.{task.place}"} for task in tasks])
+    return json_response([{"ID": task.id, "Name": f"{task.service_name}.{task.place}"} for task in tasks])
 
 
 async def connect(request: web.Request) -> web.StreamResponse:

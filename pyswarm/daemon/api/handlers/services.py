@@ -14,14 +14,14 @@ from manager.control.address_warnings import address_warnings
 from manager.control.validation import validate_service_spec
 from manager.scheduler.unknown_keys import warnings_on
 from manager.volumes import problems
-from pyswarm.common.http import answer, as_json, read_body
+from pyswarm.common.http import as_json, read_body, json_response
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.host_addresses import with_host_addresses
 from pyswarm.daemon.api.registry_auth import with_credentials
 from pyswarm.daemon.http.audit import log_change
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import JSON_CACHE, NODE, control, filters, flag, new_request_id, version
-from pyswarm.daemon.http.response import answer_list, done, merge
+from pyswarm.daemon.http.response import done, list_response, merge
 from pyswarm.daemon.wire.endpoint import stated_host_addresses
 from pyswarm.daemon.wire.explanation import show_explanation
 from pyswarm.daemon.wire.json_types import omit_zero
@@ -43,7 +43,7 @@ async def list_services(request: web.Request) -> web.StreamResponse:
         data = cache.get(service.id, service, lambda: show_service(service))
         return merge(data, _status(counts)) if with_counts else data
 
-    return await answer_list(request, await rpc(control(request).list_services(filters(request))), show)
+    return await list_response(request, await rpc(control(request).list_services(filters(request))), show)
 
 
 @lru_cache(maxsize=1024)
@@ -57,7 +57,7 @@ async def create(request: web.Request) -> web.Response:
     spec = with_credentials(read_service_spec(await read_body(request)), request)
     service = await rpc(cluster.create_service(spec, new_request_id(), by=author(request)))
     log_change(request, service.spec.name, "create")
-    return answer(
+    return json_response(
         {"ID": service.id, **omit_zero(Warnings=[*_warnings(request, spec), *_socket_notes(spec)])}, status=201
     )
 
@@ -66,7 +66,7 @@ async def inspect(request: web.Request) -> web.Response:
     service = await rpc(control(request).get_service(request.match_info["ref"]))
     defaults = flag(request, "insertDefaults")
     key = (service.id, "defaults") if defaults else service.id
-    return answer(request.app[JSON_CACHE].get(key, service, lambda: show_service(service, defaults=defaults)))
+    return json_response(request.app[JSON_CACHE].get(key, service, lambda: show_service(service, defaults=defaults)))
 
 
 async def update(request: web.Request) -> web.Response:
@@ -94,7 +94,7 @@ async def update(request: web.Request) -> web.Response:
         log_change(request, current.spec.name, "update")
         known = _socket_notes(current.spec)
         warnings = [*_warnings(request, spec), *(note for note in _socket_notes(spec) if note not in known)]
-    return answer({"Warnings": warnings or None})
+    return json_response({"Warnings": warnings or None})
 
 
 def _warnings(request: web.Request, spec: ServiceSpec) -> list[str]:
@@ -128,7 +128,7 @@ async def rebalance(request: web.Request) -> web.Response:
     max_unavailable, order = read_rebalance(await read_body(request))
     service = await rpc(cluster.rebalance_service(request.match_info["ref"], max_unavailable, order))
     assert service.rebalance is not None, "a successful call sets `rebalance`"
-    return answer(show_rebalance(service.rebalance))
+    return json_response(show_rebalance(service.rebalance))
 
 
 async def check(request: web.Request) -> web.Response:
@@ -147,7 +147,7 @@ async def check(request: web.Request) -> web.Response:
         except InvalidArgument as error:
             raise InvalidArgument(f"service {spec.name}: {error.message}") from None
     view, _ = await cluster.read_state()
-    return answer({"Warnings": ambiguous_names.of_specs(view, specs)})
+    return json_response({"Warnings": ambiguous_names.of_specs(view, specs)})
 
 
 async def dry_run(request: web.Request) -> web.Response:
@@ -158,4 +158,4 @@ async def dry_run(request: web.Request) -> web.Response:
     """
     cluster = control(request)
     spec = read_service_spec(await read_body(request))
-    return answer(show_explanation(await rpc(cluster.dry_run_service(spec))))
+    return json_response(show_explanation(await rpc(cluster.dry_run_service(spec))))

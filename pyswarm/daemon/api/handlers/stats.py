@@ -7,7 +7,7 @@ from aiohttp import web
 
 from core.errors import InvalidArgument
 from core.logs import logger
-from pyswarm.common.http import JSON, answer, as_json
+from pyswarm.common.http import JSON, as_json, json_response
 from pyswarm.daemon.api.usage import ClusterUsage
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control, filters, flag
@@ -32,7 +32,7 @@ async def stats(request: web.Request) -> web.StreamResponse:
     async with aclosing(usage.results()) as results:
         first = await rpc(anext(results))
         if not flag(request, "stream"):
-            return answer(first)
+            return json_response(first)
         response = web.StreamResponse(headers=JSON)
         await response.prepare(request)
         try:

@@ -5,7 +5,7 @@ from dataclasses import replace
 from aiohttp import web
 
 from identity.unlock import unlock_key_text
-from pyswarm.common.http import answer, read_body
+from pyswarm.common.http import read_body, json_response
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control, flag, version
 from pyswarm.daemon.http.response import done
@@ -15,11 +15,11 @@ from pyswarm.daemon.wire.fields import Fields
 
 
 async def init(request: web.Request) -> web.Response:
-    return answer(await request.app[NODE].init(read_init(await read_body(request))))
+    return json_response(await request.app[NODE].init(read_init(await read_body(request))))
 
 
 async def inspect(request: web.Request) -> web.Response:
-    return answer(show_swarm(await rpc(control(request).get_cluster())))
+    return json_response(show_swarm(await rpc(control(request).get_cluster())))
 
 
 async def update(request: web.Request) -> web.Response:
@@ -38,7 +38,7 @@ async def update(request: web.Request) -> web.Response:
 
 async def unlock_key(request: web.Request) -> web.Response:
     """Return the unlock key; empty if autolock is off. No other response contains it."""
-    return answer({"UnlockKey": unlock_key_text(await rpc(control(request).get_unlock_key()))})
+    return json_response({"UnlockKey": unlock_key_text(await rpc(control(request).get_unlock_key()))})
 
 
 async def unlock(request: web.Request) -> web.Response:

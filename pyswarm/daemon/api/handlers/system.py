@@ -13,7 +13,7 @@ from core.errors import PyswarmError
 from core.late_imports import import_late
 from core.levels import LEVEL, LEVEL_HEADER
 from core.model import Node, Reachability, Role
-from pyswarm.common.http import answer
+from pyswarm.common.http import json_response
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.versions import MIN_API_VERSION, PYSWARM_VERSION
@@ -45,7 +45,7 @@ async def version(request: web.Request) -> web.Response:
         "BuildTime": "",
     }
     engine = {"Name": "Engine", "Version": PYSWARM_VERSION, "Details": {**details, "Experimental": "false"}}
-    return answer({"Platform": {"Name": "pyswarm"}, "Components": [engine], "Version": PYSWARM_VERSION, **details})
+    return json_response({"Platform": {"Name": "pyswarm"}, "Components": [engine], "Version": PYSWARM_VERSION, **details})
 
 
 async def info(request: web.Request) -> web.Response:
@@ -59,7 +59,7 @@ async def info(request: web.Request) -> web.Response:
     texts = (*node.status().warnings, engine_swarm.warning(engine, node.engine_url))
     own = (f"WARNING: {text}" for text in texts if text)
     warnings = dict.fromkeys([*(engine.get("Warnings") or ()), *own, *swarm.get("Warnings", ())])
-    return answer({**engine, "Swarm": swarm, "Warnings": list(warnings) or None})
+    return json_response({**engine, "Swarm": swarm, "Warnings": list(warnings) or None})
 
 
 async def _show_local_swarm(node: NodeApi) -> Json:

@@ -5,21 +5,21 @@ from collections.abc import Callable, Iterable
 from aiohttp import web
 
 from core.model import Network, Task
-from pyswarm.common.http import answer, as_json
+from pyswarm.common.http import as_json, json_response
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import JSON_CACHE, control, filters
-from pyswarm.daemon.http.response import answer_list, merge
+from pyswarm.daemon.http.response import list_response, merge
 from pyswarm.daemon.wire.task import show_spec, show_without_spec
 
 
 async def list_tasks(request: web.Request) -> web.StreamResponse:
     tasks = await rpc(control(request).list_tasks(filters(request)))
-    return await answer_list(request, tasks, await _shower(request, tasks))
+    return await list_response(request, tasks, await _shower(request, tasks))
 
 
 async def inspect(request: web.Request) -> web.Response:
     task = await rpc(control(request).get_object(Task, request.match_info["ref"]))
-    return answer((await _shower(request, [task]))(task))
+    return json_response((await _shower(request, [task]))(task))
 
 
 async def _shower(request: web.Request, tasks: Iterable[Task]) -> Callable[[Task], bytes]:

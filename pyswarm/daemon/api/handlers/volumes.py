@@ -11,9 +11,9 @@ from manager.control.validation import validate_service_spec
 from manager.store import View, lookup
 from manager.store.level import level_for, level_of
 from manager.volumes import binding, homes, problems
-from pyswarm.common.http import answer, read_body
+from pyswarm.common.http import read_body, json_response
 from pyswarm.daemon.http.request import control, filters, flag
-from pyswarm.daemon.http.response import answer_list, done
+from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.json_types import Json
 from pyswarm.daemon.wire.service import read_service_spec
 from pyswarm.daemon.wire.volumes import read_command, show_unbound, show_volume
@@ -32,7 +32,7 @@ async def list_volumes(request: web.Request) -> web.StreamResponse:
     def show(volume: Volume) -> Json:
         return show_volume(view, volume, now) if volume.id else show_unbound(view, volume)
 
-    return await answer_list(request, list(filter(matches, volumes)), show)
+    return await list_response(request, list(filter(matches, volumes)), show)
 
 
 async def inspect(request: web.Request) -> web.Response:
@@ -41,7 +41,7 @@ async def inspect(request: web.Request) -> web.Response:
     Its home is in `NodeID` and `Hostname`. It has a `Size` in bytes, a `Placement`, `Labels`, `Services`, `Copies`,
     `Snapshots` and `Problems`, and possibly the state of a `Transfer`, a `Backup` and a `Standby` copy.
     """
-    return await _answer_volume(request, request.match_info["ref"])
+    return await _respond_volume(request, request.match_info["ref"])
 
 
 async def command(request: web.Request) -> web.Response:
@@ -58,7 +58,7 @@ async def command(request: web.Request) -> web.Response:
     cluster, action = control(request), VolumeAction[request.path.rpartition("/")[2].upper()]
     wanted = read_command(action, request.match_info["ref"], await read_body(request))
     await cluster.command_volume(wanted)
-    return await _answer_volume(request, wanted.new_name or wanted.name)
+    return await _respond_volume(request, wanted.new_name or wanted.name)
 
 
 async def remove(request: web.Request) -> web.Response:
@@ -80,7 +80,7 @@ async def remove(request: web.Request) -> web.Response:
 async def of_service(request: web.Request) -> web.Response:
     """Return the `Problems` with a service's volumes. This is much cheaper than an explanation."""
     view, now = await control(request).read_state()
-    return answer({"Problems": problems.of_service(view, lookup(view, Service, request.match_info["ref"]), now)})
+    return json_response({"Problems": problems.of_service(view, lookup(view, Service, request.match_info["ref"]), now)})
 
 
 async def of_spec(request: web.Request) -> web.Response:
@@ -91,16 +91,16 @@ async def of_spec(request: web.Request) -> web.Response:
     cluster, spec = control(request), read_service_spec(await read_body(request))
     validate_service_spec(spec)
     view, _ = await cluster.read_state()
-    return answer({"Plan": problems.plan_of(view, spec), "Warnings": problems.of_spec(view, spec)})
+    return json_response({"Plan": problems.plan_of(view, spec), "Warnings": problems.of_spec(view, spec)})
 
 
 async def of_node(request: web.Request) -> web.Response:
     """Return in `Drain` what a drain of the node means for its volumes."""
     view, _ = await control(request).read_state()
-    return answer({"Drain": problems.of_drain(view, lookup(view, Node, request.match_info["ref"]))})
+    return json_response({"Drain": problems.of_drain(view, lookup(view, Node, request.match_info["ref"]))})
 
 
-async def _answer_volume(request: web.Request, ref: str) -> web.Response:
+async def _respond_volume(request: web.Request, ref: str) -> web.Response:
     view, now = await control(request).read_state()
     if level_of(view) < level_for(Volume):
         raise NotFound(f"volume {ref} not found: the cluster has no volumes until all managers run pyswarm 0.3")
@@ -113,7 +113,7 @@ async def _answer_volume(request: web.Request, ref: str) -> web.Response:
                 f"it a home with `pyswarm volume adopt {ref} --node NODE`"
             ) from None
         raise
-    return answer(show_volume(view, volume, now))
+    return json_response(show_volume(view, volume, now))
 
 
 def _unbound(view: View) -> Iterator[Volume]:

@@ -14,7 +14,7 @@ def test_names_of_many_nodes_are_read_with_one_request(tmp_path: Path) -> None:
     service = {"ID": "s", "Spec": {"Name": "web"}}
     tasks = [{"ServiceID": "s", "NodeID": node["ID"]} for node in nodes] + [{"ServiceID": "s", "NodeID": "removed"}]
     with recording(tmp_path / "socket") as daemon:
-        daemon.answers = {"GET /nodes": nodes, "GET /services/s": service}
+        daemon.responses = {"GET /nodes": nodes, "GET /services/s": service}
         names = Names(Client(daemon.url))
         names.look_up(tasks)
         assert [names.node(task["NodeID"]) for task in tasks] == [f"host-{n}" for n in range(20)] + ["removed"]
@@ -35,6 +35,6 @@ def test_running_task_of_a_node_that_is_down_has_an_error(tmp_path: Path, capsys
     spec = {"ContainerSpec": {"Image": "busybox"}}
     tasks = [task("web", 1, Spec=spec), task("web", 2, node_name="w2", Spec=spec)]
     with recording(tmp_path / "socket") as daemon:
-        daemon.answers = {"GET /nodes": [node("w1"), node("w2", "down")], "GET /services/id-web": service("web")}
+        daemon.responses = {"GET /nodes": [node("w1"), node("w2", "down")], "GET /services/id-web": service("web")}
         print_tasks(Client(daemon.url), tasks, "{{.Name}} {{.Error}}", quiet=False, no_trunc=False, no_resolve=False)
     assert capsys.readouterr().out.splitlines() == ["web.1 ", 'web.2 "node is down"']

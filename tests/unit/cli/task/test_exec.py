@@ -19,14 +19,14 @@ from pyswarm.client.errors import ApiError
 class Daemon:
     """Answers each request for the state of the command with the next item of `answers`."""
 
-    def __init__(self, *answers: dict[str, Any] | ApiError) -> None:
-        self._answers = iter(answers)
+    def __init__(self, *responses: dict[str, Any] | ApiError) -> None:
+        self._responses = iter(responses)
 
     def get(self, path: str) -> Any:
-        answer = next(self._answers)
-        if isinstance(answer, ApiError):
-            raise answer
-        return answer
+        response = next(self._responses)
+        if isinstance(response, ApiError):
+            raise response
+        return response
 
     def upgrade(self, path: str, body: object) -> None: ...
 

@@ -7,8 +7,8 @@ from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
 from core.model import Meta, Service, ServiceSpec
-from pyswarm.common.http import answer
-from pyswarm.daemon.http.response import JsonCache, answer_list, merge
+from pyswarm.common.http import json_response
+from pyswarm.daemon.http.response import JsonCache, list_response, merge
 
 WEB = Service(id="s1", meta=Meta(7), spec=ServiceSpec("web"))
 
@@ -18,7 +18,7 @@ async def list_of(length: int, show: Callable[[int], object]) -> AsyncIterator[T
     """Serve a list of numbers, and yield a client."""
 
     async def handle(request: web.Request) -> web.StreamResponse:
-        return await answer_list(request, range(length), show)
+        return await list_response(request, range(length), show)
 
     app = web.Application()
     app.router.add_get("/", handle)
@@ -44,11 +44,11 @@ async def test_long_list_is_sent_in_parts_while_other_tasks_run():
 
 
 def test_text_is_sent_as_utf_8():
-    assert answer({"message": "\u00e9\n"}).body == '{"message":"é\\n"}'.encode()
+    assert json_response({"message": "\u00e9\n"}).body == '{"message":"é\\n"}'.encode()
 
 
 def test_invalid_unicode_is_replaced():
-    assert answer({"message": "invalid \ud800"}).body == b'{"message":"invalid ?"}'
+    assert json_response({"message": "invalid \ud800"}).body == b'{"message":"invalid ?"}'
 
 
 class Maker:

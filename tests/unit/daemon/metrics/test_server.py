@@ -51,8 +51,8 @@ async def scrape(node: Any) -> list[str]:
     server = MetricsServer(address, node)
     await server.start()
     try:
-        async with aiohttp.ClientSession() as client, client.get(f"http://{address}/metrics") as answer:
-            return (await answer.text()).splitlines()
+        async with aiohttp.ClientSession() as client, client.get(f"http://{address}/metrics") as response:
+            return (await response.text()).splitlines()
     finally:
         await server.stop()
 

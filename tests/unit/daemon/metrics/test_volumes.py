@@ -56,8 +56,8 @@ def test_backups_and_standby_copies_show_their_time_interval_and_failures():
     cluster = VolumeCluster()
     cluster.add_target()
     cluster.deploy(using(mount(backup="offsite every=4h", standby="1h")))
-    cluster.answer(VolumeJobKind.BACKUP, is_done=True, data_at=cluster.now)
-    cluster.answer(VolumeJobKind.RECEIVE, is_done=True, error="the disk is full")
+    cluster.respond(VolumeJobKind.BACKUP, is_done=True, data_at=cluster.now)
+    cluster.respond(VolumeJobKind.RECEIVE, is_done=True, error="the disk is full")
     assert values(cluster, later=2 * HOUR) == {
         **HEALTHY,
         "backup_data_timestamp_seconds": cluster.volume().backup.data_at / SECOND,

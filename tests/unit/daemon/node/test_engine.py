@@ -11,9 +11,9 @@ from pyswarm.daemon.node.engine import engine_info
 
 
 @asynccontextmanager
-async def fake_engine(path: Path, answer: web.Response) -> AsyncIterator[str]:
+async def fake_engine(path: Path, response: web.Response) -> AsyncIterator[str]:
     async def info(request: web.Request) -> web.Response:
-        return answer
+        return response
 
     app = web.Application()
     app.router.add_get("/{version}/info", info)
@@ -40,7 +40,7 @@ async def test_info_of_the_engine_is_returned_unchanged(tmp_path: Path) -> None:
     ],
     ids=["error", "truncated JSON", "no JSON"],
 )
-async def test_invalid_answer_gives_empty_info(tmp_path: Path, answer: web.Response) -> None:
+async def test_invalid_response_gives_empty_info(tmp_path: Path, answer: web.Response) -> None:
     async with fake_engine(tmp_path / "engine", answer) as url:
         assert await engine_info(url) == {}
 

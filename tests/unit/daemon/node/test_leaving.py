@@ -49,7 +49,7 @@ class Host:
         )
         state.save(Membership("192.0.2.1", ""))
         save(state.certificates, NodeKeys(self.credentials.bundle), UNLOCK_KEY)
-        engine.answers |= {
+        engine.responses |= {
             "/info": {},
             "/containers/json": [
                 {"Id": CONTAINER, "Names": [NAME], "Labels": self.labels, "State": "running", "Status": "Up"}

@@ -303,8 +303,8 @@ async def test_certificate_of_another_node_is_refused(env: Environment) -> None:
 
 
 class FakeManager(NodeCAServicer):
-    def __init__(self, answer: Callable[[], Awaitable[pb.IssueCertificateResponse]]) -> None:
-        self._answer = answer
+    def __init__(self, response: Callable[[], Awaitable[pb.IssueCertificateResponse]]) -> None:
+        self._response = response
         self.asked = 0
 
     async def RenewCertificate(
@@ -312,7 +312,7 @@ class FakeManager(NodeCAServicer):
     ) -> pb.IssueCertificateResponse:
         self.asked += 1
         try:
-            return await self._answer()
+            return await self._respond()
         except PyswarmError as error:
             await abort(context, error)
 
@@ -344,8 +344,8 @@ async def test_renewal_finds_the_leader_through_a_follower() -> None:
     csr = new_key_and_csr()[1]
     async with serving(server, leader) as first, serving(server, follower) as address:
         leaders.append(first)
-        answer = await ask_managers(caller, ["127.0.0.1:1", address, address], csr)
-        assert answer.node_id == "from the leader"
+        response = await ask_managers(caller, ["127.0.0.1:1", address, address], csr)
+        assert response.node_id == "from the leader"
         assert (follower.asked, leader.asked) == (1, 1)
 
         leaders.append(address)  # the follower names itself as leader

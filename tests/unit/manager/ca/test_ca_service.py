@@ -120,8 +120,8 @@ async def follower_of(leader: Running) -> AsyncIterator[Running]:
 async def test_CA_01_join_token_determines_the_role(leader: Running) -> None:
     root = leader.manager.cluster.root_ca
     async with leader.joiner() as stub:
-        answer = await stub.GetRootCA(pb.GetRootCARequest(), timeout=30)
-    assert (answer.cert, answer.now) == (root.cert, leader.clock.now())
+        response = await stub.GetRootCA(pb.GetRootCARequest(), timeout=30)
+    assert (response.cert, response.now) == (root.cert, leader.clock.now())
     for token, role in ((root.worker_token, Role.WORKER), (root.manager_token, Role.MANAGER)):
         key, csr = new_key_and_csr()
         credentials = Credentials(key, await leader.join(token, csr, Availability.PAUSE), root.cert)
@@ -188,10 +188,10 @@ async def test_CA_02_renewal_needs_no_token_and_keeps_the_callers_identity(leade
     key, csr = new_key_and_csr()
     node = Credentials(key, await leader.join(root.worker_token, csr), root.cert)
     new_key, new_csr = new_key_and_csr()
-    answer = await leader.renew(node, new_csr)
-    renewed = Credentials(new_key, answer.certificate, answer.root)
+    response = await leader.renew(node, new_csr)
+    renewed = Credentials(new_key, response.certificate, response.root)
     assert renewed.identity == node.identity
-    assert answer.node_id == node.identity.node_id
+    assert response.node_id == node.identity.node_id
     assert renewed.expires_at >= node.expires_at
 
 
@@ -202,17 +202,17 @@ async def test_renewal_gives_a_promoted_node_its_new_role(leader: Running) -> No
     stored = leader.manager.node(node.identity.node_id)
     promoted = replace(stored, spec=replace(stored.spec, role=Role.MANAGER), role=Role.MANAGER)
     await leader.manager.change(lambda tx: tx.update(promoted))
-    answer = await leader.renew(node, new_key_and_csr()[1])
-    who = read_leaf(answer.certificate).identity
+    response = await leader.renew(node, new_key_and_csr()[1])
+    who = read_leaf(response.certificate).identity
     assert who == NodeIdentity(node.identity.node_id, Role.MANAGER, leader.manager.cluster.id)
 
 
 async def test_follower_refuses_a_renewal_and_names_the_leader(leader: Running) -> None:
     async with follower_of(leader) as follower:
         follow(leader, "two:2377")
-        with pytest.raises(NotLeader) as answer:
+        with pytest.raises(NotLeader) as response:
             await leader.renew(follower.credentials, new_key_and_csr()[1])
-        assert answer.value.leader == "two:2377"
+        assert response.value.leader == "two:2377"
 
 
 async def test_worker_may_not_forward_joins(leader: Running) -> None:

@@ -15,7 +15,7 @@ RPCS = pb.DESCRIPTOR.services_by_name["Control"].methods_by_name
 @pytest.mark.parametrize("call", LEADER_CALLS, ids=lambda call: call.name)
 def test_call_has_the_message_types_of_its_rpc(call: LeaderCall[..., object]):
     rpc = RPCS[call.rpc]
-    assert (rpc.input_type, rpc.output_type) == (call.request_type.DESCRIPTOR, call.answer_type.DESCRIPTOR)
+    assert (rpc.input_type, rpc.output_type) == (call.request_type.DESCRIPTOR, call.response_type.DESCRIPTOR)
 
 
 def test_table_contains_all_calls_except_logs():

@@ -60,10 +60,10 @@ async def test_invalid_settings_are_refused(world: ControlWorld):
 async def test_CA_08_unlock_key_exists_only_with_autolock(world: ControlWorld):
     async def change(auto_lock: bool, rotations: Rotations = NO_ROTATIONS) -> bytes:
         cluster = await world.control.get_cluster()
-        answer = await world.control.update_cluster(
+        response = await world.control.update_cluster(
             cluster.meta.version, replace(cluster.spec, auto_lock=auto_lock), rotations
         )
-        assert answer.unlock_key == b"" == (await world.control.get_cluster()).unlock_key
+        assert response.unlock_key == b"" == (await world.control.get_cluster()).unlock_key
         return await world.control.get_unlock_key()
 
     assert await world.control.get_unlock_key() == b""
@@ -82,9 +82,9 @@ async def test_CA_06_rotation_uses_a_generated_or_a_given_root(world: ControlWor
     async def change(rotations: Rotations = NO_ROTATIONS, forced: int = 0) -> RootCA:
         cluster = await world.control.get_cluster()
         spec = replace(cluster.spec, force_rotate=cluster.spec.force_rotate + forced)
-        answer = await world.control.update_cluster(cluster.meta.version, spec, rotations)
-        assert answer.root_ca.key == b""
-        assert answer.root_ca.rotation is None or answer.root_ca.rotation.key == b""
+        response = await world.control.update_cluster(cluster.meta.version, spec, rotations)
+        assert response.root_ca.key == b""
+        assert response.root_ca.rotation is None or response.root_ca.rotation.key == b""
         return world.manager.cluster.root_ca
 
     before = await change()

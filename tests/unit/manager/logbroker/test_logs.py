@@ -72,7 +72,7 @@ def line(task_id: str, text: str, timestamp: int = 1) -> pb.LogLine:
     return pb.LogLine(task_id=task_id, timestamp=timestamp, data=f"{text}\n".encode(), service_id="x", node_id="x")
 
 
-def answer(agent: FakeAgent, request: pb.LogSubscription, *lines: pb.LogLine, **more: object) -> pb.PublishLogsRequest:
+def respond(agent: FakeAgent, request: pb.LogSubscription, *lines: pb.LogLine, **more: object) -> pb.PublishLogsRequest:
     return pb.PublishLogsRequest(session_id=agent.session_id, subscription_id=request.id, lines=lines, **more)  # type: ignore[arg-type]
 
 
@@ -86,7 +86,7 @@ async def test_LOG_01_log_ends_when_every_node_has_answered() -> None:
                 assert list(request.task_ids) == [task_id]
                 assert (request.options.stdout, request.options.stderr, request.options.tail) == (True, True, -1)
                 await agent.publish(
-                    answer(agent, request, line(task_id, f"from {task_id}")), answer(agent, request, done=True)
+                    respond(agent, request, line(task_id, f"from {task_id}")), respond(agent, request, done=True)
                 )
             assert sorted(await reader.end()) == ["from a", "from b"]
             assert {(got.service_id, got.node_id, got.task_id) for got in reader.lines} == {
@@ -103,10 +103,10 @@ async def test_lines_of_several_nodes_are_sorted_by_time() -> None:
         async with reading(leader) as reader:
             request = {agent: await agent.next("logs") for agent in (one, two)}
             late = [line("b", "second", 2), line("b", "fourth", 4)]
-            await two.publish(answer(two, request[two], *late), answer(two, request[two], done=True))
+            await two.publish(respond(two, request[two], *late), respond(two, request[two], done=True))
             assert reader.texts == [], "the lines of b wait for earlier lines of a"
             early = [line("a", "first", 1), line("a", "third", 3)]
-            await one.publish(answer(one, request[one], *early), answer(one, request[one], done=True))
+            await one.publish(respond(one, request[one], *early), respond(one, request[one], done=True))
             assert await reader.end() == ["first", "second", "third", "fourth"]
 
 
@@ -119,7 +119,7 @@ async def test_LOG_01_warning_names_a_disconnected_node() -> None:
             await one.welcomed()
             async with reading(leader) as reader:
                 request = await one.next("logs")
-                await one.publish(answer(one, request, line("a", "hello")), answer(one, request, done=True))
+                await one.publish(respond(one, request, line("a", "hello")), respond(one, request, done=True))
                 assert await reader.end() == ["hello", "warning: incomplete log from node vm2: it is not available"]
                 warning = reader.lines[-1]
                 assert (warning.node_id, warning.task_id, warning.stderr) == ("n2", "b", True)
@@ -135,7 +135,7 @@ async def test_LOG_01_warning_counts_tasks_without_a_node(tasks: tuple[str, ...]
             await agent.welcomed()
         async with reading(leader, None, *tasks) as reader:
             for agent in () if tasks else (one, two):
-                await agent.publish(answer(agent, await agent.next("logs"), done=True))
+                await agent.publish(respond(agent, await agent.next("logs"), done=True))
             warning = "warning: incomplete log: 2 tasks have not been scheduled; see `pyswarm service explain`"
             assert await reader.end() == [warning]
 
@@ -166,7 +166,7 @@ async def test_followed_log_names_a_node_that_is_down_while_its_connection_seems
 
 
 async def test_LOG_01_log_ends_if_a_node_does_not_answer() -> None:
-    async with leading(prepare=web, timeouts=Timeouts(answer=0.1)) as leader, leader.agent("n1") as one:
+    async with leading(prepare=web, timeouts=Timeouts(response=0.1)) as leader, leader.agent("n1") as one:
         await one.welcomed()
         async with reading(leader, None, "a") as reader:
             await one.next("logs")
@@ -180,7 +180,7 @@ async def test_LOG_01_log_ends_if_a_node_stops_sending() -> None:
         async with reading(leader, None, "a") as reader:
             request = await one.next("logs")
             call = one.stub.PublishLogs()
-            await call.write(answer(one, request, line("a", "half")))
+            await call.write(respond(one, request, line("a", "half")))
             assert await reader.end() == ["half", "warning: incomplete log from node host: it does not answer"]
             call.cancel()
 
@@ -190,7 +190,7 @@ async def test_LOG_01_errors_and_interrupted_streams_cause_warnings() -> None:
         await one.welcomed()
         async with reading(leader, None, "a") as reader:
             request = await one.next("logs")
-            await one.publish(answer(one, request, line("a", "half"), error="the engine is gone"))
+            await one.publish(respond(one, request, line("a", "half"), error="the engine is gone"))
             assert await reader.end() == [
                 "half",
                 "warning: incomplete log from node host: the engine is gone",
@@ -214,7 +214,7 @@ async def test_LOG_02_log_of_each_new_task_is_requested_once() -> None:
             await leader.put(make_task("c", "n1", TaskState.RUNNING), make_task("foreign", "n1", service_id="db"))
             await leader.put(make_task("e", "n1", TaskState.RUNNING))
             assert list((await one.next("logs")).task_ids) == ["e"]
-            publishing = asyncio.create_task(one.publish(answer(one, first, line("a", "x"), line("foreign", "no"))))
+            publishing = asyncio.create_task(one.publish(respond(one, first, line("a", "x"), line("foreign", "no"))))
             await eventually("the line is read", lambda: reader.texts[:1] == ["x"])
             await publishing
         assert (await one.next("logs")).close
@@ -227,7 +227,7 @@ async def test_followed_log_continues_at_its_last_line_when_a_node_reconnects() 
             request = await one.next("logs")
             assert request.options.tail == 10
             publishing = asyncio.create_task(
-                one.publish(answer(one, request, line("a", "old", 7), line("a", "new", 8)))
+                one.publish(respond(one, request, line("a", "old", 7), line("a", "new", 8)))
             )
             await eventually("lines are read", lambda: "new" in reader.texts)
             await publishing
@@ -239,7 +239,7 @@ async def test_followed_log_continues_at_its_last_line_when_a_node_reconnects() 
             request = await again.next("logs")
             assert (list(request.task_ids), request.options.since, request.options.tail) == (["a"], 8, -1)
             publishing = asyncio.create_task(
-                again.publish(answer(again, request, line("a", "new", 8), line("a", "newer", 9)))
+                again.publish(respond(again, request, line("a", "new", 8), line("a", "newer", 9)))
             )
             await eventually("the next line is read", lambda: "newer" in reader.texts)
             await publishing
@@ -275,9 +275,9 @@ async def test_lines_that_were_not_requested_from_the_node_are_refused() -> None
         async with reading(leader, FOLLOW, "a"):
             request = await one.next("logs")
             with pytest.raises(InvalidArgument, match="no reader requests this log"):
-                await two.publish(answer(two, request, line("a", "forged")))
+                await two.publish(respond(two, request, line("a", "forged")))
             with pytest.raises(InvalidArgument, match="no reader requests this log"):
-                await one.publish(answer(one, pb.LogSubscription(id="nonsense"), line("a", "lost")))
+                await one.publish(respond(one, pb.LogSubscription(id="nonsense"), line("a", "lost")))
 
 
 async def test_lines_are_refused_after_the_reader_has_stopped() -> None:
@@ -287,7 +287,7 @@ async def test_lines_are_refused_after_the_reader_has_stopped() -> None:
             request = await one.next("logs")
         assert (await one.next("logs")).close
         with pytest.raises(InvalidArgument, match="no reader requests this log"):
-            await one.publish(answer(one, request, line("a", "late")))
+            await one.publish(respond(one, request, line("a", "late")))
 
 
 async def test_open_stream_ends_when_the_reader_stops() -> None:
@@ -296,10 +296,10 @@ async def test_open_stream_ends_when_the_reader_stops() -> None:
         call = one.stub.PublishLogs()
         async with reading(leader, FOLLOW, "a") as reader:
             request = await one.next("logs")
-            await call.write(answer(one, request, line("a", "read")))
+            await call.write(respond(one, request, line("a", "read")))
             await eventually("the line is read", lambda: "read" in reader.texts)
         assert (await one.next("logs")).close
-        await call.write(answer(one, request, line("a", "late")))
+        await call.write(respond(one, request, line("a", "late")))
         assert await call.code() is grpc.StatusCode.INVALID_ARGUMENT
 
 

@@ -44,16 +44,16 @@ def test_move_copies_stops_copies_and_starts(cluster):
     old, target = cluster.only_task(db), cluster.other_node()
     cluster.command(VolumeAction.MOVE, node=target)
     assert [(node_id, job.kind) for node_id, job in cluster.jobs()] == [(target, Job.RECEIVE)]
-    cluster.answer(Job.RECEIVE, is_ready=True)
+    cluster.respond(Job.RECEIVE, is_ready=True)
     assert cluster.only_task(db) == old
-    cluster.answer(Job.PRECOPY)
+    cluster.respond(Job.PRECOPY)
     cluster.change_leader()
     cluster.wait(3600)
     assert cluster.task(old.id).desired_state is TaskState.SHUTDOWN
     assert not cluster.jobs(Job.FINAL_COPY)
     cluster.report(old.id, TaskState.SHUTDOWN)
     assert (cluster.only_task(db).node_id, cluster.volume().node_id) == ("", old.node_id)
-    cluster.answer(Job.FINAL_COPY)
+    cluster.respond(Job.FINAL_COPY)
     assert (cluster.only_task(db).node_id, cluster.volume().generation, cluster.jobs()) == (target, 2, [])
     assert orders_for(cluster.store, old.node_id).homes == ()
     cluster.report_volumes(target, volumes=(replace(cluster.node(old.node_id).volumes.volumes[0], generation=2),))
@@ -65,8 +65,8 @@ def test_volumes_of_one_task_move_together(cluster):
     cluster.deploy(using(mount("log"), mount("more"), name="other"))
     target = cluster.other_node()
     cluster.command(VolumeAction.MOVE, node=target)
-    cluster.answer(Job.RECEIVE, is_ready=True)
-    cluster.answer(Job.PRECOPY, "data")
+    cluster.respond(Job.RECEIVE, is_ready=True)
+    cluster.respond(Job.PRECOPY, "data")
     assert cluster.volume().transfer.step is TransferStep.COPYING
     cluster.finish_move()
     assert {volume.node_id for volume in cluster.store.all(Volume)} == {target}
@@ -77,11 +77,11 @@ def test_failed_move_starts_the_task_on_the_source_again(cluster, fault):
     db = cluster.deploy(using())
     home, target = cluster.volume().node_id, cluster.other_node()
     cluster.command(VolumeAction.MOVE, node=target)
-    cluster.answer(Job.RECEIVE, is_ready=True)
-    cluster.answer(Job.PRECOPY)
+    cluster.respond(Job.RECEIVE, is_ready=True)
+    cluster.respond(Job.PRECOPY)
     cluster.follow()
     if fault == "error":
-        cluster.answer(Job.FINAL_COPY, is_done=True, error="the disk is full")
+        cluster.respond(Job.FINAL_COPY, is_done=True, error="the disk is full")
     elif fault == "target":
         cluster.set_state(target, NodeState.DOWN)
     else:
@@ -108,7 +108,7 @@ def test_SCH_03_REP_07_drain_moves_the_volume_and_retries_with_a_pause(cluster, 
     task = cluster.only_task(db)
     cluster.set_availability(task.node_id, Availability.DRAIN, labels=labels)
     first = cluster.volume().transfer.to_node
-    cluster.answer(Job.RECEIVE, is_done=True, error="the disk is full")
+    cluster.respond(Job.RECEIVE, is_done=True, error="the disk is full")
     assert "cannot leave the drained node" in cluster.problems(db)
     cluster.wait(9)
     assert (cluster.only_task(db), cluster.jobs()) == (task, [])
@@ -120,7 +120,7 @@ def test_SCH_03_REP_07_drain_moves_the_volume_and_retries_with_a_pause(cluster, 
 
 def back_up(cluster, snapshot_id="aaaa"):
     snapshots = (*cluster.volume().snapshots, BackupSnapshot(snapshot_id, cluster.now, tag=cluster.volume().data_tag))
-    cluster.answer(Job.BACKUP, is_done=True, data_at=cluster.now, snapshots=snapshots)
+    cluster.respond(Job.BACKUP, is_done=True, data_at=cluster.now, snapshots=snapshots)
 
 
 def test_backups_follow_their_schedule_and_failures_show(cluster):
@@ -132,7 +132,7 @@ def test_backups_follow_their_schedule_and_failures_show(cluster):
     assert (cluster.jobs(), cluster.problems(db)) == ([], "")
     cluster.wait(1900)
     assert "the backup of volume data is overdue" in cluster.problems(db)
-    cluster.answer(Job.BACKUP, is_done=True, error="the server does not answer")
+    cluster.respond(Job.BACKUP, is_done=True, error="the server does not answer")
     assert "has failed (the last good one is of" in cluster.problems(db)
     assert len(cluster.volume().snapshots) == 1
     cluster.wait(30)
@@ -147,13 +147,13 @@ def test_backup_to_an_unknown_target_fails(cluster):
 
 def test_backup_in_the_mode_stop_replaces_the_task_once(cluster):
     db = cluster.deploy(using(mount(backup="offsite", backup_mode="stop")))
-    cluster.answer(Job.BACKUP, is_ready=True)
+    cluster.respond(Job.BACKUP, is_ready=True)
     cluster.follow()
     cluster.change_leader()
     cluster.follow()
     assert [task.status.state for task in cluster.tasks(db.id)] == [TaskState.SHUTDOWN, TaskState.RUNNING]
     cluster.report_volumes(cluster.volume().node_id, jobs=())  # the node restarts, and repeats the job
-    cluster.answer(Job.BACKUP, is_ready=True)
+    cluster.respond(Job.BACKUP, is_ready=True)
     assert len(cluster.tasks(db.id)) == 3
 
 
@@ -161,7 +161,7 @@ def test_backup_in_the_mode_stop_fails_at_once_if_it_cannot_stop_all_tasks(clust
     db = cluster.deploy(using(mount(backup="offsite", backup_mode="stop")))
     task = cluster.only_task(db)
     cluster.deploy(using(mount(read_only=True), name="reader", mode=ServiceMode.GLOBAL, replicas=None))
-    cluster.answer(Job.BACKUP, is_ready=True)
+    cluster.respond(Job.BACKUP, is_ready=True)
     assert (cluster.jobs(), cluster.only_task(db)) == ([], task)
     assert "but is not bound to it: stop that task first, or set pyswarm.volume.backup-mode" in cluster.problems(db)
 
@@ -172,7 +172,7 @@ def test_prefer_does_not_abandon_a_volume_that_was_restored_on_another_node(clus
     back_up(cluster)
     target = cluster.other_node()
     cluster.command(VolumeAction.RESTORE, node=target)
-    cluster.answer(Job.RESTORE)
+    cluster.respond(Job.RESTORE)
     cluster.follow()
     assert (cluster.volume().node_id, cluster.volume().left, cluster.volume("log").left) == (target, None, None)
     assert "Run `pyswarm volume move " in cluster.only_task(db).status.err
@@ -198,7 +198,7 @@ def test_restore_replaces_a_lost_home(cluster):
     with pytest.raises(FailedPrecondition, match="--node-is-off"):
         cluster.command(VolumeAction.RESTORE, node=target)
     cluster.command(VolumeAction.RESTORE, node=target, node_is_off=True)
-    cluster.answer(Job.RESTORE)
+    cluster.respond(Job.RESTORE)
     assert cluster.only_task(db).node_id == target
     (order,) = orders_for(cluster.store, home).homes
     assert (order.is_home, order.was_moved, order.generation) == (False, False, 2)
@@ -211,10 +211,10 @@ def test_trial_restore_leaves_the_volume_alone(cluster):
     cluster.command(VolumeAction.RESTORE, new_name="trial")
     trial = cluster.create(using(mount("trial"), name="trial"))
     assert cluster.jobs(Job.RESTORE)[0][1].repository == "/backups/data"
-    cluster.answer(Job.RESTORE, is_done=True, error="wrong password")
+    cluster.respond(Job.RESTORE, is_done=True, error="wrong password")
     assert "the restore of volume trial has failed" in cluster.only_task(trial).status.err
     cluster.command(VolumeAction.RESTORE, new_name="trial")
-    cluster.answer(Job.RESTORE)
+    cluster.respond(Job.RESTORE)
     assert (cluster.only_task(db), cluster.only_task(trial).node_id) == (task, cluster.volume("trial").node_id)
     with pytest.raises(AlreadyExists):
         cluster.command(VolumeAction.RESTORE, new_name="trial")
@@ -223,9 +223,9 @@ def test_trial_restore_leaves_the_volume_alone(cluster):
 def copy_to_standby(cluster):
     place = cluster.volume().standby.place
     cluster.wait(1)
-    cluster.answer(Job.RECEIVE, is_ready=True)
+    cluster.respond(Job.RECEIVE, is_ready=True)
     cluster.report_volumes(place, copies=(VolumeCopy("data", "standby", CopyKind.STANDBY, at=cluster.now),))
-    cluster.answer(Job.SEND_STANDBY, is_done=True, data_at=cluster.now)
+    cluster.respond(Job.SEND_STANDBY, is_done=True, data_at=cluster.now)
     return place
 
 
@@ -239,7 +239,7 @@ def test_standby_copy_is_promoted_by_hand(cluster):
     with pytest.raises(FailedPrecondition, match="the empty volume would replace it"):
         cluster.command(VolumeAction.FORGET, node_is_off=True)
     cluster.command(VolumeAction.RESTORE, snapshot="standby", node_is_off=True)
-    cluster.answer(Job.RESTORE)
+    cluster.respond(Job.RESTORE)
     cluster.follow()
     assert cluster.only_task(db).node_id == place
     assert cluster.volume().standby.place not in ("", home, place)
@@ -270,10 +270,10 @@ def test_volume_is_removed_only_when_unused_and_after_its_data(cluster):
         cluster.command(VolumeAction.REMOVE)
     cluster.follow()
     cluster.command(VolumeAction.REMOVE)
-    cluster.answer(Job.REMOVE, is_done=True, error="a container uses it")
+    cluster.respond(Job.REMOVE, is_done=True, error="a container uses it")
     assert (cluster.volume().removed, cluster.volume().removal_error) == (False, "a container uses it")
     cluster.command(VolumeAction.REMOVE)
-    cluster.answer(Job.REMOVE)
+    cluster.respond(Job.REMOVE)
     assert cluster.store.all(Volume) == []
 
 
@@ -323,7 +323,7 @@ def test_only_the_newest_standby_copy_of_this_volume_is_promoted(cluster):
     with pytest.raises(FailedPrecondition, match="is on c: leave out --to"):
         cluster.command(VolumeAction.RESTORE, snapshot="standby", node="b")
     cluster.command(VolumeAction.RESTORE, snapshot="standby")
-    cluster.answer(Job.RESTORE, is_done=True, data_at=cluster.now)
+    cluster.respond(Job.RESTORE, is_done=True, data_at=cluster.now)
     cluster.follow()
     assert (cluster.volume().node_id, cluster.volume().transfer.data_at) == ("c", cluster.now)
 
@@ -348,10 +348,10 @@ def test_move_is_undone_if_its_target_is_lost_before_it_confirms_the_data(cluste
     db = cluster.deploy(using())
     source, target = cluster.volume().node_id, cluster.other_node()
     cluster.command(VolumeAction.MOVE, node=target)
-    cluster.answer(Job.RECEIVE, is_ready=True)
-    cluster.answer(Job.PRECOPY)
+    cluster.respond(Job.RECEIVE, is_ready=True)
+    cluster.respond(Job.PRECOPY)
     cluster.follow()
-    cluster.answer(Job.FINAL_COPY)
+    cluster.respond(Job.FINAL_COPY)
     cluster.set_state(target, NodeState.DOWN)
     assert f"pyswarm volume adopt data --node {source} --node-is-off" in cluster.problems(db)
     cluster.command(VolumeAction.ADOPT, node=source, node_is_off=True)

@@ -31,7 +31,7 @@ async def command(engine: FakeEngine):
         "sh", "-c", IGNORES_SIGHUP, stdout=asyncio.subprocess.PIPE, start_new_session=True
     )
     assert await process.stdout.readline() == b"begun\n"
-    engine.answers[f"/exec/{ID}/json"] = {"Running": True, "Pid": process.pid, "ExitCode": None, "ContainerID": "/"}
+    engine.responses[f"/exec/{ID}/json"] = {"Running": True, "Pid": process.pid, "ExitCode": None, "ContainerID": "/"}
     yield process
     if process.returncode is None:
         os.killpg(process.pid, signal.SIGKILL)
@@ -100,7 +100,7 @@ async def test_command_is_remembered_if_the_daemon_stops_before_the_engine_answe
 
 
 async def test_command_that_has_ended_is_forgotten(engine, tmp_path):
-    engine.answers[f"/exec/{ID}/json"] = {"Running": False, "Pid": 0, "ExitCode": 0}
+    engine.responses[f"/exec/{ID}/json"] = {"Running": False, "Pid": 0, "ExitCode": 0}
     cleanup = Cleanup(LocalEngine(engine.url), tmp_path / "execs")
     cleanup.resume()
     cleanup.started(ID)

@@ -1,4 +1,4 @@
-"""A node's answers to the calls that managers pass on to it."""
+"""A node's responses to the calls that managers pass on to it."""
 
 import asyncio
 import json
@@ -53,12 +53,12 @@ async def calls(engine, tmp_path):
 
 async def test_inspected_container_has_the_clusters_network_names(engine, calls):
     networks = {engine_name(BACK): {"NetworkID": "e" * 64}}
-    engine.answers["/containers/c/json"] = {"NetworkSettings": {"Networks": networks}}
+    engine.responses["/containers/c/json"] = {"NetworkSettings": {"Networks": networks}}
     manager = Manager()
     await calls.serve(EngineCall(task_id="t", method="GET", action="json"), Stream(manager))
     head, *body = manager.received
-    assert head.answer.status == 200
-    assert "Content-Length" not in {header.name for header in head.answer.headers}, "the body's length has changed"
+    assert head.response.status == 200
+    assert "Content-Length" not in {header.name for header in head.response.headers}, "the body's length has changed"
     shown = json.loads(b"".join(frame.data for frame in body))
     assert shown["NetworkSettings"]["Networks"] == {"back": {"NetworkID": BACK.id}}
 
@@ -72,7 +72,7 @@ async def test_command_ends_when_its_user_detaches_from_the_terminal(engine, cal
         preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL),  # under `nohup`, programs ignore it
     )
     running = {"Running": True, "Pid": process.pid, "ExitCode": None, "ContainerID": "/"}
-    engine.answers[f"/exec/{EXEC}/json"] = running
+    engine.responses[f"/exec/{EXEC}/json"] = running
     start = EngineCall(
         task_id="t", exec_id=EXEC, method="POST", action="start", body=b'{"Tty": true}', version="1.44", is_raw=True
     )

@@ -74,7 +74,7 @@ def measure(services: int) -> dict[str, Any]:
         "rules_ms": timed([lambda state=state: packet_filter.apply([rules(state, NODE)]) for state in states]),
         "rules_and_links_ms": timed([lambda state=state: kernel.apply(state) for state in states]),
         "published_ports_ms": timed([lambda targets=targets: published.change(targets, ingress) for targets in wanted]),
-        "names_ms": timed([lambda state=state: zones(state) for state in states]),
+        "names_ms": timed([lambda state=state: zones(state, NODE) for state in states]),
     }
 
 

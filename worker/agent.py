@@ -31,7 +31,6 @@ from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
 from worker.connections import TOLERANCE
 from worker.database import Database
-from worker.dependencies import Dependencies
 from worker.executor import Controller, Executor
 from worker.keeper import SessionKeeper
 from worker.link import Connect
@@ -41,6 +40,7 @@ from worker.network_updates import NetworksFollower
 from worker.node_watch import NodeWatch
 from worker.published import PortsFollower
 from worker.reporter import Reporter
+from worker.secrets_and_configs import SecretsAndConfigs
 from worker.session import Session
 from worker.standby import Standbys
 from worker.streams import StreamServer
@@ -75,7 +75,7 @@ class Agent:
         held: Callable[[], pb.HeldCertificate] = pb.HeldCertificate,
         addr: str = "",
         data_path_addr: str = "",
-        dependencies: Dependencies | None = None,
+        secrets_and_configs: SecretsAndConfigs | None = None,
         networks: Networks | None = None,
         streams: StreamServer | None = None,
         volumes: Volumes | None = None,
@@ -88,7 +88,7 @@ class Agent:
         self.data_path_addr = data_path_addr
         self._managers = ManagerList([*database.managers(), *managers])
         self._executor = executor
-        self._dependencies = dependencies or Dependencies()
+        self._secrets_and_configs = secrets_and_configs or SecretsAndConfigs()
         self._database = database
         self._on_info = on_info
         self._held = held
@@ -256,11 +256,13 @@ class Agent:
         self._standbys.follow(managers, timing)
         self._on_info(info)
 
-    def on_dependencies(self, complete: bool, items: list[SecretOrConfig], removed: list[SecretOrConfigKey]) -> None:
+    def on_secrets_and_configs(
+        self, complete: bool, items: list[SecretOrConfig], removed: list[SecretOrConfigKey]
+    ) -> None:
         if complete:
-            self._dependencies.replace(items)
+            self._secrets_and_configs.replace(items)
         else:
-            self._dependencies.update(items, removed)
+            self._secrets_and_configs.update(items, removed)
 
     def on_complete(self, tasks: list[Task], running: Sequence[pb.RunningTask]) -> None:
         timestamps = {}

@@ -25,16 +25,19 @@ MAX_SIZE = 1000 << 10
 
 
 def expand_payload(
-    item: SecretOrConfig, task: Task, node: NodeDescription, dependencies: Mapping[SecretOrConfigKey, SecretOrConfig]
+    item: SecretOrConfig,
+    task: Task,
+    node: NodeDescription,
+    secrets_and_configs: Mapping[SecretOrConfigKey, SecretOrConfig],
 ) -> bytes:
-    """Expand the template in `item` for `task`. `dependencies` contains the task's secrets and configs.
+    """Expand the template in `item` for `task`. `secrets_and_configs` contains the task's secrets and configs.
 
     Raises TemplateError. The error for a secret has no details, because they could reveal a part of the secret.
     """
     functions = {
         **FUNCTIONS,
-        "secret": _data_of(SecretReference, task, dependencies),
-        "config": _data_of(ConfigReference, task, dependencies),
+        "secret": _data_of(SecretReference, task, secrets_and_configs),
+        "config": _data_of(ConfigReference, task, secrets_and_configs),
         "env": _variable_of(task),
     }
     label = f"{noun_of(type(item))} {item.spec.name}"
@@ -53,7 +56,7 @@ def expand_payload(
 
 
 def _data_of(
-    kind: type[Reference], task: Task, dependencies: Mapping[SecretOrConfigKey, SecretOrConfig]
+    kind: type[Reference], task: Task, secrets_and_configs: Mapping[SecretOrConfigKey, SecretOrConfig]
 ) -> Callable[[str], str]:
     """Return the template function `secret` or `config`.
 
@@ -61,9 +64,9 @@ def _data_of(
     """
     noun = "secret" if kind is SecretReference else "config"
     items = {
-        reference.file.name: dependencies[key_of(reference)]
+        reference.file.name: secrets_and_configs[key_of(reference)]
         for reference in reversed(references_of(task.spec.container))
-        if isinstance(reference, kind) and key_of(reference) in dependencies
+        if isinstance(reference, kind) and key_of(reference) in secrets_and_configs
     }
 
     def data_of(target: str) -> str:

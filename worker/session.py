@@ -43,7 +43,9 @@ class Handler(Protocol):
 
     def on_welcome(self, term: int) -> None: ...
     def on_info(self, info: pb.SessionInfo, timing: AgentTiming) -> None: ...
-    def on_dependencies(self, complete: bool, items: list[SecretOrConfig], removed: list[SecretOrConfigKey]) -> None:
+    def on_secrets_and_configs(
+        self, complete: bool, items: list[SecretOrConfig], removed: list[SecretOrConfigKey]
+    ) -> None:
         """Secrets and configs arrive before the tasks that use them.
 
         If `complete` is true, `items` contains all secrets and configs of the node.
@@ -228,7 +230,9 @@ class Session:
             raise FailedPrecondition(
                 f"assignments were lost between number {self._applied} and number {assignments.applies_to}"
             )
-        self._handler.on_dependencies(complete, _dependencies(parts), _removed_dependencies(assignments))
+        self._handler.on_secrets_and_configs(
+            complete, _secrets_and_configs(parts), _removed_secrets_and_configs(assignments)
+        )
         tasks = codec.unpack_tasks(assignments.tasks)
         if complete:
             self._handler.on_complete(tasks, assignments.running)
@@ -296,7 +300,7 @@ class Session:
         self._wake.set()
 
 
-def _dependencies(parts: Iterable[pb.Assignments]) -> list[SecretOrConfig]:
+def _secrets_and_configs(parts: Iterable[pb.Assignments]) -> list[SecretOrConfig]:
     found: list[SecretOrConfig] = []
     for part in parts:
         found += [codec.decode(Secret, secret) for secret in part.secrets]
@@ -304,7 +308,7 @@ def _dependencies(parts: Iterable[pb.Assignments]) -> list[SecretOrConfig]:
     return found
 
 
-def _removed_dependencies(assignments: pb.Assignments) -> list[SecretOrConfigKey]:
+def _removed_secrets_and_configs(assignments: pb.Assignments) -> list[SecretOrConfigKey]:
     secrets: list[SecretOrConfigKey] = [(Secret, secret_id) for secret_id in assignments.removed_secrets]
     return [*secrets, *((Config, config_id) for config_id in assignments.removed_configs)]
 

@@ -34,11 +34,11 @@ class Carrier(Protocol):
 
 class Stream:
     __slots__ = (
-        "_on_opened",
         "_carrier",
         "_ended",
         "_finished",
         "_finishing",
+        "_on_opened",
         "_pending",
         "_queued",
         "_receive",

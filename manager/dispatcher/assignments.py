@@ -13,7 +13,7 @@ PART = 4 << 20
 """The maximum number of bytes of secrets and configs in one message."""
 
 
-class NodeDependencies:
+class NodeSecretsAndConfigs:
     """The secrets and configs that a node has. Each is sent once, and removed when no unfinished task uses it."""
 
     def __init__(self) -> None:
@@ -46,7 +46,7 @@ class NodeDependencies:
         return [item for key in added if (item := view.secret_or_config(key)) is not None], removed
 
 
-def with_dependencies(
+def with_secrets_and_configs(
     message: pb.Assignments, added: Iterable[SecretOrConfig], removed: Iterable[SecretOrConfigKey]
 ) -> Iterator[pb.Assignments]:
     """Yield `message` with the secrets and configs.
@@ -95,7 +95,7 @@ class NodeAssignments:
         """Whether the agent probably has its tasks already. If so, running tasks are only listed."""
         self._sent: dict[str, _Sent] = {}
         self._touched: set[str] = set()
-        self._dependencies = NodeDependencies()
+        self._secrets_and_configs = NodeSecretsAndConfigs()
         self._sequence = 0
 
     def touch(self, task_id: str) -> None:
@@ -120,14 +120,14 @@ class NodeAssignments:
             if task is None or task.node_id != self._node_id:
                 if self._sent.pop(task_id, None) is not None:
                     removed.append(task_id)
-                    self._dependencies.forget(task_id)
+                    self._secrets_and_configs.forget(task_id)
                 continue
             before = self._sent.get(task_id)
             if before is None and task.status.state < TaskState.ASSIGNED:
                 continue
             now = (task.desired_state, task.spec_version, is_released(task), is_connected(task))
             self._sent[task_id] = _shared(now)
-            self._dependencies.note(task)
+            self._secrets_and_configs.note(task)
             if first and self.has_tasks and task.status.state is task.desired_state is TaskState.RUNNING:
                 running.append(pb.RunningTask(id=task_id, spec_version=now[1], status_timestamp=task.status.timestamp))
             elif before is None or before[:2] != now[:2]:
@@ -137,7 +137,7 @@ class NodeAssignments:
             if now[3] and (before is None or not before[3]):
                 connected.append(task_id)
         self._touched.clear()
-        needed, not_needed = self._dependencies.take(view)
+        needed, not_needed = self._secrets_and_configs.take(view)
         if not (first or changed or removed or released or connected or needed or not_needed):
             return []
         self._sequence += 1
@@ -151,4 +151,4 @@ class NodeAssignments:
             connected=connected,
             running=running,
         )
-        return list(with_dependencies(message, needed, not_needed))
+        return list(with_secrets_and_configs(message, needed, not_needed))

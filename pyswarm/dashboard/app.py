@@ -9,7 +9,7 @@ from aiohttp.typedefs import Handler
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
 from pyswarm.client.errors import ApiError
-from pyswarm.common.http import read_body, json_response
+from pyswarm.common.http import json_response, read_body
 from pyswarm.dashboard.access import Access, is_local, is_own_page
 from pyswarm.dashboard.actions import plan, reads_for_plan
 from pyswarm.dashboard.commands import run_command

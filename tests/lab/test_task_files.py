@@ -29,10 +29,10 @@ from core.model import (
 from tests.support.engine import PrivateEngine
 from tests.support.engine_node import node_on
 from tests.support.tasks import make_task
-from worker.dependencies import Dependencies
 from worker.executor.docker import tmpfs
 from worker.executor.docker.files import TaskFiles, clear
 from worker.payload import expand_payload
+from worker.secrets_and_configs import SecretsAndConfigs
 from worker.task_errors import TaskError, TemporaryError
 
 pytestmark = pytest.mark.lab
@@ -53,15 +53,15 @@ def folder(tmp_path: Path) -> Iterator[Path]:
 
 
 @pytest.fixture
-def dependencies() -> Dependencies:
-    available = Dependencies()
+def secrets_and_configs() -> SecretsAndConfigs:
+    available = SecretsAndConfigs()
     available.replace([SECRET, CONFIG, TEMPLATE])
     return available
 
 
 @pytest.fixture
-def files(folder: Path, dependencies: Dependencies) -> TaskFiles:
-    return TaskFiles(folder, dependencies)
+def files(folder: Path, secrets_and_configs: SecretsAndConfigs) -> TaskFiles:
+    return TaskFiles(folder, secrets_and_configs)
 
 
 def task_with(container: ContainerSpec = CONTAINER) -> Task:
@@ -171,19 +171,19 @@ async def test_only_a_permanent_error_removes_the_files(files: TaskFiles, folder
         clear(folder)
 
 
-async def test_sweep_removes_the_files_of_unknown_tasks(files: TaskFiles, folder: Path, dependencies) -> None:
+async def test_sweep_removes_the_files_of_unknown_tasks(files: TaskFiles, folder: Path, secrets_and_configs) -> None:
     kept, left = task_with(), task_with()
     await provide(files, kept)
     await provide(files, left)
     (folder / "not mounted").mkdir()
-    again = TaskFiles(folder, dependencies)
+    again = TaskFiles(folder, secrets_and_configs)
     again.sweep([kept.id])
     await provide(again, kept)
     assert names_in(folder) == [kept.id]
 
 
 async def test_error_mentions_the_removed_secret(folder: Path) -> None:
-    available = Dependencies()
+    available = SecretsAndConfigs()
     available.replace([CONFIG])
     with pytest.raises(TaskError, match=r"^secret one was removed"):
         await provide(TaskFiles(folder, available), task_with())
@@ -191,7 +191,7 @@ async def test_error_mentions_the_removed_secret(folder: Path) -> None:
 
 
 async def test_task_waits_until_the_leader_has_sent_the_secrets(folder: Path) -> None:
-    available = Dependencies()
+    available = SecretsAndConfigs()
     task = task_with()
     providing = asyncio.ensure_future(provide(TaskFiles(folder, available), task))
     await asyncio.sleep(0.1)
@@ -209,10 +209,10 @@ async def test_template_is_expanded(files: TaskFiles, folder: Path) -> None:
     assert (folder / task.id / "1").read_bytes() == CONFIG.spec.data
 
 
-async def test_task_fails_if_its_files_cannot_be_mounted(tmp_path: Path, dependencies) -> None:
+async def test_task_fails_if_its_files_cannot_be_mounted(tmp_path: Path, secrets_and_configs) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(TaskError, match=r"cannot be mounted: .*; the daemon must run as root"):
-        await provide(TaskFiles(tmp_path / "file", dependencies), task_with())
+        await provide(TaskFiles(tmp_path / "file", secrets_and_configs), task_with())
 
 
 async def test_task_id_with_a_path_is_refused(files: TaskFiles, folder: Path) -> None:
@@ -232,7 +232,7 @@ def shared_folder(tmp_path: Path) -> Iterator[Path]:
 
 
 async def test_files_have_the_requested_owners_in_the_container_with_userns_remap(
-    shared_folder: Path, dependencies: Dependencies
+    shared_folder: Path, secrets_and_configs: SecretsAndConfigs
 ) -> None:
     container = ContainerSpec(
         image="busybox",
@@ -240,10 +240,10 @@ async def test_files_have_the_requested_owners_in_the_container_with_userns_rema
         configs=(ConfigReference("c1", "two", FileTarget("/hers", "1000", "50", 0o440)),),
         secrets=(SecretReference("s2", "mine", FileTarget("mine", "0", "0", 0o400)),),
     )
-    dependencies.replace([CONFIG, Secret(id="s2", spec=SecretSpec(name="mine", data=b"hidden\n"))])
+    secrets_and_configs.replace([CONFIG, Secret(id="s2", spec=SecretSpec(name="mine", data=b"hidden\n"))])
     engine = PrivateEngine("--userns-remap nobody:nogroup")
     try:
-        async with node_on(engine, files=TaskFiles(shared_folder / "mounts", dependencies)) as node:
+        async with node_on(engine, files=TaskFiles(shared_folder / "mounts", secrets_and_configs)) as node:
             task = replace(task_with(container), desired_state=TaskState.RUNNING)
             await node.run(task)
             assert (await node.until(task, TaskState.COMPLETE)).err == ""

@@ -13,7 +13,7 @@ from core.model import NodeState, ServiceSpec, TaskState, UpdateOrder, UpdateSta
 from core.volumes import Policy
 from manager.allocator.ports import PortTable
 from manager.control import secrets_and_configs, services
-from manager.dispatcher.assignments import NodeDependencies
+from manager.dispatcher.assignments import NodeSecretsAndConfigs
 from manager.dispatcher.reports import record_statuses
 from manager.orchestrator import (
     global_services,
@@ -215,12 +215,12 @@ def no_job_tasks(patch: pytest.MonkeyPatch) -> None:
 
 
 def no_secrets_sent(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(NodeDependencies, "take", lambda self, view: ([], []))
+    patch.setattr(NodeSecretsAndConfigs, "take", lambda self, view: ([], []))
 
 
 def secrets_not_removed(patch: pytest.MonkeyPatch) -> None:
-    original = NodeDependencies.take
-    patch.setattr(NodeDependencies, "take", lambda self, view: (original(self, view)[0], []))
+    original = NodeSecretsAndConfigs.take
+    patch.setattr(NodeSecretsAndConfigs, "take", lambda self, view: (original(self, view)[0], []))
 
 
 def old_versions_kept(patch: pytest.MonkeyPatch) -> None:
@@ -235,7 +235,7 @@ def used_secrets_removed(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(secrets_and_configs, "refers", lambda spec, keys: False)
 
 
-def ignored_dependencies(patch: pytest.MonkeyPatch) -> None:
+def ignored_secrets_and_configs(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(services, "wait_reason", lambda view, spec: "")
 
 
@@ -285,7 +285,7 @@ def diverging_follower(patch: pytest.MonkeyPatch) -> None:
         (old_versions_kept, 20, "old version"),
         (used_versions_deleted, 36, "was deleted although"),
         (used_secrets_removed, 1, "refers to deleted secrets or configs"),
-        (ignored_dependencies, 15, "started too early"),
+        (ignored_secrets_and_configs, 15, "started too early"),
         (diverging_follower, 0, "the managers' .* differ"),
     ],
 )

@@ -11,7 +11,7 @@ from core.model import ContainerSpec, Secret, SecretReference, SecretSpec, Task,
 from manager.dispatcher.assignments import NodeAssignments
 from manager.store import Store
 from tests.support.leading import make_task
-from worker.dependencies import Dependencies
+from worker.secrets_and_configs import SecretsAndConfigs
 
 TASKS = st.sampled_from(["a", "b", "c", "d"])
 SECRETS = [f"s{number}" for number in range(4)]
@@ -26,7 +26,7 @@ class Sent(RuleBasedStateMachine):
             self.tx.create(Secret(id=name, spec=SecretSpec(name=name, data=name.encode())))
         self.ids: dict[str, str] = {}
         """Maps task names to IDs. A later task with the same name has another ID."""
-        self.held = Dependencies()
+        self.held = SecretsAndConfigs()
         self.sent: list[str] = []
         """The IDs of secrets that were sent in this session and not removed."""
         self.register()

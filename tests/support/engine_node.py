@@ -15,12 +15,12 @@ from core.model import ContainerSpec, LogOptions, PortConfig, ResourceRequiremen
 from tests.support.engine import PrivateEngine, engine
 from tests.support.waiting import eventually
 from worker.database import Database, MemoryDatabase
-from worker.dependencies import Dependencies
 from worker.executor import VolumeGuard
 from worker.executor.docker import DockerExecutor
 from worker.executor.docker.files import TaskFiles
 from worker.network import Networks
 from worker.reporter import Reporter
+from worker.secrets_and_configs import SecretsAndConfigs
 from worker.worker import Worker
 
 __all__ = ["SLEEP", "Node", "engine", "make_task", "node", "node_on"]
@@ -65,7 +65,7 @@ class Node:
         networks: Networks | None = None,
         volume_guard: VolumeGuard | None = None,
     ) -> None:
-        files = files or TaskFiles(Path("/nowhere"), Dependencies())
+        files = files or TaskFiles(Path("/nowhere"), SecretsAndConfigs())
         self.executor = DockerExecutor(cluster_id, "node-1", files, url, networks=networks, volume_guard=volume_guard)
         self.worker = Worker(self.executor, database, Reporter(), SteadyClock())
 

@@ -73,9 +73,9 @@ def serve() -> None:
         if not str(question.name).endswith(".example."):
             found.set_rcode(dns.rcode.NXDOMAIN)
         elif question.rdtype == dns.rdatatype.A:
-            found.response.append(dns.rrset.from_text(question.name, 60, "IN", "A", address))
+            found.answer.append(dns.rrset.from_text(question.name, 60, "IN", "A", address))
         elif question.rdtype == dns.rdatatype.TXT and tcp:
-            found.response.append(dns.rrset.from_text(question.name, 60, "IN", "TXT", f"{'x' * 250} " * 8))
+            found.answer.append(dns.rrset.from_text(question.name, 60, "IN", "TXT", f"{'x' * 250} " * 8))
         elif question.rdtype == dns.rdatatype.TXT:
             found.flags |= dns.flags.TC
         return found
@@ -107,8 +107,8 @@ def _reply(question: Question) -> Reply:
     found = send(query, ENGINE_RESOLVER, _TIMEOUT)
     return Reply(
         dns.rcode.to_text(found.rcode()),
-        [record.to_text() for records in found.response for record in records],
-        max((records.ttl for records in found.response), default=0),
+        [record.to_text() for records in found.answer for record in records],
+        max((records.ttl for records in found.answer), default=0),
         bool(found.flags & dns.flags.TC),
         _SOA in found.authority,
     )

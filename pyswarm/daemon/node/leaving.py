@@ -20,12 +20,12 @@ from ingress.kernel.ports import remove_from_kernel
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.state import StateDir
 from worker.database import MemoryDatabase
-from worker.dependencies import Dependencies
 from worker.executor.docker import DockerExecutor
 from worker.executor.docker.config import CLUSTER_LABEL
 from worker.executor.docker.files import TaskFiles, clear
 from worker.network.node import remove_networks
 from worker.reporter import Reporter
+from worker.secrets_and_configs import SecretsAndConfigs
 from worker.worker import Worker
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
@@ -106,7 +106,7 @@ def _identity(state: StateDir) -> NodeIdentity | None:
 
 
 async def _remove_containers(config: DaemonConfig, state: StateDir, identity: NodeIdentity) -> None:
-    files = TaskFiles(state.mounts, Dependencies())
+    files = TaskFiles(state.mounts, SecretsAndConfigs())
     executor = DockerExecutor(identity.cluster_id, identity.node_id, files, config.engine)
     worker = Worker(executor, MemoryDatabase(), Reporter(), SteadyClock())
     following = asyncio.create_task(executor.run())

@@ -39,7 +39,6 @@ from pyswarm.daemon.versions import PYSWARM_VERSION
 from worker.agent import Agent
 from worker.connections import Connections
 from worker.database import SqliteDatabase
-from worker.dependencies import Dependencies
 from worker.engine_calls.cleanup import Cleanup
 from worker.engine_calls.facts import serve_facts
 from worker.engine_calls.local_engine import LocalEngine
@@ -49,6 +48,7 @@ from worker.executor.docker.files import TaskFiles
 from worker.executor.docker.sockets import Kind, SocketMounts
 from worker.network.node import open_networks
 from worker.network.state import KnownNetwork, attached_to
+from worker.secrets_and_configs import SecretsAndConfigs
 from worker.streams import Serve, StreamServer, connect_port
 from worker.usage.meter import Meter
 from worker.usage.server import UsageServer
@@ -96,7 +96,7 @@ class Member:
         self._clock = SteadyClock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._ports = RelayPorts(state.relay_socket, credentials, on_ports=lambda ack: self._agent.ports_changed(ack))
-        dependencies = Dependencies()
+        secrets_and_configs = SecretsAndConfigs()
         self._database = SqliteDatabase(state.worker_database)
         self._networks = open_networks(
             self.identity.node_id,
@@ -109,7 +109,7 @@ class Member:
         self.repairs = HostRepairs((self._networks.repair, self._ports.kernel.repair))
         self.volumes = self._new_volumes()
         self._sockets = SocketMounts(_host_sockets(config), state.sockets)
-        self._executor = self._new_executor(dependencies)
+        self._executor = self._new_executor(secrets_and_configs)
         engine = LocalEngine(config.engine)
         self.attachments = self._new_attachments(engine)
         self.meter = Meter(lambda: self._agent.tasks)
@@ -126,7 +126,7 @@ class Member:
             on_info=self._on_info,
             held=self._saved_certificate,
             addr=self.address.host,
-            dependencies=dependencies,
+            secrets_and_configs=secrets_and_configs,
             networks=self._networks,
             data_path_addr=data_path_addr,
             errors=lambda: (*self._problems, *self._faults.messages),
@@ -139,11 +139,11 @@ class Member:
         self._role = self._new_role(bootstrap)
         self._renewer = Renewer(credentials, keychain.save, self._ask, WallClock(), Random())
 
-    def _new_executor(self, dependencies: Dependencies) -> DockerExecutor:
+    def _new_executor(self, secrets_and_configs: SecretsAndConfigs) -> DockerExecutor:
         return DockerExecutor(
             self.identity.cluster_id,
             self.identity.node_id,
-            TaskFiles(self._state.mounts, dependencies),
+            TaskFiles(self._state.mounts, secrets_and_configs),
             self._config.engine,
             generic_resources=self._config.generic_resources,
             networks=self._networks,

@@ -6,7 +6,7 @@ from aiohttp import web
 
 from core.errors import InvalidArgument
 from core.socket_mounts import container_warnings
-from pyswarm.common.http import parse_json, json_response
+from pyswarm.common.http import json_response, parse_json
 from pyswarm.daemon.wire.fields import Fields
 
 _CREATED = 201

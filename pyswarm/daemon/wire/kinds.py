@@ -7,9 +7,9 @@ from typing import Any, Generic, TypeVar
 from core.model import BackupTarget, Config, Network, Node, Secret, Service, ServiceMode, StoreObject, Volume
 from manager.store import STORED
 from pyswarm.daemon.wire.backup_targets import read_target_spec, show_target
-from pyswarm.daemon.wire.dependencies import read_config_spec, read_secret_spec, show_config, show_secret
 from pyswarm.daemon.wire.json_types import Json
 from pyswarm.daemon.wire.names import api_name
+from pyswarm.daemon.wire.secrets_and_configs import read_config_spec, read_secret_spec, show_config, show_secret
 
 T = TypeVar("T", bound=StoreObject)
 

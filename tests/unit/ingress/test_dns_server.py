@@ -67,9 +67,9 @@ class Upstream:
                 response.flags |= dns.flags.TC
             else:
                 texts = [f'"{number:0200}"' for number in range(self.texts)]
-                response.response.append(dns.rrset.from_text_list(question.name, 60, "IN", "TXT", texts))
+                response.answer.append(dns.rrset.from_text_list(question.name, 60, "IN", "TXT", texts))
         elif question.rdtype == dns.rdatatype.A:
-            response.response.append(dns.rrset.from_text(question.name, 60, "IN", "A", self.address))
+            response.answer.append(dns.rrset.from_text(question.name, 60, "IN", "A", self.address))
         return response.to_wire()
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -132,7 +132,7 @@ class Node:
     async def addresses(self, name: str, kind: str = "A", source: str = CONTAINER, gateway: str = GATEWAY) -> set[str]:
         response = await self.ask(name, kind, source, gateway)
         assert response.rcode() == dns.rcode.NOERROR
-        return {record.address for records in response.response for record in records}
+        return {record.address for records in response.answer for record in records}
 
 
 @pytest.fixture
@@ -165,14 +165,14 @@ async def test_answer_is_authoritative_and_may_be_cached_for_one_second_at_most(
     await node.apply(zone(web=("10.0.1.2",)), client())
     response = await node.ask("web")
     assert response.flags & dns.flags.AA
-    assert response.response[0].ttl <= 1
+    assert response.answer[0].ttl <= 1
 
 
 async def test_known_name_has_only_address_records(node: Node) -> None:
     await node.apply(zone(web=("10.0.1.2",), six=("fd00::2", "10.0.1.3")), client())
     for kind in ("AAAA", "MX", "TXT", "HTTPS"):
         response = await node.ask("web", kind)
-        assert (response.rcode(), response.response) == (dns.rcode.NOERROR, [])
+        assert (response.rcode(), response.answer) == (dns.rcode.NOERROR, [])
     assert await node.addresses("six", "AAAA") == {"fd00::2"}
     assert await node.addresses("six") == {"10.0.1.3"}
 
@@ -190,8 +190,8 @@ async def test_answer_begins_with_a_random_address(node: Node) -> None:
     seen = set()
     while len(seen) < 4:
         response = await node.ask("web")
-        assert {record.address for record in response.response[0]} == set(addresses)
-        seen.add(response.response[0][0].address)
+        assert {record.address for record in response.answer[0]} == set(addresses)
+        seen.add(response.answer[0][0].address)
 
 
 async def test_long_responses_are_truncated_over_udp_and_complete_over_tcp(node: Node) -> None:
@@ -200,11 +200,11 @@ async def test_long_responses_are_truncated_over_udp_and_complete_over_tcp(node:
     for edns, payload, count in ((-1, 0, 29), (0, 1232, 73), (0, 65535, 73)):
         response = await node.ask("web", edns=edns, payload=payload)
         assert response.flags & dns.flags.TC
-        assert len(response.response[0]) >= count
+        assert len(response.answer[0]) >= count
         assert len(response.to_wire()) <= (1232 if payload else 512)
     complete = await node.ask("web", tcp=True)
     assert not complete.flags & dns.flags.TC
-    assert {record.address for record in complete.response[0]} == addresses
+    assert {record.address for record in complete.answer[0]} == addresses
 
 
 async def test_queries_with_edns_get_answers_with_edns(node: Node) -> None:
@@ -237,8 +237,8 @@ async def test_first_zone_with_the_name_answers_even_without_addresses(node: Nod
 async def test_reverse_lookup_returns_the_name(node: Node) -> None:
     records = {"2.1.0.10.in-addr.arpa": ("Web.1.back.",), "3.1.0.10.in-addr.arpa": ("a" * 64 + ".",)}
     await node.apply(DNSZone("net1", GATEWAY, records), client())
-    assert str((await node.ask("2.1.0.10.IN-ADDR.arpa", "PTR")).response[0][0]) == "Web.1.back."
-    assert (await node.ask("3.1.0.10.in-addr.arpa", "PTR")).response == []
+    assert str((await node.ask("2.1.0.10.IN-ADDR.arpa", "PTR")).answer[0][0]) == "Web.1.back."
+    assert (await node.ask("3.1.0.10.in-addr.arpa", "PTR")).answer == []
 
 
 async def test_names_in_the_search_domain_are_never_forwarded(node: Node) -> None:
@@ -316,7 +316,7 @@ async def test_forwarded_response_that_is_truncated_over_udp_is_complete_over_tc
     upstream.texts = 50
     await node.apply(zone(), client(nameservers=(upstream.address,)))
     assert (await node.ask("long.example.com", "TXT")).flags & dns.flags.TC
-    assert len((await node.ask("long.example.com", "TXT", tcp=True)).response[0]) == 50
+    assert len((await node.ask("long.example.com", "TXT", tcp=True)).answer[0]) == 50
 
 
 async def test_next_server_is_asked_if_one_fails_or_does_not_answer(node: Node) -> None:

@@ -9,13 +9,13 @@ import pytest
 
 from core.ids import new_id
 from core.model import ContainerStatus, Task, TaskState, TaskStatus
-from worker.dependencies import Dependencies
 from worker.engine.calls import EngineError
 from worker.executor.docker.containers import Container
 from worker.executor.docker.controller import DockerController, Shared
 from worker.executor.docker.files import TaskFiles
 from worker.machine import next_step, succeeded
 from worker.network import NoNetworks
+from worker.secrets_and_configs import SecretsAndConfigs
 from worker.task_errors import ExitError
 
 LOOP = asyncio.SelectorEventLoop
@@ -23,7 +23,7 @@ LOOP = asyncio.SelectorEventLoop
 
 @pytest.fixture
 def files(tmp_path: Path) -> Iterator[TaskFiles]:
-    task_files = TaskFiles(tmp_path, Dependencies())
+    task_files = TaskFiles(tmp_path, SecretsAndConfigs())
     yield task_files
     task_files.close()
 

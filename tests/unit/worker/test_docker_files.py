@@ -9,10 +9,10 @@ import pytest
 
 from core.ids import new_id
 from core.model import Config, ConfigReference, ContainerSpec, FileTarget, Task, TaskSpec
-from worker.dependencies import Dependencies
 from worker.executor.docker import files as module
 from worker.executor.docker import tmpfs
 from worker.executor.docker.files import TaskFiles
+from worker.secrets_and_configs import SecretsAndConfigs
 from worker.task_errors import TaskError
 
 LOOP = asyncio.SelectorEventLoop
@@ -36,11 +36,11 @@ async def test_removal_waits_for_a_mount_in_progress(tmp_path: Path, monkeypatch
         raise OSError("only root can mount")
 
     monkeypatch.setattr(tmpfs, "mount", mount)
-    dependencies = Dependencies()
-    dependencies.replace([Config(id="c1")])
+    secrets_and_configs = SecretsAndConfigs()
+    secrets_and_configs.replace([Config(id="c1")])
     container = ContainerSpec(configs=(ConfigReference("c1", "site"),))
     task = Task(id=new_id(), spec=TaskSpec(container=container))
-    files = TaskFiles(tmp_path, dependencies)
+    files = TaskFiles(tmp_path, secrets_and_configs)
     providing = asyncio.ensure_future(files.provide(task, no_template, host_root))
     await asyncio.to_thread(started.wait)
     removing = asyncio.ensure_future(files.remove(task.id))

@@ -11,11 +11,11 @@ import pytest
 from core.gotemplate import TemplateError
 from core.ids import new_id
 from core.model import Config, ConfigReference, ConfigSpec, ContainerSpec, Task, TaskSpec
-from worker.dependencies import Dependencies
 from worker.executor.docker import templates as module
 from worker.executor.docker.controller import DockerController, Shared
 from worker.executor.docker.files import TaskFiles
 from worker.network import NoNetworks
+from worker.secrets_and_configs import SecretsAndConfigs
 from worker.task_errors import TaskError
 
 LOOP = asyncio.SelectorEventLoop
@@ -39,13 +39,13 @@ async def test_templates_are_expanded_outside_the_main_thread(
         raise TemplateError("the hostname: unclosed action")
 
     monkeypatch.setattr(module, function, fail)
-    dependencies = Dependencies()
-    dependencies.replace([Config(id="c1", spec=ConfigSpec(data=b"{{", templating="golang"))])
+    secrets_and_configs = SecretsAndConfigs()
+    secrets_and_configs.replace([Config(id="c1", spec=ConfigSpec(data=b"{{", templating="golang"))])
     shared = Shared(
         engine=Mock(info=AsyncMock(return_value=INFO)),
         containers=Mock(find=AsyncMock(return_value=None)),
         images=Mock(),
-        files=TaskFiles(tmp_path, dependencies),
+        files=TaskFiles(tmp_path, secrets_and_configs),
         networks=NoNetworks(),
         slots=asyncio.Semaphore(1),
         cluster_id="c",

@@ -17,8 +17,8 @@ from core.ids import is_id
 from core.logs import logger
 from core.model import FileTarget, SecretOrConfig, SecretOrConfigKey, Task
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of, target_of
-from worker.dependencies import Dependencies
 from worker.executor.docker import tmpfs
+from worker.secrets_and_configs import SecretsAndConfigs
 from worker.task_errors import TaskError
 
 T = TypeVar("T")
@@ -43,9 +43,9 @@ class TaskFiles:
     cancelled.
     """
 
-    def __init__(self, folder: Path, dependencies: Dependencies) -> None:
+    def __init__(self, folder: Path, secrets_and_configs: SecretsAndConfigs) -> None:
         self._folder = folder
-        self._dependencies = dependencies
+        self._secrets_and_configs = secrets_and_configs
         self._thread = ThreadPoolExecutor(1, "task-files")
 
     async def provide(self, task: Task, expand: Expand, find_root: FindRoot) -> None:
@@ -57,17 +57,17 @@ class TaskFiles:
         references = references_of(task.spec.container)
         if not references:
             return
-        dependencies: dict[SecretOrConfigKey, SecretOrConfig] = {}
+        secrets_and_configs: dict[SecretOrConfigKey, SecretOrConfig] = {}
         for reference in references:
-            item = await self._dependencies.get(key_of(reference))
+            item = await self._secrets_and_configs.get(key_of(reference))
             if item is None:
                 noun, name = noun_of(key_of(reference)[0]), name_of(reference)
                 raise TaskError(f"{noun} {name} was removed; remove it from the service too")
-            dependencies[key_of(reference)] = item
+            secrets_and_configs[key_of(reference)] = item
         files = []
         for reference in references:
-            item = dependencies[key_of(reference)]
-            data = await expand(item, dependencies) if item.spec.templating else item.spec.data
+            item = secrets_and_configs[key_of(reference)]
+            data = await expand(item, secrets_and_configs) if item.spec.templating else item.spec.data
             files.append(_File(data, reference.file))
         root = await find_root()
         try:

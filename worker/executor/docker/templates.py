@@ -27,10 +27,12 @@ class Templates:
         except TemplateError as error:
             raise TaskError(f"invalid template: {error.reason}") from error
 
-    async def payload(self, item: SecretOrConfig, dependencies: Mapping[SecretOrConfigKey, SecretOrConfig]) -> bytes:
+    async def payload(
+        self, item: SecretOrConfig, secrets_and_configs: Mapping[SecretOrConfigKey, SecretOrConfig]
+    ) -> bytes:
         """Return the data of a secret or config with its template expanded."""
         task, node = await self.task(), description(await self._engine.info())
         try:
-            return await asyncio.to_thread(expand_payload, item, task, node, dependencies)
+            return await asyncio.to_thread(expand_payload, item, task, node, secrets_and_configs)
         except TemplateError as error:
             raise TaskError(f"invalid template: {error.reason}") from error

@@ -13,7 +13,7 @@ from manager.attachments.changes import not_attachable
 from manager.control.filters import filter_networks
 from manager.control.lookup import find_network_in
 from manager.control.networks import uses
-from pyswarm.common.http import parse_json, read_body, json_response
+from pyswarm.common.http import json_response, parse_json, read_body
 from pyswarm.daemon.api.prune_filter import PruneFilter
 from pyswarm.daemon.http.errors import ApiError, rpc
 from pyswarm.daemon.http.request import ENGINE, NODE, control, filters, flag, new_request_id
@@ -57,7 +57,9 @@ async def inspect(request: web.Request) -> web.StreamResponse:
     ref, scope = request.match_info["ref"], request.query.get("scope", "")
     network = await _find(request, ref) if scope in ("", "swarm") else None
     if network is None:
-        return json_response(await _find_for_services(request, ref)) if scope == "swarm" else await proxy_request(request)
+        return (
+            json_response(await _find_for_services(request, ref)) if scope == "swarm" else await proxy_request(request)
+        )
     shown = show_network(network)
     if flag(request, "verbose"):
         shown |= await _show_users(request, network)

@@ -7,7 +7,7 @@ from aiohttp import web
 from core.ids import is_id
 from core.model import Node
 from manager.control.cluster import read_cluster, without_keys
-from pyswarm.common.http import read_body, json_response
+from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import JSON_CACHE, NODE, control, filters, flag, version
 from pyswarm.daemon.http.response import done, list_response

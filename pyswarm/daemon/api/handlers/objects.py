@@ -8,7 +8,7 @@ from typing import Any
 from aiohttp import web
 
 from manager.store import Kind
-from pyswarm.common.http import read_body, json_response
+from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, filters, new_request_id
 from pyswarm.daemon.http.response import done, list_response
@@ -27,7 +27,9 @@ class _Handlers:
 
     async def inspect(self, request: web.Request) -> web.Response:
         """Return the object with this name or id."""
-        return json_response(self._codec.show(await rpc(control(request).get_object(self._kind, request.match_info["ref"]))))
+        return json_response(
+            self._codec.show(await rpc(control(request).get_object(self._kind, request.match_info["ref"])))
+        )
 
     async def create(self, request: web.Request) -> web.Response:
         """Create an object from the spec in the body, and return its `ID`."""

@@ -14,7 +14,7 @@ from manager.control.address_warnings import address_warnings
 from manager.control.validation import validate_service_spec
 from manager.scheduler.unknown_keys import warnings_on
 from manager.volumes import problems
-from pyswarm.common.http import as_json, read_body, json_response
+from pyswarm.common.http import as_json, json_response, read_body
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.host_addresses import with_host_addresses
 from pyswarm.daemon.api.registry_auth import with_credentials

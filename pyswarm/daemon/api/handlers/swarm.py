@@ -5,7 +5,7 @@ from dataclasses import replace
 from aiohttp import web
 
 from identity.unlock import unlock_key_text
-from pyswarm.common.http import read_body, json_response
+from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control, flag, version
 from pyswarm.daemon.http.response import done

@@ -45,7 +45,9 @@ async def version(request: web.Request) -> web.Response:
         "BuildTime": "",
     }
     engine = {"Name": "Engine", "Version": PYSWARM_VERSION, "Details": {**details, "Experimental": "false"}}
-    return json_response({"Platform": {"Name": "pyswarm"}, "Components": [engine], "Version": PYSWARM_VERSION, **details})
+    return json_response(
+        {"Platform": {"Name": "pyswarm"}, "Components": [engine], "Version": PYSWARM_VERSION, **details}
+    )
 
 
 async def info(request: web.Request) -> web.Response:

@@ -11,7 +11,7 @@ from manager.control.validation import validate_service_spec
 from manager.store import View, lookup
 from manager.store.level import level_for, level_of
 from manager.volumes import binding, homes, problems
-from pyswarm.common.http import read_body, json_response
+from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.request import control, filters, flag
 from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.json_types import Json

@@ -13,7 +13,7 @@ from proto import model_pb2
 from tests.support.dispatcher import FakeSession
 from tests.support.tasks import make_task
 from worker.database import SqliteDatabase
-from worker.dependencies import Dependencies
+from worker.secrets_and_configs import SecretsAndConfigs
 
 S1 = Secret(id="s1", spec=SecretSpec(name="one", data=b"the secret"))
 S2 = Secret(id="s2", spec=SecretSpec(name="two", data=b"another"))
@@ -21,27 +21,27 @@ C1 = Config(id="s1", spec=ConfigSpec(name="config of the same id", data=b"how it
 
 
 async def test_secret_and_config_may_have_the_same_id() -> None:
-    dependencies = Dependencies()
-    dependencies.replace([S1, C1])
-    assert await dependencies.get((Secret, "s1")) == S1
-    assert await dependencies.get((Config, "s1")) == C1
-    dependencies.update([S2], [(Secret, "s1"), (Secret, "unknown")])
-    assert await dependencies.get((Secret, "s1")) is None
-    assert await dependencies.get((Config, "s1")) == C1
-    assert await dependencies.get((Secret, "s2")) == S2
+    secrets_and_configs = SecretsAndConfigs()
+    secrets_and_configs.replace([S1, C1])
+    assert await secrets_and_configs.get((Secret, "s1")) == S1
+    assert await secrets_and_configs.get((Config, "s1")) == C1
+    secrets_and_configs.update([S2], [(Secret, "s1"), (Secret, "unknown")])
+    assert await secrets_and_configs.get((Secret, "s1")) is None
+    assert await secrets_and_configs.get((Config, "s1")) == C1
+    assert await secrets_and_configs.get((Secret, "s2")) == S2
 
 
 async def test_get_waits_for_the_first_complete_assignments() -> None:
     """Complete assignments contain all secrets and configs of the node."""
-    dependencies = Dependencies()
-    getting = asyncio.create_task(dependencies.get((Secret, "s1")))
-    dependencies.update([S2], [])
+    secrets_and_configs = SecretsAndConfigs()
+    getting = asyncio.create_task(secrets_and_configs.get((Secret, "s1")))
+    secrets_and_configs.update([S2], [])
     await asyncio.sleep(10)
     assert not getting.done()
-    dependencies.replace([S1])
+    secrets_and_configs.replace([S1])
     assert await getting == S1
-    dependencies.replace([])
-    assert await dependencies.get((Secret, "s1")) is None
+    secrets_and_configs.replace([])
+    assert await secrets_and_configs.get((Secret, "s1")) is None
 
 
 def message(kind: "pb.Assignments.Kind", sequence: int, **fields: object) -> pb.Assignments:
@@ -59,48 +59,48 @@ async def open_session(cluster) -> FakeSession:
 
 
 async def test_AGT_05_assignments_add_and_remove_secrets_and_configs(cluster, start_agent) -> None:
-    dependencies = Dependencies()
-    start_agent(dependencies=dependencies)
+    secrets_and_configs = SecretsAndConfigs()
+    start_agent(secrets_and_configs=secrets_and_configs)
     session = await open_session(cluster)
     config = model_pb2.Config(id="s1", spec=model_pb2.ConfigSpec(name="c", data=b"config"))
     session.send(assignments=message(pb.Assignments.COMPLETE, 1, secrets=[secret(S1)], configs=[config]))
-    found = await dependencies.get((Secret, "s1"))
+    found = await secrets_and_configs.get((Secret, "s1"))
     assert found is not None
     assert (found.spec.name, found.spec.data) == ("one", b"the secret")
     session.send(assignments=message(pb.Assignments.INCREMENTAL, 2, secrets=[secret(S2)], removed_configs=["s1"]))
     await asyncio.sleep(1)
-    assert await dependencies.get((Config, "s1")) is None
-    assert await dependencies.get((Secret, "s1")) is not None
-    assert await dependencies.get((Secret, "s2")) is not None
+    assert await secrets_and_configs.get((Config, "s1")) is None
+    assert await secrets_and_configs.get((Secret, "s1")) is not None
+    assert await secrets_and_configs.get((Secret, "s2")) is not None
 
 
 async def test_assignments_in_several_messages_take_effect_together(cluster, executor, start_agent) -> None:
-    dependencies = Dependencies()
-    start_agent(dependencies=dependencies)
+    secrets_and_configs = SecretsAndConfigs()
+    start_agent(secrets_and_configs=secrets_and_configs)
     session = await open_session(cluster)
     session.send(assignments=message(pb.Assignments.COMPLETE, 1, secrets=[secret(S1)], more=True))
-    getting = asyncio.create_task(dependencies.get((Secret, "s1")))
+    getting = asyncio.create_task(secrets_and_configs.get((Secret, "s1")))
     await asyncio.sleep(10)
     assert not getting.done()
     session.send(assignments=message(pb.Assignments.COMPLETE, 1, secrets=[secret(S2)]))
     assert await getting is not None
-    assert await dependencies.get((Secret, "s2")) is not None
+    assert await secrets_and_configs.get((Secret, "s2")) is not None
 
 
 async def test_complete_assignments_of_a_new_session_replace_all_secrets(cluster, start_agent) -> None:
-    dependencies = Dependencies()
-    agent = start_agent(dependencies=dependencies)
+    secrets_and_configs = SecretsAndConfigs()
+    agent = start_agent(secrets_and_configs=secrets_and_configs)
     session = await open_session(cluster)
     session.send(assignments=message(pb.Assignments.COMPLETE, 1, secrets=[secret(S1)]))
-    assert await dependencies.get((Secret, "s1")) is not None
+    assert await secrets_and_configs.get((Secret, "s1")) is not None
     agent.reconnect()
     session = await open_session(cluster)
-    assert await dependencies.get((Secret, "s1")) is not None, (
+    assert await secrets_and_configs.get((Secret, "s1")) is not None, (
         "the secret must stay until the new session sends complete assignments"
     )
     session.send(assignments=message(pb.Assignments.COMPLETE, 1, secrets=[secret(S2)]))
     await asyncio.sleep(1)
-    assert await dependencies.get((Secret, "s1")) is None
+    assert await secrets_and_configs.get((Secret, "s1")) is None
 
 
 def contents_of(folder: Path) -> bytes:
@@ -120,8 +120,8 @@ async def test_database_of_the_agent_does_not_contain_the_data_of_secrets(tmp_pa
 
 
 def test_repr_does_not_show_data() -> None:
-    dependencies = Dependencies()
-    dependencies.replace([S1, C1])
+    secrets_and_configs = SecretsAndConfigs()
+    secrets_and_configs.replace([S1, C1])
     for item in (S1, C1):
-        for printed in map(repr, (item, item.spec, [item], dependencies)):
+        for printed in map(repr, (item, item.spec, [item], secrets_and_configs)):
             assert item.spec.data.decode() not in printed

@@ -7,7 +7,7 @@ from core.model import SecretOrConfig, SecretOrConfigKey
 from core.model.secrets_and_configs import key_of
 
 
-class Dependencies:
+class SecretsAndConfigs:
     """Keeps the secrets and configs that the leader has sent, even after the connection to it has ended."""
 
     def __init__(self) -> None:

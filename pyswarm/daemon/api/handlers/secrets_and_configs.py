@@ -6,12 +6,12 @@ from aiohttp import web
 
 from core.ids import is_id
 from core.model import Config, Secret, SecretOrConfigKind, SecretOrConfigSpec
-from pyswarm.common.http import read_body, json_response
+from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import control, new_request_id, version
 from pyswarm.daemon.http.response import done
-from pyswarm.daemon.wire.dependencies import read_config_spec, read_new_data, read_secret_spec
+from pyswarm.daemon.wire.secrets_and_configs import read_config_spec, read_new_data, read_secret_spec
 
 
 class _Writes:

@@ -1,12 +1,13 @@
 """Run pytest, then repeat each failed test once, alone.
 
-Usage: python -m tests.run [pytest arguments]
+Usage: python -m tests.run [--tries-used=N] [pytest arguments]
 
 The run succeeds if every failed test passes at its second try. These tests are listed at the end, because each failure
 needs an explanation. After more than MAX_SECOND_TRIES failures there are no second tries, and the run fails. Failures
 do not count if the kernel reported a stall of the machine during the test: on a virtual machine, a stall can last for
-minutes, and then the tests of all workers fail."""
+minutes, and then the tests of all workers fail. N is the number of second tries in an earlier part of the same run."""
 
+import argparse
 import os
 import re
 import subprocess
@@ -76,6 +77,10 @@ class Failures:
 
 def main(arguments: list[str]) -> int:
     """Run pytest with `arguments`, and return the exit code after the second tries."""
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+    parser.add_argument("--tries-used", type=int, default=0)
+    options, arguments = parser.parse_known_args(arguments)
+    allowed = MAX_SECOND_TRIES - options.tries_used
     failures, stalls = Failures(), Stalls()
     with suppress(OSError):  # only root may read the kernel's log
         log = KERNEL_LOG.open("rb", buffering=0)
@@ -85,7 +90,7 @@ def main(arguments: list[str]) -> int:
     if exit_code != pytest.ExitCode.TESTS_FAILED or failures.is_final or not failures.tests:
         return exit_code
     counted = sum(not stalls.overlap(report) for report in failures.tests.values())
-    limit = MAX_AFTER_STALLS if counted <= MAX_SECOND_TRIES else MAX_SECOND_TRIES
+    limit = MAX_AFTER_STALLS if counted <= allowed else allowed
     if len(failures.tests) > limit:
         print(f"{len(failures.tests)} tests failed. No second tries after more than {limit} failures.")
         return exit_code

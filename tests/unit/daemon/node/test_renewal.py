@@ -303,8 +303,8 @@ async def test_certificate_of_another_node_is_refused(env: Environment) -> None:
 
 
 class FakeManager(NodeCAServicer):
-    def __init__(self, response: Callable[[], Awaitable[pb.IssueCertificateResponse]]) -> None:
-        self._response = response
+    def __init__(self, respond: Callable[[], Awaitable[pb.IssueCertificateResponse]]) -> None:
+        self._respond = respond
         self.asked = 0
 
     async def RenewCertificate(

@@ -273,8 +273,10 @@ class Subscription:
         node = self._view.node(part.node_id)
         name = node.description.hostname if node is not None and node.description is not None else part.node_id
         text = f"warning: incomplete log from node {name}: {reason}\n"
-        task_id, service_id = next(iter(part.tasks.items()))
-        return LogLine(service_id, part.node_id, task_id, self._clock.now(), True, text.encode())
+        tasks = filter(None, map(self._view.task, part.tasks))
+        newest = max(tasks, key=lambda task: task.meta.created_at, default=None)
+        task_id = next(iter(part.tasks)) if newest is None else newest.id
+        return LogLine(part.tasks[task_id], part.node_id, task_id, self._clock.now(), True, text.encode())
 
     def _unscheduled_warning(self, tasks: Sequence[Task]) -> LogLine:
         first, have = tasks[0], "task has" if len(tasks) == 1 else "tasks have"

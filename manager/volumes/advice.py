@@ -69,6 +69,13 @@ def _recovery(view: View, volume: Volume, flag: str, lost_at: int) -> str:
             f"promote the standby copy of {time_of(copy.at)} on {hostname_of(node)}{loss(copy.at)} with "
             f"`pyswarm volume restore {name} --from standby{flag}`"
         )
+    moved = [(node, copy) for node, copy in copies_of(view, name) if copy.expires_at and node.id != volume.node_id]
+    if moved:
+        node, copy = max(moved, key=lambda item: item[1].at)
+        ways.append(
+            f"return to the copy that a move left on {hostname_of(node)} at {time_of(copy.at)}{loss(copy.at)} with "
+            f"`pyswarm volume adopt {name} --node {hostname_of(node)} --copy {copy.id}{flag}`"
+        )
     if volume.snapshots:
         at = volume.snapshots[-1].at
         ways.append(f"restore the backup of {time_of(at)}{loss(at)} with `pyswarm volume restore {name}{flag}`")

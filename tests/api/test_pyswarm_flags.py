@@ -88,6 +88,10 @@ async def test_invalid_flag_is_named_in_the_error_and_causes_exit_code_125(pyswa
     [
         (["servce", "ls"], "pyswarm: unknown command: pyswarm servce (did you mean service?)"),
         (["service", "craete", "a"], "pyswarm: unknown command: pyswarm service craete (did you mean create?)"),
+        (
+            ["node", "drain", "w1"],
+            "pyswarm: unknown command: pyswarm node drain (did you mean node update --availability drain NODE?)",
+        ),
         (["frobnicate"], "pyswarm: unknown command: pyswarm frobnicate"),
     ],
 )

@@ -23,6 +23,9 @@ UNSUPPORTED_FLAGS: Mapping[str, frozenset[str]] = {
 }
 """Docker's flags that pyswarm lacks. The keys are the commands' names without `swarm`."""
 
+_OTHER_WORDS = {"node drain": "node update --availability drain NODE"}
+"""Commands that users guess, and the commands that do what they want."""
+
 _SIMILARITY = 0.7
 """Names below this similarity (0 to 1) are not suggested. With a lower value, `restore` is suggested for `create`."""
 
@@ -36,7 +39,8 @@ class UnknownCommand(click.UsageError):
 
     def __init__(self, name: str, ctx: click.Context, known: Collection[str]) -> None:
         whole = f"{ctx.command_path} {name}"
-        super().__init__(f"unknown command: {whole}{_did_you_mean(closest(name, known))}", ctx)
+        meant = _OTHER_WORDS.get(whole.partition(" ")[2]) or closest(name, known)
+        super().__init__(f"unknown command: {whole}{_did_you_mean(meant)}", ctx)
 
 
 def explain(error: click.ClickException) -> tuple[str, int]:

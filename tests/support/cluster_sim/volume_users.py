@@ -51,7 +51,10 @@ SERVICES = {
 """The highest number of replicas of each service, and its volumes. Only `reader` may have any mode, or mount its
 volume read-only."""
 _TARGET = "offsite"
-_ADVICE = re.compile(r"`pyswarm volume (forget|adopt|move|restore) ([\w-]+)(?: --to ([\w-]+)| --from (\w+))?")
+_ADVICE = re.compile(
+    r"`pyswarm volume (forget|adopt|move|restore) ([\w-]+)"
+    r"(?: --to ([\w-]+)| --from (\w+)| --node ([\w-]+) --copy ([\w-]+))?"
+)
 
 
 class VolumeUsers(Users):
@@ -233,8 +236,8 @@ class VolumeUsers(Users):
         for task in sorted(filter(is_live, self._cluster.store.tasks()), key=lambda task: task.id):
             for found in _ADVICE.finditer(task.status.err):
                 action, name = VolumeAction[found[1].upper()], found[2]
-                node = self._node_with(name) if action is VolumeAction.ADOPT else found[3] or ""
-                if self._command(action, name, node=node, snapshot=found[4] or ""):
+                node = (found[5] or self._node_with(name)) if action is VolumeAction.ADOPT else found[3] or ""
+                if self._command(action, name, node=node, snapshot=found[4] or "", copy_id=found[6] or ""):
                     break
                 if found[4]:  # `forget` is refused while the standby copy exists
                     self._remove_standby(name)

@@ -165,6 +165,16 @@ async def test_followed_log_names_a_node_that_is_down_while_its_connection_seems
             ]
 
 
+async def test_warning_about_a_node_names_its_newest_task() -> None:
+    clock = ManualClock()
+    async with leading(clock, prepare=web) as leader:
+        clock.advance(SECOND)
+        await leader.put(make_task("newer", "n1", TaskState.RUNNING))
+        async with reading(leader, None, "a", "newer") as reader:
+            await reader.end()
+            assert [line.task_id for line in reader.lines] == ["newer"]
+
+
 async def test_LOG_01_log_ends_if_a_node_does_not_answer() -> None:
     async with leading(prepare=web, timeouts=Timeouts(response=0.1)) as leader, leader.agent("n1") as one:
         await one.welcomed()

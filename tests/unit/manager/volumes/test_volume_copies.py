@@ -245,6 +245,18 @@ def test_standby_copy_is_promoted_by_hand(cluster):
     assert cluster.volume().standby.place not in ("", home, place)
 
 
+def test_advice_on_a_lost_home_names_the_copy_that_a_move_left(cluster):
+    db = cluster.deploy(using(mount()))
+    home = cluster.volume().node_id
+    other = next(node for node in cluster.store.nodes() if node.id != home)
+    cluster.report_volumes(other.id, copies=(VolumeCopy("data", "old", at=cluster.now, expires_at=cluster.now + 1),))
+    cluster.set_state(home, NodeState.DOWN)
+    host = other.description.hostname
+    assert f"`pyswarm volume adopt data --node {host} --copy old --node-is-off`" in cluster.problems(db)
+    cluster.command(VolumeAction.ADOPT, node=host, copy_id="old", node_is_off=True)
+    assert (cluster.volume().node_id, cluster.volume().origin) == (other.id, "old")
+
+
 def test_empty_start_displaces_neither_backups_nor_the_standby_copy(cluster):
     db = cluster.deploy(using(mount(placement="prefer", backup="offsite every=1m", standby="30s")))
     tag = cluster.volume().data_tag

@@ -29,8 +29,8 @@ PROGRAMS = {
 }
 """The programs that the benchmarks need, and their packages in Debian."""
 RUNS = {
-    "cluster": "cluster",
     "takeover_2500": "takeover --agents 2500 --processes 2",
+    "cluster": "cluster",
     "takeover_10000": "takeover --agents 10000 --processes 2",
     "rolling": "rolling",
     "fleet": "fleet --only one_replica --only many_replicas --only published_replicas",

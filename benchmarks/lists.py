@@ -68,7 +68,7 @@ REPLICAS = 100
 LARGE = "large"
 FOLLOWER_PORT = PORT + 10
 _PER_ENTRY = 500
-_PATIENCE = 20
+_TIMEOUT_FACTOR = 20
 """Multiplies the managers' timeouts, because other programs can delay the managers. An election would change the
 results."""
 _PLUGINS = {
@@ -190,7 +190,7 @@ async def serving(manager: Manager) -> AsyncIterator[Path]:
 async def running(authority: Authority, node_id: str, port: int, bootstrap: Bootstrap | None) -> AsyncIterator[Manager]:
     """Run a manager. Without `bootstrap`, it joins the cluster of the first manager."""
     credentials = authority.credentials(node_id, Role.MANAGER)
-    credentials.timeout_factor = _PATIENCE
+    credentials.timeout_factor = _TIMEOUT_FACTOR
     with TemporaryDirectory() as folder:
         config = ManagerConfig(Path(folder), f"127.0.0.1:{port}", "127.0.0.1", port)
         manager = Manager(config, credentials, SteadyClock(), bootstrap=bootstrap is not None)

@@ -62,7 +62,7 @@ def stop(cluster: Cluster, source: Host) -> None:
 
 def move(cluster: Cluster, source: Host, target: Host) -> None:
     cluster.pyswarm("m1", "volume", "move", "--detach", NAME, "--to", target.name)
-    transfer = wait_for_end(cluster, NAME, patience=600)["Transfer"]
+    transfer = wait_for_end(cluster, NAME, timeout=600)["Transfer"]
     assert transfer["Step"] == "done", transfer
 
 

@@ -11,8 +11,8 @@ collect_ignore = ["acceptance"]
 """Slow tests, which run only if their folder or file is named, as by `scripts/test --volumes`."""
 
 # Disable Hypothesis's time limits, because tests must also pass on a slow machine.
-settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile("patient")
+settings.register_profile("slow-machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.load_profile("slow-machine")
 # Handle SIGINT even if pytest runs as a background job. Otherwise the programs that tests start would ignore SIGINT.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 gc.set_threshold(20_000, 20, 100)  # the default of 700 objects costs the simulations a fifth of their time

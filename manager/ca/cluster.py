@@ -12,7 +12,7 @@ from identity.unlock import new_unlock_key
 _MARGIN = 7 * 24 * 3600 * SECOND
 """A node stays in `removed_nodes` for this time after its certificate has expired, because clocks may differ."""
 
-_MANY = 5_000
+_MAX_REMEMBERED = 5_000
 """If `removed_nodes` contains this many nodes, newly removed workers stay in it for a shorter time."""
 
 
@@ -51,7 +51,7 @@ def with_removed_node(cluster: Cluster, node: Node, now: int) -> Cluster:
     """
     remembered = {node_id: until for node_id, until in cluster.removed_nodes.items() if until > now}
     expires_at = node.certificate_expires_at or now + cluster.spec.node_cert_expiry
-    if node.never_manager and len(remembered) >= _MANY:
+    if node.never_manager and len(remembered) >= _MAX_REMEMBERED:
         expires_at = now
     remembered[node.id] = max(expires_at, now) + _MARGIN
     return replace(cluster, removed_nodes=remembered)

@@ -12,7 +12,7 @@ import pytest
 from pyswarm.tools.dev import Host
 from tests.support.blog import POST, Browser, has_database, write_post
 from tests.support.images import EXAMPLES, build_images, load_images
-from tests.support.lab import PATIENT, Cluster, new_hosts
+from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.volumes import (
     containers_of,
     node_of,
@@ -26,7 +26,7 @@ from tests.support.waiting import wait_for
 
 IMAGES = ("mariadb", "wordpress")
 SERVICE, VOLUME = "blog_mysql", "blog_mysql_data"
-PATIENCE = 180.0
+TIMEOUT = 180.0
 
 
 @pytest.fixture
@@ -35,7 +35,7 @@ def cluster() -> Iterator[Cluster]:
     build_images(*IMAGES)
     with new_hosts(managers=3, workers=0, on_disk=True) as hosts:
         load_images(hosts, {host.name: IMAGES for host in hosts.hosts})
-        hosts.form(*PATIENT)
+        hosts.form(*SLOW_HEARTBEAT)
         yield hosts
 
 
@@ -45,7 +45,7 @@ class Blog:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.deploy()
-        wait_for("the installation page finds the database", lambda: has_database(cluster.host("m1")), PATIENCE)
+        wait_for("the installation page finds the database", lambda: has_database(cluster.host("m1")), TIMEOUT)
         self._path = asyncio.run(self._write_post())
 
     def deploy(self, *overrides: Path) -> None:
@@ -56,7 +56,7 @@ class Blog:
         """Wait until each host that is on serves the post."""
         for host in self.cluster.hosts:
             if host.pid is not None:
-                wait_for(f"{host.name} serves the post", lambda h=host: POST in asyncio.run(self._read(h)), PATIENCE)
+                wait_for(f"{host.name} serves the post", lambda h=host: POST in asyncio.run(self._read(h)), TIMEOUT)
 
     async def _write_post(self) -> str:
         browser = Browser(self.cluster.host("m1"))
@@ -131,7 +131,7 @@ def loss_of_the_node(blog: Blog, home: str, folder: Path) -> None:
     cluster.pyswarm(manager, "secret", "create", "restic", "-", input=b"RESTIC_PASSWORD=correct horse\n")
     cluster.pyswarm(manager, "volume", "target", "create", "--secret", "restic", "nas", str(folder / "backups"))
     cluster.pyswarm(manager, "volume", "update", "--backup", "nas every=1h keep=24h,7d", VOLUME)
-    wait_for("the first backup is complete", lambda: volumes(cluster, manager)[VOLUME]["Snapshots"], PATIENCE)
+    wait_for("the first backup is complete", lambda: volumes(cluster, manager)[VOLUME]["Snapshots"], TIMEOUT)
     blog.check_post()
 
     cluster.host(home).destroy()

@@ -14,7 +14,7 @@ import pytest
 from pyswarm.tools.dev import Host, LabError
 from tests.support.databases import Database, create_postgres, postgres_cluster
 from tests.support.file_trees import MEGABYTE, describe, fill, mapped, overwrite_secretly
-from tests.support.lab import HOST_NETWORK, PATIENT, Cluster, new_hosts, patiently
+from tests.support.lab import HOST_NETWORK, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.moves import catch, copy_folder, data_folder, inspect, limited, receives, wait_for_end
 from tests.support.versions import LAST_RELEASE, unpack
 from tests.support.volumes import wait_for_explanation
@@ -65,7 +65,7 @@ def test_drain_stops_a_pinned_task_and_moves_a_gigabyte_under_load() -> None:
         cluster.pyswarm("m1", "volume", "update", "--placement", "move", NAME)
         with database.writing(pause=0.002) as writer:
             cluster.pyswarm("m1", "node", "update", "--availability", "drain", source.name)
-            volume = wait_for_end(cluster, NAME, patience=600)
+            volume = wait_for_end(cluster, NAME, timeout=600)
             writer.check()
         assert volume["Transfer"]["Step"] == "done"
         assert volume["Hostname"] != source.name
@@ -78,7 +78,7 @@ def test_drain_stops_a_pinned_task_and_moves_a_gigabyte_under_load() -> None:
 def test_move_keeps_attributes_and_writes_between_the_rounds(on_disk: bool) -> None:
     wait_at_stop = "trap 'touch /data/stopping' TERM; while :; do sleep 9999 & wait; done"
     with new_hosts(1, 1, on_disk) as cluster:
-        cluster.form(*PATIENT)
+        cluster.form(*SLOW_HEARTBEAT)
         flags = ("--name", "app", "--mount", f"source={NAME},target=/data", "--stop-grace-period", "5m", *HOST_NETWORK)
         cluster.pyswarm("m1", "service", "create", *flags, "busybox", "sh", "-c", wait_at_stop)
         source, target = home_and_others(cluster)
@@ -171,7 +171,7 @@ def test_standby_copy_loses_no_more_than_its_age_after_a_power_cut_during_a_copy
                 at = inspect(cluster, NAME).get("Standby", {}).get("DataAt")
                 return datetime.fromisoformat(at).timestamp() if at else 0
 
-            wait_for("the standby copy has rows", lambda: data_time() > began + 1, patience=180)
+            wait_for("the standby copy has rows", lambda: data_time() > began + 1, timeout=180)
             source = home_and_others(cluster)[0]
             standby = cluster.host(inspect(cluster, NAME)["Standby"]["Hostname"])
             with limited(source, megabits=10):
@@ -256,7 +256,8 @@ def test_power_cut_at_each_step_leaves_one_home_one_writer_and_all_rows(
         if STEPS.index(step) % 2 == 0:  # in the other cases, the host may return before it counts as down
             other = next(each.name for each in cluster.hosts if each.name != host.name)
             wait_for(
-                "the node is down", patiently(lambda: cluster.nodes(other)[host.name]["Status"]["State"] == "down")
+                "the node is down",
+                ignoring_errors(lambda: cluster.nodes(other)[host.name]["Status"]["State"] == "down"),
             )
         host.boot()
         host.wait_for_engine()

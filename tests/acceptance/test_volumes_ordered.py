@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from tests.support.containers import Container
-from tests.support.lab import PATIENT, Cluster, new_hosts
+from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.waiting import wait_for
 
 _SERVICE = (
@@ -22,7 +22,7 @@ _SERVICE = (
 @pytest.fixture
 def hosts() -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=1) as hosts:
-        hosts.form(*PATIENT)
+        hosts.form(*SLOW_HEARTBEAT)
         hosts.pyswarm("m1", "network", "create", "back")
         yield hosts
 

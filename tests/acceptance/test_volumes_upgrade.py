@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.databases import create_postgres, load_postgres
-from tests.support.lab import PATIENT, Cluster, new_hosts, patiently
+from tests.support.lab import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.versions import LAST_RELEASE, unpack
 from tests.support.volumes import (
     containers_of,
@@ -49,7 +49,7 @@ def test_updated_cluster_adopts_the_volume_and_still_fails_over_with_a_warning(r
             cluster.start_daemons(host.name)
             cluster.wait_ready(len(cluster.hosts))
             writer.check()
-        volume = wait_for("the volume is adopted", patiently(lambda: volumes(cluster).get("data")))
+        volume = wait_for("the volume is adopted", ignoring_errors(lambda: volumes(cluster).get("data")))
         assert (volume["Hostname"], volume["Placement"], volume["Services"]) == (home, "prefer", ["db"])
         wait_for("its size is known", lambda: volumes(cluster)["data"]["Size"])
         assert containers_of(cluster, "db") == before
@@ -61,7 +61,7 @@ def test_updated_cluster_adopts_the_volume_and_still_fails_over_with_a_warning(r
             writer.check()
         assert containers_of(cluster, "db").keys() == {home}
 
-    cluster.pyswarm("m1", "update", *PATIENT)
+    cluster.pyswarm("m1", "update", *SLOW_HEARTBEAT)
     with replacing_task(cluster, "db"):
         cluster.host(home).poweroff()
     assert node_of(cluster, "db") == other

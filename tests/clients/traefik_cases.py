@@ -21,7 +21,7 @@ from pyswarm.tools.dev.image import built_from_busybox
 from tests.clients.run import FOLDER, PROJECT, TRAEFIK
 from tests.packaging.wheel_contents import PACKAGES
 from tests.support.images import EXAMPLES
-from tests.support.lab import PATIENT, SERVE, Cluster, fetch, new_hosts, patiently
+from tests.support.lab import SERVE, SLOW_HEARTBEAT, Cluster, fetch, ignoring_errors, new_hosts
 from tests.support.load import load_on
 from tests.support.waiting import wait_for
 
@@ -46,7 +46,7 @@ def cluster() -> Iterator[Cluster]:
         changes = ("--change", "CMD " + json.dumps(["sh", "-c", f"trap exit TERM; ({SERVE}) & wait"]))
         for host in hosts.hosts:
             host.run("docker", "import", *changes, "-", "traefik/whoami", input=built_from_busybox())
-        hosts.form(*PATIENT)
+        hosts.form(*SLOW_HEARTBEAT)
         yield hosts
 
 
@@ -62,7 +62,7 @@ def deployed(cluster: Cluster, file: Path) -> Iterator[None]:
 
 
 def update(cluster: Cluster) -> None:
-    wait_for("the manager answers", patiently(lambda: cluster.running("s_whoami")))
+    wait_for("the manager answers", ignoring_errors(lambda: cluster.running("s_whoami")))
     cluster.pyswarm("m1", "service", "update", "--detach=false", "--force", "s_whoami")
 
 
@@ -70,7 +70,7 @@ def wait_for_routes(cluster: Cluster) -> None:
     """Wait until the running tasks of whoami, and only these, answer through Traefik."""
     wanted = {task["Status"]["ContainerStatus"]["ContainerID"][:12] for task in cluster.running("s_whoami")}
     address = cluster.host("w1").address
-    wait_for("Traefik routes to all tasks", lambda: {fetch(address, PORT) for _ in range(12)} == wanted, patience=90)
+    wait_for("Traefik routes to all tasks", lambda: {fetch(address, PORT) for _ in range(12)} == wanted, timeout=90)
 
 
 def next_version(folder: Path) -> Path:
@@ -99,7 +99,7 @@ def test_tutorial_follows_an_update_after_the_daemon_was_restarted_killed_and_up
         with load_on([(cluster.host("w1").address, PORT)]) as load:
             cluster.stop_daemon("m1")
             before = load.requests()
-            wait_for("more requests while no daemon runs", lambda: load.requests() > before + 3000, patience=120)
+            wait_for("more requests while no daemon runs", lambda: load.requests() > before + 3000, timeout=120)
             cluster.start_daemons("m1")
             before = load.requests()
             wait_for("more requests", lambda: load.requests() > before + 500)
@@ -107,7 +107,7 @@ def test_tutorial_follows_an_update_after_the_daemon_was_restarted_killed_and_up
         check()
 
         os.kill(cluster.daemon("m1"), signal.SIGKILL)
-        wait_for("the daemon has ended", patiently(lambda: not cluster.api("m1").is_up()))
+        wait_for("the daemon has ended", ignoring_errors(lambda: not cluster.api("m1").is_up()))
         cluster.start_daemons("m1")
         check()
 

@@ -32,11 +32,11 @@ from manager.store import Transaction
 from manager.tasks import is_live
 from pyswarm.dashboard.follow import Follower
 from pyswarm.dashboard.usage import Usage
-from tests.support.browser import PATIENCE, Visit, start_browser, visit
+from tests.support.browser import TIMEOUT, Visit, start_browser, visit
 from tests.support.dashboards import Dashboard, run_dashboard
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
-expect.set_options(timeout=PATIENCE)
+expect.set_options(timeout=TIMEOUT)
 MARKUP = "<img src=x onerror=alert(1)>"
 LONG_IMAGE = f"registry.example.com/shop/departments/search-engine:2026-12-20@sha256:{'0' * 64}"
 PAGES = (

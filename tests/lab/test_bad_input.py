@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from raft.storage.frame import frame
-from tests.support.lab import PATIENT, SILENCE, Cluster, new_hosts, patiently
+from tests.support.lab import SILENCE, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.service_writer import ServiceWriter
 from tests.support.waiting import wait_for
 
@@ -28,7 +28,7 @@ def web() -> Iterator[Cluster]:
     with new_hosts(managers=3, workers=2) as hosts:
         for name in ("m1", "m2", "m3"):
             hosts.host(name).run("mount", "-t", "tmpfs", "-o", "size=40m,mode=700", "tmpfs", STATE)
-        hosts.form(*PATIENT)
+        hosts.form(*SLOW_HEARTBEAT)
         hosts.serve("web", TASKS, PORT)
         yield hosts
 
@@ -59,17 +59,19 @@ def test_S8_damaged_log_can_be_repaired_as_the_error_says(web: Cluster) -> None:
         assert f"on one of them run `pyswarm node demote {node_id}`" in output
     assert "a record is damaged at byte" in web.host(victim).path("/var/log/pyswarm.log").read_text()
     assert damaged.read_bytes() == content
-    wait_for("the manager is unreachable", patiently(lambda: _manager_status(web, victim, other) == "unreachable"))
+    wait_for(
+        "the manager is unreachable", ignoring_errors(lambda: _manager_status(web, victim, other) == "unreachable")
+    )
     wait_for(
         "the node still runs tasks as a worker",
-        patiently(lambda: web.nodes(other)[victim]["Status"]["State"] == "ready"),
+        ignoring_errors(lambda: web.nodes(other)[victim]["Status"]["State"] == "ready"),
     )
     assert web.containers(victim) == before
     web.pyswarm(other, "service", "create", "-d", "--name", "meanwhile", "--replicas", "0", "busybox")
 
     web.pyswarm(other, "node", "demote", node_id)
     web.pyswarm(other, "node", "promote", node_id)
-    wait_for("the manager answers again", patiently(lambda: "meanwhile" in web.pyswarm(victim, "service", "ls")))
+    wait_for("the manager answers again", ignoring_errors(lambda: "meanwhile" in web.pyswarm(victim, "service", "ls")))
     assert not web.error(victim)
     assert web.containers(victim) == before
 
@@ -82,8 +84,8 @@ def test_manager_starts_if_the_last_log_record_is_incomplete(web: Cluster) -> No
     with torn.open("ab") as file:
         file.write(frame(bytes(range(200)))[:100])
     web.host(victim).start_daemon()
-    wait_for("the manager is reachable", patiently(lambda: _manager_status(web, victim, other) == "reachable"))
-    wait_for("the manager answers", patiently(lambda: "web" in web.pyswarm(victim, "service", "ls")))
+    wait_for("the manager is reachable", ignoring_errors(lambda: _manager_status(web, victim, other) == "reachable"))
+    wait_for("the manager answers", ignoring_errors(lambda: "web" in web.pyswarm(victim, "service", "ls")))
     assert torn.stat().st_size == size
 
 
@@ -100,10 +102,12 @@ def test_full_disk_of_the_leader_loses_no_acknowledged_write(web: Cluster) -> No
     output = web.pyswarm(leader, "node", "ls", check=False)
     assert "this node cannot serve the request: the manager on this node" in output
     assert "free some disk space" in output
-    wait_for("the manager is unreachable", patiently(lambda: _manager_status(web, leader, other) == "unreachable"))
+    wait_for(
+        "the manager is unreachable", ignoring_errors(lambda: _manager_status(web, leader, other) == "unreachable")
+    )
     wait_for(
         "the node still runs tasks as a worker",
-        patiently(lambda: web.nodes(other)[leader]["Status"]["State"] == "ready"),
+        ignoring_errors(lambda: web.nodes(other)[leader]["Status"]["State"] == "ready"),
     )
     assert set(before) <= set(web.containers(leader))
 
@@ -112,13 +116,14 @@ def test_full_disk_of_the_leader_loses_no_acknowledged_write(web: Cluster) -> No
     web.wait_for_error(leader, "No space left on device")
     wait_for(
         "the node still runs tasks as a worker",
-        patiently(lambda: web.nodes(other)[leader]["Status"]["State"] == "ready"),
+        ignoring_errors(lambda: web.nodes(other)[leader]["Status"]["State"] == "ready"),
     )
     assert set(before) <= set(web.containers(leader))
 
     host.run("rm", f"{STATE}/filler")
     wait_for(
-        "the manager answers again", patiently(lambda: writer.acknowledged[-1] in web.pyswarm(leader, "service", "ls"))
+        "the manager answers again",
+        ignoring_errors(lambda: writer.acknowledged[-1] in web.pyswarm(leader, "service", "ls")),
     )
     wait_for("the node has no error", lambda: not web.error(leader))
 
@@ -146,7 +151,9 @@ def test_log_of_another_cluster_can_be_replaced_as_the_error_says(two_clusters: 
     two_clusters.wait_for_error(victim, "has lost its log; demote it, then promote it again")
     two_clusters.pyswarm(other, "node", "demote", node_id)
     two_clusters.pyswarm(other, "node", "promote", node_id)
-    wait_for("the manager is reachable", patiently(lambda: _manager_status(two_clusters, victim, other) == "reachable"))
+    wait_for(
+        "the manager is reachable", ignoring_errors(lambda: _manager_status(two_clusters, victim, other) == "reachable")
+    )
     wait_for("the node has no error", lambda: not two_clusters.error(victim))
     assert two_clusters.containers(victim) == before
 
@@ -193,9 +200,9 @@ def _settled_containers(cluster: Cluster, name: str) -> list[str]:
 
         In this time, the managers would detect a missing node and begin to move its tasks.
         """
-        found = wait_for("all tasks run and match the containers", patiently(settled))
+        found = wait_for("all tasks run and match the containers", ignoring_errors(settled))
         time.sleep(SILENCE)
-        return found if patiently(settled)() == found else None
+        return found if ignoring_errors(settled)() == found else None
 
     return wait_for("no task moves to another node", stays_settled)[0]
 

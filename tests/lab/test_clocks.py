@@ -11,7 +11,7 @@ import pytest
 
 from core.clock import SECOND
 from tests.support import jumping_daemon
-from tests.support.lab import PATIENT, SILENCE, Cluster, new_hosts, patiently
+from tests.support.lab import SILENCE, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.saved_credentials import load_credentials
 from tests.support.standstill import Standstill
 from tests.support.waiting import wait_for
@@ -34,7 +34,7 @@ def clocks() -> Iterator[Cluster]:
     with new_hosts(managers=3, workers=1) as hosts:
         for host in hosts.hosts:
             _start(hosts, host.name, 0)
-        hosts.form(*PATIENT)
+        hosts.form(*SLOW_HEARTBEAT)
         hosts.serve("web", 4, 8080)
         yield hosts
 
@@ -95,7 +95,7 @@ def test_CA_05_expired_certificate_is_reported_with_a_remedy(clocks: Cluster) ->
     _set(clocks, "w1", 0)
     clocks.wait_for_error("w1", "this node's certificate has expired, so managers refuse it")
     assert "run `pyswarm leave --force` and join again with a token" in clocks.error("w1")
-    wait_for("w1 is down", patiently(lambda: clocks.nodes(leader)["w1"]["Status"]["State"] == "down"))
+    wait_for("w1 is down", ignoring_errors(lambda: clocks.nodes(leader)["w1"]["Status"]["State"] == "down"))
     assert clocks.containers("w1") == before
 
     clocks.pyswarm("w1", "leave", "--force")
@@ -127,7 +127,7 @@ def _start(cluster: Cluster, name: str, offset: int) -> None:
     """Start the host's daemon with a clock that is `offset` nanoseconds ahead."""
     _set(cluster, name, offset)
     cluster.host(name).run(sys.executable, "-c", _START, str(jumping_daemon.__file__), _CLOCK)
-    wait_for("the daemon answers", patiently(lambda: cluster.api(name).get("/info")))
+    wait_for("the daemon answers", ignoring_errors(lambda: cluster.api(name).get("/info")))
 
 
 def _set(cluster: Cluster, name: str, offset: int) -> None:

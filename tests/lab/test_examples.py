@@ -14,7 +14,7 @@ import pytest
 
 from tests.support.blog import POST, Browser, has_database, write_post
 from tests.support.images import EXAMPLES, build_images, load_images
-from tests.support.lab import PATIENT, Cluster, new_hosts, patiently
+from tests.support.lab import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]  # the first run builds images, which takes minutes
@@ -39,8 +39,8 @@ def cluster() -> Iterator[Cluster]:
         for host in hosts.hosts:
             host.run("sh", "-c", DAEMON)
         for host in hosts.hosts:
-            wait_for(f"the daemon of {host.name} answers", hosts.api(host.name).is_up, patience=180)
-        hosts.form(*PATIENT)
+            wait_for(f"the daemon of {host.name} answers", hosts.api(host.name).is_up, timeout=180)
+        hosts.form(*SLOW_HEARTBEAT)
         hosts.pyswarm("m1", "node", "update", "--label-add", "data=votes", "m1")
         loading.result()
         yield hosts
@@ -158,7 +158,7 @@ async def test_votes_are_counted_and_posts_are_served_before_and_after_a_node_is
     assert lost in node_names(applications, "blog_wordpress")
     applications.host(lost).poweroff()
     remaining = [host for host in hosts if host.name != lost]
-    wait_for("the lost tasks have been replaced", patiently(lambda: lost not in nodes() and len(nodes()) == 5))
+    wait_for("the lost tasks have been replaced", ignoring_errors(lambda: lost not in nodes() and len(nodes()) == 5))
     for host in remaining:
         Voter().vote(host.address, "dogs")
     for host in remaining:

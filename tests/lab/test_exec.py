@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab import HOST_NETWORK, PATIENT, PYSWARM, Cluster, patiently
+from tests.support.lab import HOST_NETWORK, PYSWARM, SLOW_HEARTBEAT, Cluster, ignoring_errors
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -19,7 +19,7 @@ LOST = 255
 @pytest.fixture(scope="module")
 def cluster(cluster: Cluster) -> Cluster:
     """Run the task web.1 on w1."""
-    cluster.pyswarm("m1", "update", *PATIENT)
+    cluster.pyswarm("m1", "update", *SLOW_HEARTBEAT)
     placed = (*HOST_NETWORK, "--constraint", "node.hostname==w1")
     cluster.pyswarm("m1", "service", "create", "--name", "web", *placed, "busybox", "sleep", "100000")
     return cluster
@@ -94,7 +94,7 @@ def test_session_goes_on_when_the_leader_changes(cluster: Cluster) -> None:
     session = Session(cluster, follower, "cat")
     assert session.echo(b"before\n") == b"before\n"
     os.kill(cluster.daemon(leader), signal.SIGKILL)
-    wait_for("another manager leads", patiently(lambda: cluster.leader() not in ("", leader)))
+    wait_for("another manager leads", ignoring_errors(lambda: cluster.leader() not in ("", leader)))
     assert session.echo(b"after\n") == b"after\n"
     session.process.stdin.close()
     assert session.process.wait() == 0

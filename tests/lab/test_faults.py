@@ -14,7 +14,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.lab import Cluster, patiently
+from tests.support.lab import Cluster, ignoring_errors
 from tests.support.service_writer import ServiceWriter
 from tests.support.slow_link import slow_link
 from tests.support.waiting import wait_for
@@ -95,13 +95,13 @@ def test_INT_02_worker_without_power_loses_its_tasks_and_keeps_its_id(web: Clust
     w1 = web.host("w1")
     node_id = web.nodes()["w1"]["ID"]
     w1.poweroff()
-    wait_for("w1 is down", patiently(lambda: web.nodes()["w1"]["Status"]["State"] == "down"))
+    wait_for("w1 is down", ignoring_errors(lambda: web.nodes()["w1"]["Status"]["State"] == "down"))
     wait_for(
         "both tasks run on another node",
-        patiently(lambda: [task["NodeID"] != node_id for task in web.running("web")] == [True] * 2),
+        ignoring_errors(lambda: [task["NodeID"] != node_id for task in web.running("web")] == [True] * 2),
     )
     w1.boot()
-    wait_for("w1 is ready", patiently(lambda: web.nodes()["w1"]["Status"]["State"] == "ready"))
+    wait_for("w1 is ready", ignoring_errors(lambda: web.nodes()["w1"]["Status"]["State"] == "ready"))
     assert web.nodes()["w1"]["ID"] == node_id
     wait_for("w1 has no containers", lambda: not web.containers("w1"))
     web.wait_running("web", 2)
@@ -111,15 +111,15 @@ def test_disconnected_leader_refuses_writes_and_rejoins(web: Cluster) -> None:
     leader = web.leader()
     other = next(name for name in MANAGERS if name != leader)
     web.host(leader).cut()
-    wait_for("another manager is the leader", patiently(lambda: _leader_seen_by(web, other) not in ("", leader)))
+    wait_for("another manager is the leader", ignoring_errors(lambda: _leader_seen_by(web, other) not in ("", leader)))
     output = web.pyswarm(leader, "service", "create", "-d", "--name", "lost", "busybox", "true", check=False)
     assert "Error response from daemon" in output
     web.host(leader).reconnect()
-    wait_for("five nodes are ready again", patiently(lambda: _count_ready(web, other) == 5))
+    wait_for("five nodes are ready again", ignoring_errors(lambda: _count_ready(web, other) == 5))
     assert "lost" not in web.pyswarm(other, "service", "ls", "--format", "{{.Name}}").split()
     wait_for(
         "both managers have the same leader",
-        patiently(lambda: _leader_seen_by(web, leader) == _leader_seen_by(web, other)),
+        ignoring_errors(lambda: _leader_seen_by(web, leader) == _leader_seen_by(web, other)),
     )
 
 
@@ -139,7 +139,7 @@ def test_RFT_03_cluster_reports_the_lost_quorum_and_survives_a_power_loss_of_all
     for host in web.hosts:
         host.boot()
     leader = web.leader()
-    wait_for("five nodes are ready", patiently(lambda: _count_ready(web, leader) == 5))
+    wait_for("five nodes are ready", ignoring_errors(lambda: _count_ready(web, leader) == 5))
     assert {service["Spec"]["Name"] for service in web.api(leader).get("/services")} == before
     assert {name: node["ID"] for name, node in web.nodes(leader).items()} == ids
     web.wait_running("web", 2, leader)
@@ -162,12 +162,14 @@ def test_frozen_leader_is_replaced_and_then_follows_the_new_leader(web: Cluster)
     other = next(name for name in MANAGERS if name != leader)
     web.host(leader).freeze()
     try:
-        wait_for("another manager is the leader", patiently(lambda: _leader_seen_by(web, other) not in ("", leader)))
-        wait_for("four nodes are ready", patiently(lambda: _count_ready(web, other) == 4))
+        wait_for(
+            "another manager is the leader", ignoring_errors(lambda: _leader_seen_by(web, other) not in ("", leader))
+        )
+        wait_for("four nodes are ready", ignoring_errors(lambda: _count_ready(web, other) == 4))
         _create_empty(web, other, "meanwhile")
     finally:
         web.host(leader).thaw()
-    wait_for("five nodes are ready", patiently(lambda: _count_ready(web, other) == 5))
+    wait_for("five nodes are ready", ignoring_errors(lambda: _count_ready(web, other) == 5))
     assert "meanwhile" in web.pyswarm(leader, "service", "ls", "--format", "{{.Name}}").split()
 
 
@@ -178,16 +180,16 @@ def test_leader_with_a_one_way_network_is_replaced(web: Cluster, direction: str)
     web.dev("cut", old, "--only", direction)
     new = wait_for(
         "another manager is the leader",
-        patiently(lambda: (seen := _leader_seen_by(web, other)) != old and seen),
+        ignoring_errors(lambda: (seen := _leader_seen_by(web, other)) != old and seen),
     )
     _create_empty(web, other, f"meanwhile-{direction}")
     output = web.pyswarm(old, "service", "create", "-d", "--name", f"lost-{direction}", "busybox", check=False)
     assert re.search(r"quorum|leader|may (still be|have been) made", output), output
     web.dev("mend", old)
-    wait_for("three managers are reachable", patiently(lambda: _count_reachable(web, other) == 3))
+    wait_for("three managers are reachable", ignoring_errors(lambda: _count_reachable(web, other) == 3))
     wait_for(
         "all managers have the same leader",
-        patiently(lambda: {_leader_seen_by(web, m) for m in MANAGERS} == {new}),
+        ignoring_errors(lambda: {_leader_seen_by(web, m) for m in MANAGERS} == {new}),
     )
     services = web.pyswarm(old, "service", "ls", "--format", "{{.Name}}").split()
     assert f"meanwhile-{direction}" in services
@@ -197,11 +199,11 @@ def test_leader_with_a_one_way_network_is_replaced(web: Cluster, direction: str)
 def test_follower_with_a_one_way_network_does_not_replace_the_leader(web: Cluster, direction: str) -> None:
     leader, victim = web.leader(), web.follower()
     web.host(victim).cut(direction)
-    wait_for("two managers are reachable", patiently(lambda: _count_reachable(web, leader) == 2))
+    wait_for("two managers are reachable", ignoring_errors(lambda: _count_reachable(web, leader) == 2))
     time.sleep(SEVERAL_ELECTIONS)
     _create_empty(web, leader, f"without-{direction}")
     web.host(victim).reconnect()
-    wait_for("three managers are reachable", patiently(lambda: _count_reachable(web, leader) == 3))
+    wait_for("three managers are reachable", ignoring_errors(lambda: _count_reachable(web, leader) == 3))
     assert f"without-{direction}" in web.pyswarm(victim, "service", "ls", "--format", "{{.Name}}").split()
 
 

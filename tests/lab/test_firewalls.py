@@ -80,15 +80,15 @@ def reported(host: Namespace) -> list[str]:
         return list(unmet(between_nodes([4789]), host.call(firewalls, nftables)))
 
 
-def dropped(client: Namespace, server: Namespace, address: str, patience: float) -> set[str]:
-    """Return the ports of `server` that `client` does not reach within `patience` seconds."""
+def dropped(client: Namespace, server: Namespace, address: str, timeout: float) -> set[str]:
+    """Return the ports of `server` that `client` does not reach within `timeout` seconds."""
     found = set()
     with server.call(socket.create_server, ("", 7947)), server.call(udp_server, 4789) as datagrams:
         try:
-            client.call(socket.create_connection, (address, 7947), patience).close()
+            client.call(socket.create_connection, (address, 7947), timeout).close()
         except OSError:
             found.add(RELAY)
-        datagrams.settimeout(patience)
+        datagrams.settimeout(timeout)
         with client.call(udp_client, address, 4789) as sender:
             try:
                 sender.send(b"x")
@@ -107,8 +107,8 @@ def test_closed_ports_are_reported_with_a_command_that_opens_them(
     own.call(run, "sh", "-ec", f"nft flush ruleset; nft '{UNTRACKED}'; {firewall}")
     messages = reported(own)
     assert {port for port in BOTH if port in "".join(messages)} == closed
-    assert dropped(*path, patience=0.1) >= closed
+    assert dropped(*path, timeout=0.1) >= closed
     for message in messages:
         own.call(run, "sh", "-ec", message.split("`")[-2])
     assert reported(own) == []
-    assert dropped(*path, patience=10) == set()
+    assert dropped(*path, timeout=10) == set()

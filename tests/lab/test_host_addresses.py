@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pyswarm.tools.dev import Host
-from tests.support.lab import PATIENT, SERVE, Cluster, accepts, fetch, new_hosts
+from tests.support.lab import SERVE, SLOW_HEARTBEAT, Cluster, accepts, fetch, new_hosts
 from tests.support.versions import LAST_RELEASE, PROJECT, unpack
 from tests.support.waiting import wait_for
 
@@ -20,7 +20,7 @@ def mixed(tmp_path: Path) -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=1) as hosts:
         hosts.start_daemons("m1")
         hosts.start_daemon_from(unpack(LAST_RELEASE, tmp_path), "w1")
-        hosts.form(*PATIENT)
+        hosts.form(*SLOW_HEARTBEAT)
         yield hosts
 
 

@@ -9,7 +9,7 @@ from contextlib import ExitStack, closing
 import pytest
 
 from core.model import NetworkPeer, NetworkSettings, Subnet
-from tests.support.lab import CONFIG, Cluster, new_hosts, patiently
+from tests.support.lab import CONFIG, Cluster, ignoring_errors, new_hosts
 from tests.support.namespaces import Hosts, Namespace, run, udp_server
 from tests.support.waiting import wait_for
 from worker.network.kernel import Kernel
@@ -126,7 +126,7 @@ COMMANDS = (("node", "inspect", "--pretty", "self"), ("info",))
 
 
 def wait_for_text(cluster: Cluster, command: Sequence[str], text: str) -> None:
-    condition = patiently(lambda: text in cluster.pyswarm("m1", *command))
+    condition = ignoring_errors(lambda: text in cluster.pyswarm("m1", *command))
     wait_for(f"`pyswarm {' '.join(command)}` shows {text!r}", condition)
 
 

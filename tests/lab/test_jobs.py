@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from tests.support.lab import HOST_NETWORK, Cluster, patiently
+from tests.support.lab import HOST_NETWORK, Cluster, ignoring_errors
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -62,7 +62,7 @@ def test_JOB_05_job_retries_a_failed_task_up_to_the_limit(cluster: Cluster) -> N
     failed = cluster.host("m1").run("pyswarm", "service", "update", "--force", "fails", check=False, timeout=120)
     assert failed.returncode == 1
     assert b"job failed: 0 out of 1 tasks completed: task: non-zero exit (3)" in failed.stderr
-    wait_for("three tasks have failed", patiently(lambda: states(cluster, "fails") == {"failed": 3}))
+    wait_for("three tasks have failed", ignoring_errors(lambda: states(cluster, "fails") == {"failed": 3}))
 
 
 def test_rebalance_uses_a_node_that_is_active_again(cluster: Cluster) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from pyswarm.tools.dev.hardened import REAL_SERVER
 from tests.support.containers import containers
-from tests.support.lab import PATIENT, Cluster, new_hosts, patiently
+from tests.support.lab import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -29,7 +29,7 @@ def cluster() -> Iterator[Cluster]:
     """Return a cluster whose network `early` contains the address of w1's DNS server."""
     with new_hosts(managers=1, workers=1, hardened=["w1"]) as hosts:
         pools = ("--default-addr-pool", "10.100.7.0/24", "--default-addr-pool", "10.0.0.0/15")
-        hosts.init("m1", *PATIENT, *pools)
+        hosts.init("m1", *SLOW_HEARTBEAT, *pools)
         assert subnet_of(hosts, "ingress") == "10.100.7.0/24"
         hosts.pyswarm("m1", "network", "create", "--subnet", "10.0.0.0/24", "early")
         add_vpn(hosts)
@@ -54,7 +54,7 @@ def create_on_worker(cluster: Cluster, name: str, *flags: str) -> None:
 
 
 def wait_for_text(cluster: Cluster, host: str, command: tuple[str, ...], text: str) -> None:
-    shown = patiently(lambda: text in cluster.pyswarm(host, *command, check=False))
+    shown = ignoring_errors(lambda: text in cluster.pyswarm(host, *command, check=False))
     wait_for(f"`pyswarm {' '.join(command)}` shows {text!r}", shown)
 
 

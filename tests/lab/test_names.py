@@ -13,7 +13,7 @@ import pytest
 
 from pyswarm.tools.dev import Host
 from tests.support.containers import ANSWER, SERVER, Container, containers, python
-from tests.support.lab import PATIENT, Cluster, new_hosts, patiently
+from tests.support.lab import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.name_lookups import ASK, SERVE, Question, Reply, name_server, replies
 from tests.support.waiting import wait_for
 
@@ -87,7 +87,7 @@ def hosts() -> Iterator[Cluster]:
             outside.path(QUERIES).touch()
             outside.run("docker", "swarm", "init", "--advertise-addr", outside.address)
             outside.run("docker", "network", "create", "--driver", "overlay", "back")
-            found.form(*PATIENT, hosts=found.hosts[:2])
+            found.form(*SLOW_HEARTBEAT, hosts=found.hosts[:2])
             found.pyswarm("m1", "network", "create", "--attachable", "back")
             found.pyswarm("m1", "network", "create", "--attachable", "--internal", "--ipv6", "inside")
             for name, flags in COMPARED.items():
@@ -349,7 +349,7 @@ def test_chosen_dns_servers_are_asked_after_the_daemon_restarts(hosts: Cluster) 
     client = attached(hosts, "c4", "--network", "back", "--dns", other.address)
     hosts.stop_daemon("m1")
     hosts.start_daemons("m1")
-    wait_for("the manager answers", patiently(hosts.nodes))
+    wait_for("the manager answers", ignoring_errors(hosts.nodes))
     create(hosts, "after", "--network", "back", *HERE, *SLEEP)
     running(hosts, "after")
     with name_server(other.command(*python(SERVE, other.address, QUERIES))):

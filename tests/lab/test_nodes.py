@@ -10,7 +10,7 @@ import signal
 import pytest
 
 from pyswarm.tools.dev.shell import LabError
-from tests.support.lab import PATIENT, Cluster, patiently
+from tests.support.lab import SLOW_HEARTBEAT, Cluster, ignoring_errors
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -19,7 +19,7 @@ PORT = 8080
 
 @pytest.fixture(scope="module")
 def web(cluster: Cluster) -> Cluster:
-    cluster.pyswarm("m1", "update", *PATIENT)
+    cluster.pyswarm("m1", "update", *SLOW_HEARTBEAT)
     cluster.serve("web", 5, PORT)
     return cluster
 
@@ -58,7 +58,7 @@ def test_tasks_run_again_after_the_engine_could_not_start(web: Cluster) -> None:
         w2.start_engine()
         w2.wait_for_engine()
     web.wait_running("web", 5)
-    wait_for("w2 is ready", patiently(lambda: web.nodes()["w2"]["Status"]["State"] == "ready"))
+    wait_for("w2 is ready", ignoring_errors(lambda: web.nodes()["w2"]["Status"]["State"] == "ready"))
     wait_for("replaced containers end", lambda: sum(len(web.containers(host.name)) for host in web.hosts) == 5)
 
 
@@ -67,7 +67,8 @@ def test_running_worker_may_get_a_new_address(web: Cluster) -> None:
     for address in (str(web.lab.config.subnet[101]), web.host("w1").address):
         set_address(web, "w1", address)
         wait_for(
-            "the node has its new address", patiently(lambda to=address: web.nodes()["w1"]["Status"]["Addr"] == to)
+            "the node has its new address",
+            ignoring_errors(lambda to=address: web.nodes()["w1"]["Status"]["Addr"] == to),
         )
         web.wait_ready(5)
         assert web.containers("w1") == before
@@ -91,7 +92,9 @@ def test_RFT_02_running_leader_and_stopped_manager_may_get_a_new_address(web: Cl
 def test_drained_node_has_no_tasks_until_it_is_active_again(web: Cluster) -> None:
     node_id = web.nodes()["w1"]["ID"]
     web.pyswarm("m1", "node", "update", "--availability", "drain", "w1")
-    wait_for("no task runs on w1", patiently(lambda: node_id not in {task["NodeID"] for task in web.running("web")}))
+    wait_for(
+        "no task runs on w1", ignoring_errors(lambda: node_id not in {task["NodeID"] for task in web.running("web")})
+    )
     web.wait_running("web", 5)
     wait_for("w1 has no containers", lambda: not web.containers("w1"))
     web.pyswarm("m1", "node", "update", "--availability", "active", "w1")
@@ -101,10 +104,10 @@ def test_drained_node_has_no_tasks_until_it_is_active_again(web: Cluster) -> Non
 
 def test_ROL_01_worker_is_promoted_and_demoted(web: Cluster) -> None:
     web.pyswarm("m1", "node", "promote", "w2")
-    wait_for("w2 is a manager", patiently(lambda: _is_manager(web, "w2", "m1")))
-    wait_for("w2 answers as a manager", patiently(lambda: "w2" in web.pyswarm("w2", "node", "ls")))
+    wait_for("w2 is a manager", ignoring_errors(lambda: _is_manager(web, "w2", "m1")))
+    wait_for("w2 answers as a manager", ignoring_errors(lambda: "w2" in web.pyswarm("w2", "node", "ls")))
     web.pyswarm("m1", "node", "demote", "w2")
-    wait_for("w2 is a worker", patiently(lambda: not web.nodes()["w2"].get("ManagerStatus")))
+    wait_for("w2 is a worker", ignoring_errors(lambda: not web.nodes()["w2"].get("ManagerStatus")))
     wait_for("w2 answers as a worker", lambda: "not a swarm manager" in web.pyswarm("w2", "node", "ls", check=False))
     web.wait_ready(5)
 
@@ -113,11 +116,11 @@ def test_ROL_01_leader_is_demoted_and_promoted_again(web: Cluster) -> None:
     leader = web.leader()
     other = next(name for name in ("m1", "m2", "m3") if name != leader)
     web.pyswarm(other, "node", "demote", leader)
-    wait_for("the old leader is a worker", patiently(lambda: not web.nodes(other)[leader].get("ManagerStatus")))
+    wait_for("the old leader is a worker", ignoring_errors(lambda: not web.nodes(other)[leader].get("ManagerStatus")))
     web.pyswarm(other, "node", "promote", leader)
     wait_for(
         "the old leader is a manager again",
-        patiently(lambda: _is_manager(web, leader, other)),
+        ignoring_errors(lambda: _is_manager(web, leader, other)),
     )
     web.wait_ready(5, other)
 
@@ -142,13 +145,15 @@ def test_node_that_left_joins_again_and_gets_no_tasks_until_its_engine_runs(web:
     old, w2 = web.nodes()["w2"]["ID"], web.host("w2")
     assert "Node left the swarm" in web.pyswarm("w2", "leave")
     assert web.containers("w2") == []
-    wait_for("w2 is down", patiently(lambda: web.nodes()["w2"]["Status"]["State"] == "down"))
+    wait_for("w2 is down", ignoring_errors(lambda: web.nodes()["w2"]["Status"]["State"] == "down"))
     web.pyswarm("m1", "node", "rm", old)
     w2.run("sh", "-c", "kill $(pidof dockerd)")
     web.join("w2", "worker")
     node = wait_for(
         "the error of w2's engine is shown",
-        patiently(lambda: next((n for n in web.nodes().values() if "ngine" in n["Status"].get("Message", "")), None)),
+        ignoring_errors(
+            lambda: next((n for n in web.nodes().values() if "ngine" in n["Status"].get("Message", "")), None)
+        ),
     )
     assert node["ID"] != old
     assert node["Status"]["State"] == "down"
@@ -163,9 +168,9 @@ def test_manager_leaves_only_by_force(web: Cluster) -> None:
     assert "--force" in output
     web.pyswarm("m2", "leave", "--force")
     assert web.containers("m2") == []
-    wait_for("m2 is down", patiently(lambda: web.nodes("m3")["m2"]["Status"]["State"] == "down"))
+    wait_for("m2 is down", ignoring_errors(lambda: web.nodes("m3")["m2"]["Status"]["State"] == "down"))
     web.pyswarm("m3", "node", "demote", "m2")
-    wait_for("m2 is removed", patiently(lambda: "m2" in web.pyswarm("m3", "node", "rm", "m2")))
+    wait_for("m2 is removed", ignoring_errors(lambda: "m2" in web.pyswarm("m3", "node", "rm", "m2")))
     web.join("m2", "manager", "m3")
     web.wait_ready(5, "m3")
 
@@ -182,7 +187,7 @@ def wait_for_manager(cluster: Cluster, name: str, address: str, observer: str) -
         node = cluster.nodes(observer)[name]
         return node["Status"]["Addr"] == address and node["ManagerStatus"].items() >= expected.items()
 
-    wait_for("the managers use the new address", patiently(is_reached))
+    wait_for("the managers use the new address", ignoring_errors(is_reached))
     cluster.wait_ready(5, observer)
 
 

@@ -8,8 +8,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.support.lab import Cluster, patiently
-from tests.support.waiting import PATIENCE, wait_for
+from tests.support.lab import Cluster, ignoring_errors
+from tests.support.waiting import TIMEOUT, wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 SOCKET = "unix:///run/pyswarm/pyswarm.sock"
@@ -26,7 +26,7 @@ def daemon(cluster: Cluster, name: str, *flags: str) -> Iterator[None]:
         yield
     finally:
         cluster.stop_daemon(name)
-        process.wait(PATIENCE)
+        process.wait(TIMEOUT)
 
 
 def gpus(cluster: Cluster) -> list[str]:
@@ -47,7 +47,7 @@ def test_each_container_has_its_own_named_resource(cluster: Cluster) -> None:
 
     cluster.stop_daemon("w1")
     with daemon(cluster, "w1", "--generic-resource", "gpu=UUID1", "--generic-resource", "gpu=UUID2"):
-        wait_for("the node has declared its resources", patiently(is_declared))
+        wait_for("the node has declared its resources", ignoring_errors(is_declared))
         create = ("service", "create", "--detach", "--name", "train", "--replicas", "3", "--generic-resource", "gpu=1")
         cluster.host("m1").run("docker", "-H", SOCKET, *create, "busybox", "sleep", "100000")
         cluster.wait_running("train", 2)
@@ -59,7 +59,7 @@ def test_each_container_has_its_own_named_resource(cluster: Cluster) -> None:
         assert "needs 1 more gpu; 0 of 2 free" in output
         assert "needs 1 more gpu; 0 of 0 free" in output
     with daemon(cluster, "w1", "--generic-resource", "gpu=UUID2"):
-        wait_for("one container is left", patiently(lambda: gpus(cluster) == ["DOCKER_RESOURCE_GPU=UUID2"]))
+        wait_for("one container is left", ignoring_errors(lambda: gpus(cluster) == ["DOCKER_RESOURCE_GPU=UUID2"]))
         cluster.wait_running("train", 1)
         assert "needs 1 more gpu; 0 of 1 free" in cluster.pyswarm("m1", "service", "explain", "train")
     cluster.host("w1").start_daemon()

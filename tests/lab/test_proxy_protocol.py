@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from tests.support.lab import Cluster, patiently
+from tests.support.lab import Cluster, ignoring_errors
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -30,7 +30,7 @@ def test_task_receives_the_address_of_the_client(cluster: Cluster) -> None:
             lines = cluster.pyswarm("m1", "service", "logs", "--raw", "print").split()
             return next((line for line in map(bytes.fromhex, lines) if line.endswith(data.encode())), None)
 
-        return wait_for(f"the task has printed {data}", patiently(printed))
+        return wait_for(f"the task has printed {data}", ignoring_errors(printed))
 
     words = received("first").split(b" ")
     assert words[:4] == [b"PROXY", b"TCP4", client.encode(), entry.encode()]

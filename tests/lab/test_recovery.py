@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab import Cluster, accepts, fetch, new_hosts, patiently
+from tests.support.lab import Cluster, accepts, fetch, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
@@ -105,12 +105,12 @@ def test_cluster_recovers_from_each_loss_of_managers_as_the_manual_says(cluster:
 def lose_one_manager(cluster: Cluster, runbook: Runbook) -> None:
     """Replace m3 by m4."""
     cluster.host("m3").poweroff()
-    wait_for("m3 is unreachable", patiently(lambda: managers(cluster, "m1") == {"m1", "m2"}))
+    wait_for("m3 is unreachable", ignoring_errors(lambda: managers(cluster, "m1") == {"m1", "m2"}))
     output = cluster.pyswarm("m1", "node", "ls")
     assert "WARNING: 2 of 3 managers can be reached: one more failure stops all changes" in output
     wait_for("m2 shows the warning", lambda: "one more failure stops all changes" in cluster.pyswarm("m2", "info"))
     runbook.follow("One of three")
-    wait_for("three managers are reachable", patiently(lambda: managers(cluster, "m1") == {"m1", "m2", "m4"}))
+    wait_for("three managers are reachable", ignoring_errors(lambda: managers(cluster, "m1") == {"m1", "m2", "m4"}))
     assert "WARNING" not in cluster.pyswarm("m4", "node", "ls")
     assert set(cluster.nodes("m4")) == {"m1", "m2", "m4", "w1"}
     cluster.wait_running("web", 3)
@@ -137,7 +137,7 @@ def lose_two_managers(cluster: Cluster, runbook: Runbook) -> None:
     wait_for("web still answers", lambda: fetch(cluster.host("w1").address, PORT))
     kill_during_recovery(cluster, "m1")
     runbook.follow("Two of three", m4="m3")
-    wait_for("three managers are reachable", patiently(lambda: managers(cluster, "m1") == {"m1", "m3", "m5"}))
+    wait_for("three managers are reachable", ignoring_errors(lambda: managers(cluster, "m1") == {"m1", "m3", "m5"}))
     after = cluster.api("m5").get("/swarm")
     assert (after["ID"], after["JoinTokens"]) == (before["ID"], before["JoinTokens"])
     assert after["TLSInfo"] == before["TLSInfo"]

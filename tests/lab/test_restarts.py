@@ -8,7 +8,7 @@ import signal
 
 import pytest
 
-from tests.support.lab import Cluster, patiently, port_in_use
+from tests.support.lab import Cluster, ignoring_errors, port_in_use
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -26,7 +26,9 @@ def test_INT_01_only_the_killed_leader_is_marked_as_down(cluster: Cluster) -> No
         return sum(node["Status"]["State"] == "ready" for node in nodes.values()) == 4
 
     os.kill(cluster.daemon(old), signal.SIGKILL)
-    wait_for("the killed leader is down and four nodes are ready", patiently(lambda: settled() and bool(went_down)))
+    wait_for(
+        "the killed leader is down and four nodes are ready", ignoring_errors(lambda: settled() and bool(went_down))
+    )
     cluster.dev("poweron", old)  # the host is on, and lacks only the daemon
     cluster.wait_ready(5, other)
     assert went_down == {old}
@@ -40,13 +42,13 @@ def test_INT_03_manager_waits_until_its_port_is_free(cluster: Cluster) -> None:
     with port_in_use(host, 2377):
         host.start_daemon()
         wait_for("the error is shown", lambda: _ERROR in cluster.pyswarm(name, "info", check=False))
-    wait_for("the manager answers", patiently(lambda: len(cluster.nodes(name)) == 5))
+    wait_for("the manager answers", ignoring_errors(lambda: len(cluster.nodes(name)) == 5))
 
 
 def test_manager_with_an_unreachable_address_is_refused(cluster: Cluster) -> None:
     leader = cluster.leader()
     cluster.pyswarm("w2", "leave")
-    wait_for("w2 is down", patiently(lambda: cluster.nodes(leader)["w2"]["Status"]["State"] == "down"))
+    wait_for("w2 is down", ignoring_errors(lambda: cluster.nodes(leader)["w2"]["Status"]["State"] == "down"))
     cluster.pyswarm(leader, "node", "rm", "w2")
     token = cluster.token("manager", leader).encode()
     to = f"{cluster.host(leader).address}:2377"

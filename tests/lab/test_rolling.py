@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from tests.support.lab import PATIENT, Cluster, patiently
+from tests.support.lab import SLOW_HEARTBEAT, Cluster, ignoring_errors
 from tests.support.load import load_on
 from tests.support.waiting import wait_for
 
@@ -20,12 +20,12 @@ SERVE = "mkdir /www; echo $VERSION > /www/index.html; httpd -f -p 80 -h /www & t
 
 @pytest.fixture(scope="module")
 def web(cluster: Cluster) -> Cluster:
-    cluster.pyswarm("m1", "update", *PATIENT)
+    cluster.pyswarm("m1", "update", *SLOW_HEARTBEAT)
     flags = ("--replicas", str(REPLICAS), "--publish", f"{PORT}:80", "--restart-delay", "0s", "--env", "VERSION=one")
     rolling = ("--update-parallelism", "2", "--update-monitor", "1s", "--rollback-parallelism", "2")
     command = ("busybox", "sh", "-c", SERVE)
     cluster.pyswarm("m1", "service", "create", "--detach", "--name", "web", *flags, *rolling, *command)
-    wait_for("all tasks run", patiently(lambda: len(cluster.running("web")) == REPLICAS), TIMEOUT)
+    wait_for("all tasks run", ignoring_errors(lambda: len(cluster.running("web")) == REPLICAS), TIMEOUT)
     return cluster
 
 
@@ -40,7 +40,7 @@ def versions(cluster: Cluster) -> set[str]:
 
 def test_no_request_fails_when_a_node_gets_its_first_published_task(cluster: Cluster) -> None:
     """A node learns of the other nodes only with this task. This test runs before `web` has tasks on every node."""
-    cluster.pyswarm("m1", "update", *PATIENT)
+    cluster.pyswarm("m1", "update", *SLOW_HEARTBEAT)
     flags = ("--name", "single", "--publish", f"{PORT + 1}:80", "--env", "VERSION=m1")
     rolling = ("--update-order", "start-first", "--update-monitor", "1s", "--constraint", "node.hostname==m1")
     cluster.pyswarm("m1", "service", "create", *flags, *rolling, "busybox", "sh", "-c", SERVE)
@@ -66,7 +66,7 @@ def test_no_request_fails_while_all_tasks_are_replaced(web: Cluster, order: str)
             change = ("--update-order", order, "--update-delay", "2s", "--env-add", f"VERSION={order}-{rounds}")
             before = load.requests()
             web.pyswarm("m1", "service", "update", "--detach", *change, "web")
-            wait_for("the update is completed", patiently(lambda: update_state(web) == "completed"), TIMEOUT)
+            wait_for("the update is completed", ignoring_errors(lambda: update_state(web) == "completed"), TIMEOUT)
             during += load.requests() - before
             assert versions(web) == {f"VERSION={order}-{rounds}"}
     print(f"{order}: {during} requests during {rounds} updates, failed: {load.seen.failures}")
@@ -82,7 +82,7 @@ def test_no_request_fails_while_a_failed_update_is_rolled_back(web: Cluster) -> 
     with load_on([(host.address, PORT) for host in web.hosts]) as load:
         bad = ("--image", "nobody/nothing:1", "--no-resolve-image", "--update-failure-action", "rollback")
         web.pyswarm("m1", "service", "update", "--detach", *bad, "--update-order", "start-first", "web")
-        state = patiently(lambda: update_state(web) == "rollback_completed")
+        state = ignoring_errors(lambda: update_state(web) == "rollback_completed")
         wait_for("the rollback is completed", state, TIMEOUT)
     assert not load.seen.failures
     assert len(web.running("web")) == REPLICAS
@@ -92,9 +92,9 @@ def test_no_request_fails_while_a_failed_update_is_rolled_back(web: Cluster) -> 
 def test_scaled_service_runs_the_new_number_of_tasks(web: Cluster) -> None:
     for replicas in (7, 5):
         web.pyswarm("m1", "service", "scale", "--detach", f"web={replicas}")
-        counts = patiently(lambda: sum(len(web.containers(host.name)) for host in web.hosts))
+        counts = ignoring_errors(lambda: sum(len(web.containers(host.name)) for host in web.hosts))
         wait_for(f"{replicas} containers run", lambda replicas=replicas, counts=counts: counts() == replicas, TIMEOUT)
-        tasks = patiently(lambda: len(web.running("web")))
+        tasks = ignoring_errors(lambda: len(web.running("web")))
         wait_for(f"{replicas} tasks run", lambda replicas=replicas, tasks=tasks: tasks() == replicas)
     loads = [len(web.containers(host.name)) for host in web.hosts]
     assert loads == [1] * 5, "one task must run on each node"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab import HOST_NETWORK, Cluster, patiently
+from tests.support.lab import HOST_NETWORK, Cluster, ignoring_errors
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -142,7 +142,7 @@ def test_updated_secret_is_rolled_out_and_rolled_back(app: Cluster) -> None:
     app.pyswarm("m1", "secret", "update", "password", "-", input=NEWER.encode())
 
     def reads(data: str) -> Callable[[], bool]:
-        return patiently(lambda: in_container(app, "w1", "app", "cat", "/run/secrets/password") == data)
+        return ignoring_errors(lambda: in_container(app, "w1", "app", "cat", "/run/secrets/password") == data)
 
     wait_for("the container has the new data", reads(NEWER))
     assert container_of(app, "app") != first

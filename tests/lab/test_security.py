@@ -13,7 +13,7 @@ import pytest
 from core.errors import PyswarmError
 from identity.files import Locked, load
 from identity.unlock import parse_unlock_key
-from tests.support.lab import Cluster, fetch, patiently
+from tests.support.lab import Cluster, fetch, ignoring_errors
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -93,7 +93,7 @@ def test_CA_06_no_request_fails_while_the_root_is_rotated(web: Cluster) -> None:
     with users(web) as requests:
         wait_for("some requests are answered", lambda: requests.calls > 50 and requests.pages > 50)
         shown = web.pyswarm("m2", "swarm", "ca", "--rotate")
-        wait_for("more requests are answered", patiently(lambda: requests.calls > 100))
+        wait_for("more requests are answered", ignoring_errors(lambda: requests.calls > 100))
     print(f"{requests.calls} calls, {requests.pages} pages, {len(requests.failures)} failed")
     assert requests.failures == []
     after = root(web)
@@ -133,7 +133,7 @@ def test_CA_08_manager_and_its_log_are_locked_until_the_key_is_given(web: Cluste
     assert "another pyswarm daemon" in locked_log
     web.pyswarm(name, "unlock", input=f"{key}\n".encode())
     web.wait_ready(5, other)
-    wait_for("the manager answers", patiently(lambda: len(web.nodes(name)) == 5))
+    wait_for("the manager answers", ignoring_errors(lambda: len(web.nodes(name)) == 5))
     log = web.host(name).path("/var/log/pyswarm.log").read_text()
     assert key.removeprefix("SWMKEY-1-") not in log
     web.pyswarm(name, "update", "--autolock=false")
@@ -147,10 +147,10 @@ def test_CA_06_rotation_is_not_completed_while_a_manager_is_stopped(web: Cluster
     web.stop_daemon(down)
     assert "The log is not damaged." in web.pyswarm(down, "raft", "check"), "`raft check` must not need a key"
     web.pyswarm(other, "ca", "--rotate", "--detach")
-    wait_for("four nodes have new certificates", patiently(lambda: _certified(web, other) == 4))
+    wait_for("four nodes have new certificates", ignoring_errors(lambda: _certified(web, other) == 4))
     assert web.api(other).get("/swarm")["RootRotationInProgress"]
     web.host(down).start_daemon()
-    wait_for("five nodes have new certificates", patiently(lambda: _ready(web, other, "Ready") == 5))
+    wait_for("five nodes have new certificates", ignoring_errors(lambda: _ready(web, other, "Ready") == 5))
     web.wait_ready(5, other)
     assert web.pyswarm(down, "ca") == web.pyswarm(other, "ca") != before
 

@@ -10,7 +10,7 @@ import pytest
 
 from pyswarm.tools.dev import Host
 from tests.support.containers import Container, containers, python
-from tests.support.lab import PATIENT, Cluster, fetch, patiently, port_in_use
+from tests.support.lab import SLOW_HEARTBEAT, Cluster, fetch, ignoring_errors, port_in_use
 from tests.support.namespaces import ask, ask_again, udp_client
 from tests.support.sctp import Association
 from tests.support.waiting import wait_for
@@ -39,7 +39,7 @@ print("reached")
 
 @pytest.fixture(scope="module")
 def web(cluster: Cluster) -> Cluster:
-    cluster.pyswarm("m1", "update", *PATIENT)
+    cluster.pyswarm("m1", "update", *SLOW_HEARTBEAT)
     cluster.serve("web", 3, PORT)
     return cluster
 
@@ -71,7 +71,7 @@ def test_killed_container_is_replaced(web: Cluster) -> None:
     before = {task["ID"] for task in web.wait_running("web", 3)}
     victim = next(host for host in web.hosts if web.containers(host.name))
     victim.run("docker", "kill", web.containers(victim.name)[0])
-    wait_for("a new task runs", patiently(lambda: {task["ID"] for task in web.running("web")} - before))
+    wait_for("a new task runs", ignoring_errors(lambda: {task["ID"] for task in web.running("web")} - before))
     web.wait_running("web", 3)
     failed = [task for task in web.tasks("web") if task["Status"]["State"] == "failed"]
     assert failed
@@ -84,7 +84,7 @@ def test_other_nodes_serve_a_port_that_is_in_use_on_one_node(web: Cluster) -> No
         web.serve("other", 1, 8099)
         node = wait_for(
             "the node shows the port's error",
-            patiently(lambda: n if "8099" in str(n := web.nodes()["w1"]) else None),
+            ignoring_errors(lambda: n if "8099" in str(n := web.nodes()["w1"]) else None),
         )
         assert "8099" in node["Status"]["Message"]
         assert "w1" in web.api("m1").get("/services/other")["Error"]
@@ -98,7 +98,7 @@ def test_task_that_fits_on_no_node_has_an_error(web: Cluster) -> None:
     reason = "no suitable node (insufficient resources on 5 nodes)"
     wait_for(
         "the error is shown",
-        patiently(lambda: any(reason in task["Status"].get("Err", "") for task in web.tasks("big"))),
+        ignoring_errors(lambda: any(reason in task["Status"].get("Err", "") for task in web.tasks("big"))),
     )
     web.pyswarm("m1", "service", "rm", "big")
 
@@ -114,9 +114,9 @@ def test_explain_shows_why_tasks_were_rejected_and_what_to_do(web: Cluster) -> N
         return all(text in output for text in texts)
 
     image = ("image localhost:1/app:latest is not on this node and cannot be pulled", "let m1 connect to the registry")
-    wait_for("the rejected image is explained", patiently(lambda: explains("pull", *image)))
+    wait_for("the rejected image is explained", ignoring_errors(lambda: explains("pull", *image)))
     path = ("bind source path does not exist: /none", "create the path on m1")
-    wait_for("the rejected mount is explained", patiently(lambda: explains("mount", *path)))
+    wait_for("the rejected mount is explained", ignoring_errors(lambda: explains("mount", *path)))
     web.pyswarm("m1", "service", "rm", "pull", "mount")
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.lab import Cluster, fetch, patiently
+from tests.support.lab import Cluster, fetch, ignoring_errors
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -114,13 +114,13 @@ def test_only_healthy_tasks_get_connections(cluster: Cluster) -> None:
         live = cluster.tasks("careful", desired_state="running")
         return [task for task in live if task["Status"]["State"] == "starting" and container_of(cluster, task)]
 
-    (first,) = wait_for("a task starts", patiently(starting))
+    (first,) = wait_for("a task starts", ignoring_errors(starting))
     assert fetch(cluster.host("m1").address, PORT) == "", "the port must not answer before the task is healthy"
     make_healthy(cluster, first)
     cluster.wait_running("careful", 1)
     wait_for("the first task answers", lambda: fetch(cluster.host("m1").address, PORT) == first["ID"])
     on_engine(cluster, first, "exec", container_of(cluster, first), "rm", "/up")
-    (second,) = wait_for("the next task starts", patiently(starting))
+    (second,) = wait_for("the next task starts", ignoring_errors(starting))
     assert fetch(cluster.host("m1").address, PORT) == ""
     (ended,) = [task for task in cluster.tasks("careful") if task["ID"] == first["ID"]]
     assert ended["Status"]["State"] == "failed"
@@ -165,4 +165,4 @@ def assert_echoes(cluster: Cluster, node: str, port: int) -> None:
                 return client.recv(100) == b"hello"
             return False
 
-        wait_for(f"{node} answers over UDP", patiently(answers))
+        wait_for(f"{node} answers over UDP", ignoring_errors(answers))

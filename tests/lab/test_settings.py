@@ -14,9 +14,9 @@ import pytest
 from core.clock import SECOND
 from identity.certificates import load_certificate, validity_of
 from identity.root import BACKDATE
-from tests.support.lab import Cluster, new_hosts, patiently
+from tests.support.lab import Cluster, ignoring_errors, new_hosts
 from tests.support.saved_credentials import load_credentials
-from tests.support.waiting import PATIENCE, wait_for
+from tests.support.waiting import TIMEOUT, wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 HOUR = 3600 * SECOND
@@ -48,7 +48,7 @@ class Daemons:
     def stop(self, name: str) -> int:
         """Stop the daemon with SIGTERM, and return its exit status."""
         os.kill(self.cluster.daemon(name), signal.SIGTERM)
-        return self._running.pop(name).wait(PATIENCE)
+        return self._running.pop(name).wait(TIMEOUT)
 
     def stop_all(self) -> None:
         for name in list(self._running):
@@ -137,12 +137,12 @@ def test_task_history_is_limited_by_the_current_setting(configured: Cluster) -> 
         return len(seen) > before
 
     for _ in range(6):
-        wait_for("another task runs", patiently(is_new))
+        wait_for("another task runs", ignoring_errors(is_new))
         configured.pyswarm("m1", "service", "update", "--detach", "--force", "old")
-    wait_for("three tasks are left", patiently(lambda: len(configured.tasks("old")) == 3))
+    wait_for("three tasks are left", ignoring_errors(lambda: len(configured.tasks("old")) == 3))
     configured.pyswarm("m2", "update", "--task-history-limit", "1")
-    wait_for("the old tasks are removed", patiently(lambda: history_of(configured, "old") == []))
-    wait_for("one task runs", patiently(lambda: len(configured.running("old")) == 1))
+    wait_for("the old tasks are removed", ignoring_errors(lambda: history_of(configured, "old") == []))
+    wait_for("one task runs", ignoring_errors(lambda: len(configured.running("old")) == 1))
     assert len(configured.tasks("old")) == 1
 
 
@@ -165,7 +165,9 @@ def test_stopped_leader_transfers_leadership_and_exits_without_errors(configured
     assert not any("no other manager took over" in event["event"] for event in last)
     other = next(name for name in ("m1", "m2", "m3") if name != old)
     assert (
-        wait_for("another manager is the leader", patiently(lambda: configured.nodes(other) and configured.leader()))
+        wait_for(
+            "another manager is the leader", ignoring_errors(lambda: configured.nodes(other) and configured.leader())
+        )
         != old
     )
     daemons.start(old)

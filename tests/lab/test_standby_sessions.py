@@ -7,7 +7,7 @@ import time
 import pytest
 
 from core.timing import timing
-from tests.support.lab import Cluster, patiently
+from tests.support.lab import Cluster, ignoring_errors
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -25,7 +25,9 @@ def test_worker_stays_ready_when_the_leader_hangs_and_the_leader_returns_after_a
     version = cluster.nodes(old)["w1"]["Version"]
 
     os.kill(cluster.daemon(old), signal.SIGSTOP)
-    new = wait_for("a new leader", patiently(lambda: next((name for name in before if _leads(cluster, name)), "")))
+    new = wait_for(
+        "a new leader", ignoring_errors(lambda: next((name for name in before if _leads(cluster, name)), ""))
+    )
     cluster.pyswarm(new, "service", "scale", "--detach", "web=2")
     cluster.wait_running("web", 2, new)
 
@@ -39,7 +41,7 @@ def test_worker_stays_ready_when_the_leader_hangs_and_the_leader_returns_after_a
     wait_for("the old leader is down", lambda: cluster.nodes(new)[old]["Status"]["State"] == "down")
     cluster.host(old).boot()
     cluster.wait_ready(5, new)
-    wait_for("a write through the old leader", patiently(lambda: cluster.pyswarm(old, "service", "rm", "web")))
+    wait_for("a write through the old leader", ignoring_errors(lambda: cluster.pyswarm(old, "service", "rm", "web")))
     wait_for("w1 is connected to the old leader", lambda: _connections(cluster, old))
 
 

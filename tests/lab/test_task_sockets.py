@@ -19,7 +19,7 @@ from identity.files import Locked
 from pyswarm.client.connection import Client
 from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.tools.dev.init import ENGINE_SOCKET
-from tests.support.lab import HOST_NETWORK, PATIENT, Cluster, new_hosts, patiently
+from tests.support.lab import HOST_NETWORK, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.versions import LAST_RELEASE, unpack
 from tests.support.waiting import wait_for
 
@@ -39,7 +39,7 @@ def hosts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Return a manager and a worker. The worker was upgraded while it ran the services `old-*`."""
     with new_hosts(managers=1, workers=1) as cluster:
         cluster.start_daemon_from(unpack(LAST_RELEASE, tmp_path_factory.mktemp("release")), "w1")
-        cluster.form(*PATIENT)
+        cluster.form(*SLOW_HEARTBEAT)
         for host in cluster.hosts:
             host.run("ln", "-s", "docker.sock", SOURCES["link"])
             os.chown(host.path(ENGINE_SOCKET), 0, GROUP)
@@ -82,7 +82,7 @@ def replacement(cluster: Cluster, service: str, old: str) -> Any:
     def find() -> Any:
         return next((task for task in cluster.running(service) if task["ID"] != old), None)
 
-    return wait_for(f"a new task of {service}", patiently(find))
+    return wait_for(f"a new task of {service}", ignoring_errors(find))
 
 
 def holders(cluster: Cluster, node: str) -> set[int]:
@@ -91,7 +91,7 @@ def holders(cluster: Cluster, node: str) -> set[int]:
 
 def kill_daemon(cluster: Cluster, node: str) -> None:
     os.kill(cluster.daemon(node), signal.SIGKILL)
-    wait_for("the daemon's socket refuses connections", patiently(lambda: not cluster.api(node).is_up()))
+    wait_for("the daemon's socket refuses connections", ignoring_errors(lambda: not cluster.api(node).is_up()))
 
 
 def test_mounts_lead_to_pyswarm_with_the_group_and_mode_of_the_hosts_socket(hosts: Cluster) -> None:
@@ -181,7 +181,7 @@ def test_locked_manager_answers_with_its_error_and_keeps_the_socket(hosts: Clust
     with pytest.raises(PyswarmError, match="needs to be unlocked"):
         api.get("/services")
     hosts.pyswarm("m1", "unlock", input=key.encode())
-    assert "tool" in wait_for("the manager answers", patiently(lambda: service_names(api)))
+    assert "tool" in wait_for("the manager answers", ignoring_errors(lambda: service_names(api)))
 
 
 def is_encrypted(cluster: Cluster, node: str) -> bool:

@@ -12,7 +12,7 @@ import pytest
 
 from core.errors import PyswarmError
 from pyswarm.tools.dev import Host
-from tests.support.lab import Cluster, new_hosts, patiently
+from tests.support.lab import Cluster, ignoring_errors, new_hosts
 from tests.support.load import load_on
 from tests.support.versions import FIRST_RELEASE, LAST_RELEASE, RELEASES, unpack
 from tests.support.waiting import wait_for
@@ -59,9 +59,9 @@ def test_cluster_is_updated_node_by_node_while_it_is_used(released: Cluster) -> 
     after = {host.name: set(released.containers(host.name)) for host in released.hosts}
     assert after == before, released.pyswarm("m1", "service", "ps", "--no-trunc", "web")
 
-    wait_for("the newer option is accepted", patiently(lambda: _forbid_new_privileges(released)))
+    wait_for("the newer option is accepted", ignoring_errors(lambda: _forbid_new_privileges(released)))
     (container, *_) = wait_for(
-        "w1 has a new container", patiently(lambda: set(released.containers("w1")) - before["w1"])
+        "w1 has a new container", ignoring_errors(lambda: set(released.containers("w1")) - before["w1"])
     )
     options = released.host("w1").run("docker", "inspect", "-f", "{{.HostConfig.SecurityOpt}}", container).stdout
     assert b"no-new-privileges" in options

@@ -4,7 +4,7 @@ import pytest
 
 from core.errors import PyswarmError
 from tests.support.file_trees import describe, fill
-from tests.support.lab import HOST_NETWORK, PATIENT, new_hosts
+from tests.support.lab import HOST_NETWORK, SLOW_HEARTBEAT, new_hosts
 from tests.support.moves import data_folder, inspect
 from tests.support.waiting import wait_for
 
@@ -17,7 +17,7 @@ WRITE_AT_STOP = "trap 'hostname >> /data/stopped; exit' TERM; sleep 10000 & wait
 @pytest.fixture(scope="module")
 def hosts():
     with new_hosts(1, 1) as cluster:
-        cluster.form(*PATIENT)
+        cluster.form(*SLOW_HEARTBEAT)
         yield cluster
 
 

@@ -17,7 +17,7 @@ import aiohttp
 import pytest
 
 from pyswarm.tools.dev import Host
-from tests.support.lab import HOST_NETWORK, PYSWARM, Cluster, end, fetch, patiently
+from tests.support.lab import HOST_NETWORK, PYSWARM, Cluster, end, fetch, ignoring_errors
 from tests.support.namespaces import thread_in
 from tests.support.waiting import wait_for
 
@@ -26,7 +26,7 @@ SOCKET = ("-H", "unix:///run/pyswarm/pyswarm.sock")
 HIDDEN = 80
 """The port of a server that can be reached only from its own container, at 127.0.0.1."""
 SERVE = f"mkdir -p /www && hostname > /www/index.html && exec httpd -f -p 127.0.0.1:{HIDDEN} -h /www"
-PATIENCE = 30.0
+TIMEOUT = 30.0
 TALK = "for number in $(seq 10); do echo $number $HOSTNAME; sleep 0.3; done; exec sleep 1000"
 
 
@@ -87,7 +87,7 @@ def test_follower_streams_events_of_the_cluster_and_of_its_own_engine(cluster: C
             cluster.pyswarm("m1", "node", "update", "--label-add", f"at={time.monotonic()}", "w2")
             return bool(output.lines)
 
-        wait_for("the event stream has started", patiently(has_started))
+        wait_for("the event stream has started", ignoring_errors(has_started))
         here = (*HOST_NETWORK, "--constraint", f"node.hostname=={follower}")
         cluster.pyswarm("m1", "service", "create", "--name", "web", *here, "busybox", "sleep", "1000")
 
@@ -122,7 +122,7 @@ def test_LOG_01_log_is_sorted_and_names_a_frozen_host(talking: Cluster) -> None:
         lines = docker(talking, follower, "service", "logs", "--timestamps", "talk")
         return lines if len(lines) == 50 else []
 
-    lines = wait_for("the log has ten lines of each host", patiently(complete_log))
+    lines = wait_for("the log has ten lines of each host", ignoring_errors(complete_log))
     stamps = [line.split(" ", 1)[0] for line in lines]
     assert stamps == sorted(stamps)
     frozen = talking.host("w2")
@@ -201,18 +201,18 @@ def test_port_is_forwarded_to_any_node_and_the_history_names_a_killed_task(clust
     first = cluster.host(slots[1])
     containers = {slot: cluster.containers(host)[0] for slot, host in slots.items()}
     with forwarded(cluster, "m1", "db.2") as (address, port):
-        assert fetch(address, port, PATIENCE) == containers[2][:12]
+        assert fetch(address, port, TIMEOUT) == containers[2][:12]
     with forwarded(cluster, cluster.follower(), "db") as (address, port):
-        assert fetch(address, port, PATIENCE) == containers[1][:12]
+        assert fetch(address, port, TIMEOUT) == containers[1][:12]
         first.run("docker", "kill", containers[1])
-        assert wait_for("another task answers", lambda: fetch(address, port, PATIENCE)) != containers[1][:12]
+        assert wait_for("another task answers", lambda: fetch(address, port, TIMEOUT)) != containers[1][:12]
 
     def failure() -> str:
         found = json.loads(cluster.pyswarm("m3", "service", "history", "--format", "json", "db"))
         return next((event["Details"] for event in found["Events"] if event["Event"] == "failed"), "")
 
     wanted = f"db.1 on {first.name}: task: non-zero exit (137)"
-    assert wait_for("the history shows the failure", patiently(failure)) == wanted
+    assert wait_for("the history shows the failure", ignoring_errors(failure)) == wanted
     cluster.pyswarm("m1", "service", "rm", "db")
 
 
@@ -226,7 +226,7 @@ class Tab:
     async def find(self, page: str, pick: Callable[[Any], Any]) -> Any:
         """Open a page, and return the first true result of `pick`, which gets each message of the dashboard."""
         await self._socket.send_json({"key": self._key, "page": page})
-        async with asyncio.timeout(2 * PATIENCE):
+        async with asyncio.timeout(2 * TIMEOUT):
             while not (found := pick(await self._socket.receive_json())):
                 pass
         return found

@@ -18,7 +18,7 @@ from tests.support.cgroups import SEPARATE_CONTROLLERS
 from tests.support.debian_machine import ADDRESS, RECIPE, DebianMachine
 from tests.support.engine import PrivateEngine
 from tests.support.images import BUILD, build_images
-from tests.support.lab import PATIENT
+from tests.support.lab import SLOW_HEARTBEAT
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
@@ -106,7 +106,7 @@ def test_containers_survive_upgrade_and_removal_of_the_package(machine, package,
     assert "\\-\\-replicas UINT\nNumber of tasks" in manual
 
     machine.run("docker", "import", "--change", 'CMD ["sleep", "1d"]', "-", "app", input=built_from_busybox())
-    machine.run("pyswarm", "init", "--advertise-addr", ADDRESS, *PATIENT)
+    machine.run("pyswarm", "init", "--advertise-addr", ADDRESS, *SLOW_HEARTBEAT)
     mount = "--mount=type=bind,src=/var/run/docker.sock,dst=/docker.sock"
     machine.run("pyswarm", "service", "create", "--name", "web", "--detach", mount, "app")
     wait_for_task(machine)

@@ -19,7 +19,7 @@ from identity.model import MANAGER_NAME
 from proto import raft_pb2 as pb
 from tests.support.managers import Cluster, cluster
 from tests.support.refusals import FORGOTTEN
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from tests.support.wire import messages
 from tests.unit.raft.test_cluster import HASTY, commit
 
@@ -88,7 +88,7 @@ class Target:
             make = channel.stream_stream if method in ("Exchange", "Install") else channel.unary_unary
             multi: Callable[..., Any] = make(SERVICE + method)  # type: ignore[operator]
             streaming = method in ("Exchange", "Install")
-            call = multi(iter(requests) if streaming else requests[0], timeout=PATIENCE)
+            call = multi(iter(requests) if streaming else requests[0], timeout=TIMEOUT)
             try:
                 if streaming:
                     async for _ in call:

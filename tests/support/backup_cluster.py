@@ -5,7 +5,7 @@ from datetime import datetime
 from typing import Any
 
 from core.volumes import BACKUP
-from tests.support.databases import PATIENCE, Database, create_postgres
+from tests.support.databases import TIMEOUT, Database, create_postgres
 from tests.support.lab import Cluster
 from tests.support.moves import inspect
 from tests.support.waiting import wait_for
@@ -21,7 +21,7 @@ def backed_up_database(cluster: Cluster, url: str, credentials: bytes, megabytes
     cluster.pyswarm("m1", "volume", "target", "create", "offsite", url, "--secret", "keys")
     flags = ("--constraint", "node.role==worker", *_HEALTH)
     database = create_postgres(cluster, "db", 5432, VOLUME, *flags, labels={BACKUP: "offsite keep=2"})
-    wait_for("the first backup", lambda: backup_of(cluster).get("DataAt"), PATIENCE)
+    wait_for("the first backup", lambda: backup_of(cluster).get("DataAt"), TIMEOUT)
     database.fill(megabytes)
     return database
 
@@ -58,7 +58,7 @@ def check_restore_after_loss(cluster: Cluster, database: Database) -> None:
 
 def check_failure_is_shown(cluster: Cluster, reason: str) -> None:
     """Wait for a failed backup whose error contains `reason`. `explain` and the metrics must show it."""
-    error = wait_for("the backup fails", lambda: backup_of(cluster).get("Error"), PATIENCE)
+    error = wait_for("the backup fails", lambda: backup_of(cluster).get("Error"), TIMEOUT)
     assert reason in error
     assert reason in " ".join(cluster.pyswarm("m1", "service", "explain", "db", check=False).split())
     lines = cluster.host("m1").run("busybox", "wget", "-Y", "off", "-qO-", _METRICS).stdout.decode().splitlines()
@@ -74,4 +74,4 @@ def wait_for_recovery(cluster: Cluster) -> None:
         backup = backup_of(cluster)
         return not backup.get("Error") and datetime.fromisoformat(backup["DataAt"]).timestamp() > begin
 
-    wait_for("a backup succeeds", has_succeeded, PATIENCE)
+    wait_for("a backup succeeds", has_succeeded, TIMEOUT)

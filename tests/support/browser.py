@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 from playwright.async_api import Browser, BrowserContext, ConsoleMessage, Page, async_playwright
 
-PATIENCE = 60_000
+TIMEOUT = 60_000
 """The timeout of each wait, in milliseconds, long enough for slow machines."""
 _PROGRAMS = ("chromium", "chromium-browser", "google-chrome")
 _FLAGS = ["--no-sandbox", "--in-process-gpu", "--disable-gpu", "--disable-software-rasterizer"]
@@ -58,7 +58,7 @@ class Visit:
 async def visit(browser: Browser, **options: object) -> AsyncIterator[Visit]:
     """Open an empty page in a new profile. `options` are those of `Browser.new_context`."""
     context = await browser.new_context(**options)  # type: ignore[arg-type]
-    context.set_default_timeout(PATIENCE)
+    context.set_default_timeout(TIMEOUT)
     try:
         yield Visit(context, await context.new_page())
     finally:

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from pyswarm.tools.dev import Host
-from tests.support.lab import Cluster, patiently
+from tests.support.lab import Cluster, ignoring_errors
 from tests.support.waiting import wait_for
 
 ANSWER, ECHO = 80, 90
@@ -100,4 +100,4 @@ def containers(cluster: Cluster, service: str, count: int) -> list[Container]:
         found = [(host, container_id[:12]) for host, own in ids for container_id in own]
         return found if len(found) == count else []
 
-    return [Container(*item) for item in wait_for(f"{count} containers of {service}", patiently(running))]
+    return [Container(*item) for item in wait_for(f"{count} containers of {service}", ignoring_errors(running))]

@@ -10,13 +10,13 @@ from contextlib import contextmanager, suppress
 from itertools import count, pairwise
 
 from tests.support.images import build_images, load_images
-from tests.support.lab import PATIENT, Cluster, new_hosts
+from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.waiting import wait_for
 
 IMAGE = "postgres"
 DATA = "/var/lib/postgresql/data"
 PASSWORD = "secret"
-PATIENCE = 180.0
+TIMEOUT = 180.0
 """Seconds to wait for a database, which may have to be created or recovered first."""
 _ANSWER_SECONDS = 10.0
 """A writer connects again if it gets no response for this time."""
@@ -28,7 +28,7 @@ def postgres_cluster(managers: int, workers: int, *settings: str, on_disk: bool 
     """Create a cluster whose hosts have the image. `settings` are further flags of `pyswarm init`."""
     with new_hosts(managers, workers, on_disk) as cluster:
         load_postgres(cluster)
-        cluster.form(*PATIENT, *settings)
+        cluster.form(*SLOW_HEARTBEAT, *settings)
         yield cluster
 
 
@@ -69,7 +69,7 @@ class Database:
 
     def query(self, sql: str) -> list[str]:
         """Run `sql` as soon as the database answers, and return the rows. Fails if the statement fails."""
-        wait_for(f"the database on port {self._port} answers", self.answers, PATIENCE)
+        wait_for(f"the database on port {self._port} answers", self.answers, TIMEOUT)
         done = subprocess.run(self.psql("--command", sql), capture_output=True, text=True)
         assert done.returncode == 0, done.stderr
         return done.stdout.splitlines()
@@ -151,7 +151,7 @@ class Writer:
         """Wait until `rows` more rows have been acknowledged."""
         wanted = len(self._acknowledged) + rows
         try:
-            wait_for("more rows are acknowledged", lambda: len(self._acknowledged) >= wanted, PATIENCE)
+            wait_for("more rows are acknowledged", lambda: len(self._acknowledged) >= wanted, TIMEOUT)
         except AssertionError as error:
             raise AssertionError(f"{error}; last error: {self._error}") from None
 

@@ -40,10 +40,10 @@ _CALLS = (
 )
 HOST_NETWORK = ("--network", "host")
 """For services whose network does not matter: containers without a network of their own take half the CPU time."""
-PATIENT = ("--dispatcher-heartbeat", "3s")
+SLOW_HEARTBEAT = ("--dispatcher-heartbeat", "3s")
 """Keeps a node ready while its daemon restarts on a slow machine."""
 SILENCE = 10.0
-"""With `PATIENT`, a node is down after this many seconds without a heartbeat."""
+"""With `SLOW_HEARTBEAT`, a node is down after this many seconds without a heartbeat."""
 
 
 class Cluster:
@@ -136,7 +136,7 @@ class Cluster:
         def ready() -> bool:
             return sum(node["Status"]["State"] == "ready" for node in self.nodes(manager).values()) == count
 
-        wait_for(f"{count} ready nodes", patiently(ready))
+        wait_for(f"{count} ready nodes", ignoring_errors(ready))
 
     def leader(self) -> str:
         def ask() -> str:
@@ -177,7 +177,7 @@ class Cluster:
             found = self.running(service, manager)
             return found if len(found) == count else []
 
-        return wait_for(f"{count} running tasks of {service}", patiently(enough))
+        return wait_for(f"{count} running tasks of {service}", ignoring_errors(enough))
 
     def answers(self, host: Host, port: int, count: int) -> set[str]:
         """Send requests until there are `count` different responses."""
@@ -225,7 +225,7 @@ class Cluster:
         wait_for(f"{name} reports the error {text!r}", lambda: text in self.error(name))
 
 
-def patiently(condition: Callable[[], Any]) -> Callable[[], Any]:
+def ignoring_errors(condition: Callable[[], Any]) -> Callable[[], Any]:
     """Make `condition` return None if the API fails, for example during an election."""
 
     def ask() -> Any:

@@ -21,7 +21,7 @@ from identity.model import NodeIdentity
 from identity.root import create_root, issue
 from proto.raft_pb2_grpc import add_RaftServicer_to_server
 from raft import Leadership, RaftNode, Timing, open_member
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 
 STEADY = Timing(
     heartbeat=50 * MILLISECOND,
@@ -170,8 +170,8 @@ async def cluster(folder: Path, size: int, timing: Timing = STEADY) -> AsyncIter
 
 
 async def until(condition: Callable[[], bool]) -> None:
-    """Wait until `condition` returns true. Raises TimeoutError after PATIENCE seconds."""
-    async with asyncio.timeout(PATIENCE):
+    """Wait until `condition` returns true. Raises TimeoutError after TIMEOUT seconds."""
+    async with asyncio.timeout(TIMEOUT):
         while not condition():  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(0.01)
 
@@ -179,7 +179,7 @@ async def until(condition: Callable[[], bool]) -> None:
 async def commit(cluster: Cluster, command: bytes, *without: Manager) -> None:
     """Propose the command until it is committed, but never to the managers in `without`."""
     request_id = new_id().encode()
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             leader = await cluster.leader(*without)
             try:

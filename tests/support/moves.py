@@ -9,23 +9,25 @@ from typing import Any
 import psutil
 
 from pyswarm.tools.dev import Host
-from tests.support.lab import Cluster, patiently
-from tests.support.waiting import PATIENCE, wait_for
+from tests.support.lab import Cluster, ignoring_errors
+from tests.support.waiting import TIMEOUT, wait_for
 from worker.volumes.disk import COPIES
 
 
 def inspect(cluster: Cluster, name: str, manager: str = "m1") -> Any:
-    return wait_for(f"{manager} shows {name}", patiently(lambda: cluster.api(manager).get(f"/pyswarm/volumes/{name}")))
+    return wait_for(
+        f"{manager} shows {name}", ignoring_errors(lambda: cluster.api(manager).get(f"/pyswarm/volumes/{name}"))
+    )
 
 
-def wait_for_end(cluster: Cluster, name: str, manager: str = "m1", patience: float = 3 * PATIENCE) -> Any:
+def wait_for_end(cluster: Cluster, name: str, manager: str = "m1", timeout: float = 3 * TIMEOUT) -> Any:
     """Wait until the volume's move is done or has failed, and return the volume."""
 
     def ended() -> Any:
         volume = inspect(cluster, name, manager)
         return volume.get("Transfer", {}).get("Step") in ("done", "failed") and volume
 
-    return wait_for(f"the move of {name} ends", ended, patience)
+    return wait_for(f"the move of {name} ends", ended, timeout)
 
 
 def data_folder(host: Host, name: str) -> Path:
@@ -45,7 +47,7 @@ def receives(host: Host) -> bool:
 
 def catch(what: str, condition: Callable[[], object]) -> None:
     """Do the same as `wait_for` for a condition that holds only briefly."""
-    end = time.monotonic() + 3 * PATIENCE
+    end = time.monotonic() + 3 * TIMEOUT
     while not condition():
         assert time.monotonic() < end, f"{what}: did not happen"
         time.sleep(0.005)

@@ -14,7 +14,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 _NETWORK = 0x40000000
 """The flag CLONE_NEWNET of setns(2)."""
-_PATIENCE = 10.0
+_TIMEOUT = 10.0
 
 
 class Namespace:
@@ -148,12 +148,12 @@ def ask(address: str, port: int) -> str:
 
 
 def tcp_client(address: str, port: int) -> socket.socket:
-    return socket.create_connection((address, port), _PATIENCE)
+    return socket.create_connection((address, port), _TIMEOUT)
 
 
 def udp_client(address: str, port: int) -> socket.socket:
     client = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
-    client.settimeout(_PATIENCE)
+    client.settimeout(_TIMEOUT)
     client.connect((address, port))
     return client
 

@@ -20,7 +20,7 @@ from tests.support.lab import CONFIG
 from tests.support.managers import Authority
 from tests.support.member_process import Process
 from tests.support.raft_member import Settings
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 
 T = TypeVar("T")
 SIZE = 3
@@ -100,10 +100,10 @@ class World:
         return [member for member in self.members if member.running]
 
     async def until(self, what: str, condition: Callable[[], Awaitable[T]]) -> T:
-        end = asyncio.get_running_loop().time() + PATIENCE
+        end = asyncio.get_running_loop().time() + TIMEOUT
         while not (value := await condition()):
             if asyncio.get_running_loop().time() > end:
-                raise AssertionError(f"{what}: did not happen within {PATIENCE:g} s; {self.last_lines()}")
+                raise AssertionError(f"{what}: did not happen within {TIMEOUT:g} s; {self.last_lines()}")
             await asyncio.sleep(0.05)
         return value
 

@@ -16,7 +16,7 @@ _INIT = struct.Struct("!IIHHI")
 _CLIENT_TAG, _SERVER_TAG = 0x1111, 0x2222
 """Each packet after INIT contains the tag of its receiver."""
 _SOURCE_PORTS = count(40_000)
-_PATIENCE = 10.0
+_TIMEOUT = 10.0
 
 
 class Packet(NamedTuple):
@@ -78,7 +78,7 @@ class Association:
 
     def __init__(self, address: str, port: int) -> None:
         self._socket = _open()
-        self._socket.settimeout(_PATIENCE)
+        self._socket.settimeout(_TIMEOUT)
         self._socket.connect((address, 0))
         self._ports = next(_SOURCE_PORTS), port
         self.server = self._ask(INIT, 0)

@@ -8,7 +8,7 @@ from typing import Any
 from core.errors import PyswarmError
 from pyswarm.tools.dev import Host
 from tests.support.engine_api import EngineApi
-from tests.support.lab import ENGINE_SOCKET, Cluster, new_hosts, patiently
+from tests.support.lab import ENGINE_SOCKET, Cluster, ignoring_errors, new_hosts
 from tests.support.volumes import volumes
 from tests.support.waiting import wait_for
 
@@ -63,7 +63,7 @@ class SharedCluster:
                 warnings.warn("The shared cluster is replaced, because nodes are missing or down.", stacklevel=2)
                 return False
             _clean(cluster, self._new)
-            wait_for("the cluster is as new", patiently(is_as_new))
+            wait_for("the cluster is as new", ignoring_errors(is_as_new))
         except (PyswarmError, OSError, AssertionError, KeyError) as error:
             changes = "".join(f"\n{key}: {self._new[key]} -> {now[key]}" for key in now if now[key] != self._new[key])
             warnings.warn(f"The shared cluster is replaced: {error}{changes}", stacklevel=2)

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
-from tests.support.lab import Cluster, patiently
+from tests.support.lab import Cluster, ignoring_errors
 from tests.support.waiting import wait_for
 
 
@@ -39,13 +39,13 @@ def replacing_task(cluster: Cluster, service: str, manager: str = "m1") -> Itera
     yield
     wait_for(
         f"a new task of {service} runs",
-        patiently(lambda: {task["ID"] for task in cluster.running(service, manager)} - before),
-        patience=180,
+        ignoring_errors(lambda: {task["ID"] for task in cluster.running(service, manager)} - before),
+        timeout=180,
     )
 
 
 def wait_for_state(cluster: Cluster, name: str, state: str, manager: str = "m1") -> None:
-    wait_for(f"{name} is {state}", patiently(lambda: cluster.nodes(manager)[name]["Status"]["State"] == state))
+    wait_for(f"{name} is {state}", ignoring_errors(lambda: cluster.nodes(manager)[name]["Status"]["State"] == state))
 
 
 def wait_for_explanation(cluster: Cluster, service: str, *parts: str, manager: str = "m1") -> None:

@@ -6,14 +6,14 @@ from collections.abc import Callable
 from typing import TypeVar
 
 T = TypeVar("T")
-PATIENCE = 60.0
+TIMEOUT = 60.0
 """The default timeout in seconds, long enough for slow machines."""
 
 
-def wait_for(what: str, condition: Callable[[], T], patience: float = PATIENCE) -> T:
+def wait_for(what: str, condition: Callable[[], T], timeout: float = TIMEOUT) -> T:
     """Call `condition` until it returns a true value, and return this value.
 
-    Raises AssertionError after `patience` seconds, with the description `what` and the last value.
+    Raises AssertionError after `timeout` seconds, with the description `what` and the last value.
     """
     begin = time.monotonic()
     while True:
@@ -22,17 +22,17 @@ def wait_for(what: str, condition: Callable[[], T], patience: float = PATIENCE) 
         if value:
             return value
         now = time.monotonic()
-        if now > begin + patience:
-            raise AssertionError(f"{what}: did not happen within {patience:g} s; last seen: {value!r}")
+        if now > begin + timeout:
+            raise AssertionError(f"{what}: did not happen within {timeout:g} s; last seen: {value!r}")
         # If the condition or the awaited work takes long, pause longer, so that the work gets the processor.
         time.sleep(min(max(now - start, 0.1, min((now - begin) / 20, 0.3)), 1))
 
 
 async def eventually(what: str, condition: Callable[[], T]) -> T:
     """Do the same as `wait_for` without blocking the event loop."""
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT
     while not (value := condition()):
         if time.monotonic() > end:
-            raise AssertionError(f"{what}: did not happen within {PATIENCE:g} s; last seen: {value!r}")
+            raise AssertionError(f"{what}: did not happen within {TIMEOUT:g} s; last seen: {value!r}")
         await asyncio.sleep(0.02)
     return value

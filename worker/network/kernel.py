@@ -209,7 +209,7 @@ class Kernel:
                 self._timeouts.apply([CONNTRACK_TIMEOUTS])
             except FailedPrecondition as error:
                 log.info(
-                    "cannot set a time-out for connection attempts, so connections to a node that loses power hang "
+                    "cannot set a timeout for connection attempts, so connections to a node that loses power hang "
                     "until the node is marked as down",
                     reason=error.message,
                 )

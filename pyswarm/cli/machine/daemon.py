@@ -53,7 +53,7 @@ def _no_public_certificates() -> Iterator[None]:
     type=IntRange(1, 20),
     default=1,
     show_default=True,
-    help="Multiplies the time-outs of connections to other nodes. Raise it on slow networks.",
+    help="Multiplies the timeouts of connections to other nodes. Raise it on slow networks.",
 )
 @click.option("--log-format", type=Choice(["human", "json"]), default="human", show_default=True)
 @click.option("--log-level", type=_LEVELS, default="info", show_default=True)

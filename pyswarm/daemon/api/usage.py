@@ -16,7 +16,7 @@ from proto.usage_pb2 import UsageReport, UsageRequest
 from pyswarm.daemon.wire.json_types import Json
 from pyswarm.daemon.wire.usage import show_usage
 
-_PATIENCE = 5.0
+_REPORT_TIMEOUT = 5.0
 """Seconds to wait for the first reports of all nodes."""
 _NODES_PERIOD = 5.0
 """Seconds between two looks for new nodes."""
@@ -63,7 +63,7 @@ class ClusterUsage:
         try:
             self._follow(await self._nodes(), request)
             with suppress(TimeoutError):
-                async with asyncio.timeout(_PATIENCE):
+                async with asyncio.timeout(_REPORT_TIMEOUT):
                     await self._all_responses()
             looked = monotonic()
             while True:

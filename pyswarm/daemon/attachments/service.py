@@ -98,7 +98,9 @@ class NodeAttachments:
 
     async def find_network(self, ref: str) -> Network:
         request = pb.FindNetworkRequest(ref=ref)
-        return decode(Network, await self._ask_patiently(lambda stub: stub.FindNetwork(request, timeout=_CALL_SECONDS)))
+        return decode(
+            Network, await self._call_with_retries(lambda stub: stub.FindNetwork(request, timeout=_CALL_SECONDS))
+        )
 
     @asynccontextmanager
     async def attach(self, request: AttachRequest) -> AsyncIterator[Attached]:
@@ -136,7 +138,7 @@ class NodeAttachments:
         if request.requested:
             await self.refresh()  # releases the address of a container that was removed just now
         async with self._lock:
-            found = await self._ask_patiently(partial(_attach, message))
+            found = await self._call_with_retries(partial(_attach, message))
         return decode(AttachedContainer, found)
 
     async def _set_up(self, attached: AttachedContainer, dns: DNSConfig) -> Mapping[str, Attachment]:
@@ -246,7 +248,7 @@ class NodeAttachments:
 
     # -- calls to the managers
 
-    async def _ask_patiently(self, call: Callable[[Any], Awaitable[T]]) -> T:
+    async def _call_with_retries(self, call: Callable[[Any], Awaitable[T]]) -> T:
         """Make `call` to the leader. Retry it for a few seconds, because there may be an election."""
         deadline = asyncio.get_running_loop().time() + _LEADER_SECONDS
         while True:

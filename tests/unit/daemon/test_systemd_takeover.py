@@ -14,7 +14,7 @@ import pytest
 from pyswarm.client.connection import Client
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon import launch
-from tests.support.waiting import PATIENCE, wait_for
+from tests.support.waiting import TIMEOUT, wait_for
 
 pytestmark = pytest.mark.slow
 UNIT = Path(launch.__file__).with_name("pyswarm.service")
@@ -62,7 +62,7 @@ def test_service_takes_over_from_a_daemon_started_by_hand(tmp_path: Path, start:
     detached = start()
     wait_for("the first daemon answers", lambda: answers(tmp_path, detached))
     service = start(*AS_SYSTEMD)
-    assert detached.wait(PATIENCE) == 0
+    assert detached.wait(TIMEOUT) == 0
     wait_for("the service answers", lambda: answers(tmp_path, service))
 
 
@@ -72,7 +72,7 @@ def test_second_daemon_fails_if_both_or_neither_run_under_systemd(
 ) -> None:
     owner = start(*first)
     wait_for("the first daemon answers", lambda: answers(tmp_path, owner))
-    assert start(*second).wait(PATIENCE) == 1
+    assert start(*second).wait(TIMEOUT) == 1
     assert "another pyswarm daemon uses" in (tmp_path / "log1").read_text()
     assert answers(tmp_path, owner)
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from core.clock import MILLISECOND
 from raft.thread import Mailbox
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 
 
 class BlockedLoop:
@@ -87,5 +87,5 @@ async def test_blocked_asyncio_loop_is_reported_from_another_thread() -> None:
     thread = threading.Thread(target=raft_thread)
     thread.start()
     thread.join()  # blocks the loop
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT):
         await noticed.wait()

@@ -19,7 +19,7 @@ from core.errors import (
 from raft import Timing, wipe
 from raft.membership import Change, ChangePending
 from tests.support.managers import STEADY, Manager, cluster, commit, until, wait_until_applied
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.slow
 
@@ -149,7 +149,7 @@ async def test_removed_manager_is_notified_and_can_join_only_without_its_old_log
         victim = next(manager for manager in group.managers if manager is not leader)
         await leader.raft.remove_member(victim.id)
         assert len(leader.raft.members()) == 2
-        await asyncio.wait_for(victim.raft.removed.wait(), PATIENCE)
+        await asyncio.wait_for(victim.raft.removed.wait(), TIMEOUT)
         with pytest.raises(PermissionDenied, match="cannot come back with its old state"):
             await victim.raft.join(leader.addr)
         await victim.stop()
@@ -181,7 +181,7 @@ async def test_ROL_01_leader_hands_over_when_asked_to_remove_itself(tmp_path: Pa
         second = await group.leader(first)
         await second.raft.remove_member(first.id)
         assert first.id not in {m.node_id for m in second.raft.members()}
-        await asyncio.wait_for(first.raft.removed.wait(), PATIENCE)
+        await asyncio.wait_for(first.raft.removed.wait(), TIMEOUT)
 
 
 async def test_leader_hands_over_before_it_stops(tmp_path: Path) -> None:

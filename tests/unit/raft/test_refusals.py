@@ -23,7 +23,7 @@ from raft import MAX_COMMAND, codec
 from raft.storage.errors import StorageFailed
 from tests.support.managers import Authority, Manager, cluster, until
 from tests.support.refusals import refusal
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from tests.unit.raft.test_cluster import commit
 
 
@@ -31,7 +31,7 @@ async def exchange(credentials: Credentials, manager: Manager, *messages: pb.Raf
     async with credentials.channel(manager.addr, MANAGER_NAME) as channel:
 
         async def call() -> None:
-            async for _ in RaftStub(channel).Exchange(iter(messages), timeout=PATIENCE):
+            async for _ in RaftStub(channel).Exchange(iter(messages), timeout=TIMEOUT):
                 pass
 
         return await refusal(call)
@@ -39,7 +39,7 @@ async def exchange(credentials: Credentials, manager: Manager, *messages: pb.Raf
 
 async def install(credentials: Credentials, manager: Manager, *parts: pb.RaftSnapshotPart) -> grpc.aio.AioRpcError:
     async with credentials.channel(manager.addr, MANAGER_NAME) as channel:
-        return await refusal(lambda: RaftStub(channel).Install(iter(parts), timeout=PATIENCE))
+        return await refusal(lambda: RaftStub(channel).Install(iter(parts), timeout=TIMEOUT))
 
 
 def hello(to: Manager, incarnation: int = 1) -> pb.RaftMessage:
@@ -117,7 +117,7 @@ async def test_snapshot_whose_sender_is_silent_does_not_block_the_next_snapshot(
         greeting = pb.RaftSnapshotPart(hello=hello(one, two.raft.own.incarnation).hello)
         state = pb.RaftSnapshotState(entry=pb.RaftEntry(index=99, term=99))
         async with two.credentials.channel(one.addr, MANAGER_NAME) as channel:
-            silent = RaftStub(channel).Install(timeout=PATIENCE)
+            silent = RaftStub(channel).Install(timeout=TIMEOUT)
             await silent.write(greeting)
             await silent.write(pb.RaftSnapshotPart(term=99, state=state, size=1))
             await until(lambda: one.raft.snapshot_progress.total > 0)

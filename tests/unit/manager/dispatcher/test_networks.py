@@ -67,7 +67,7 @@ async def changed_task(agent: FakeAgent) -> Any:
 
 
 @pytest.fixture
-def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+def long_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let tasks wait for acknowledgements for up to a minute, because the test can be slow."""
     monkeypatch.setattr(acks, "LIMIT", 60 * SECOND)
 
@@ -76,7 +76,7 @@ async def prepare(leader: Leader) -> None:
     await leader.change(lambda tx: tx.create(BACK))
 
 
-async def test_task_may_start_when_all_nodes_of_its_network_know_its_address(patient: None) -> None:
+async def test_task_may_start_when_all_nodes_of_its_network_know_its_address(long_timeouts: None) -> None:
     async with (
         leading(prepare=prepare) as leader,
         leader.agent("n1", description=OVERLAY) as one,
@@ -122,7 +122,7 @@ async def test_task_in_preparation_may_start_under_a_new_leader() -> None:
         assert await task_ids(agent, "connected") == ["a"]
 
 
-async def test_task_may_stop_when_all_nodes_have_stopped_sending_connections_to_it(patient: None) -> None:
+async def test_task_may_stop_when_all_nodes_have_stopped_sending_connections_to_it(long_timeouts: None) -> None:
     async def prepare_tasks(leader: Leader) -> None:
         await prepare(leader)
         await leader.put(in_back("a", "n1", TaskState.RUNNING), in_back("b", "n2", TaskState.RUNNING))

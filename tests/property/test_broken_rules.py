@@ -235,7 +235,7 @@ def used_secrets_removed(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(secrets_and_configs, "refers", lambda spec, keys: False)
 
 
-def ignored_secrets_and_configs(patch: pytest.MonkeyPatch) -> None:
+def ignored_dependencies(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(services, "wait_reason", lambda view, spec: "")
 
 
@@ -285,7 +285,7 @@ def diverging_follower(patch: pytest.MonkeyPatch) -> None:
         (old_versions_kept, 20, "old version"),
         (used_versions_deleted, 36, "was deleted although"),
         (used_secrets_removed, 1, "refers to deleted secrets or configs"),
-        (ignored_secrets_and_configs, 15, "started too early"),
+        (ignored_dependencies, 15, "started too early"),
         (diverging_follower, 0, "the managers' .* differ"),
     ],
 )

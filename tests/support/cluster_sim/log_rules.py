@@ -138,7 +138,9 @@ class LogRules:
         for task in placed:
             node = self._store.node(task.node_id)
             assert node is not None, f"{task.id} was assigned to a node that does not exist"
-            is_moving = node.status.state is NodeState.READY and waits_for_move(self._store, task, node)
+            # A rollback in the same entry can end the move that allowed the assignment. It then also stops the task.
+            is_stopped = bool(task.volumes) and task.desired_state >= TaskState.SHUTDOWN
+            is_moving = node.status.state is NodeState.READY and (is_stopped or waits_for_move(self._store, task, node))
             assert is_usable(node) or is_moving, f"{task.id} was assigned to a node that accepts no tasks"
             self._check_resources(node, bool(task.spec.resources))
             placement = task.spec.placement

@@ -17,7 +17,8 @@ class StartRules:
         """Maps service names to the job iterations and slots in which a task has ended with exit code 0. The store may
         no longer contain these tasks."""
         self._started: set[str] = set()
-        """The ids of services with a task that has left the state NEW."""
+        """The ids of services whose wait has rightly ended, or with a task that has left the state NEW. The end of the
+        wait is final, even if a dependency runs again before the first task is created."""
         store.watch(self._read)
 
     def _read(self, commit: Commit) -> None:
@@ -27,18 +28,21 @@ class StartRules:
                 self._ran.add(task.service_name)
             if task.status.state is TaskState.COMPLETE:
                 self._completed[task.service_name].add((task.job_iteration, slot_of(task)))
+        for item in (event.object for event in commit.events):
+            has_stopped_waiting = isinstance(item, Service) and not item.wait_reason
+            if has_stopped_waiting and not self._unfulfilled(item):
+                self._started.add(item.id)
         for task in tasks:
             service = self._store.service(task.service_id)
             is_placed = TaskState.NEW < task.status.state <= TaskState.RUNNING
             if is_placed and service is not None and service.id not in self._started:
                 self._started.add(service.id)
-                self._check_start(service)
+                assert not self._unfulfilled(service), (
+                    f"{service.spec.name} started too early: {self._unfulfilled(service)}"
+                )
 
-    def _check_start(self, service: Service) -> None:
-        for dependency in service.spec.depends_on:
-            assert not dependency.required or self._is_fulfilled(dependency), (
-                f"{service.spec.name} started too early: {dependency}"
-            )
+    def _unfulfilled(self, service: Service) -> list[ServiceDependency]:
+        return [item for item in service.spec.depends_on if item.required and not self._is_fulfilled(item)]
 
     def _is_fulfilled(self, dependency: ServiceDependency) -> bool:
         if dependency.condition is not DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY:

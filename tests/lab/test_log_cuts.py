@@ -5,6 +5,7 @@ The ids in the test names refer to docs/swarm-behaviour.md.
 
 import asyncio
 import itertools
+import os
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
@@ -23,6 +24,7 @@ from tests.support.standstill import Standstill
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 # A busy machine must not cause elections. So the timeouts are long.
 SLOW_TIMING = replace(TIMING, election_min=1500 * MILLISECOND, election_max=3 * SECOND, check_quorum=3 * SECOND)
+ROUNDS = 3 if "PYSWARM_TEST_LONG" in os.environ else 1
 BLOCKED = 10.0
 """Seconds for which an event loop is blocked: much longer than an election."""
 SEVERAL_ELECTIONS = 2 * SLOW_TIMING.election_max / SECOND
@@ -72,7 +74,7 @@ async def test_RFT_07_blocked_event_loop_of_the_leader_loses_no_write(tmp_path: 
     """The leader's Raft thread keeps running, but cannot send messages without the event loop."""
     async with processes(tmp_path) as world:
         async with writing(world) as writers:
-            for _ in range(3):
+            for _ in range(ROUNDS):
                 await writers.more(50)
                 blocked = await world.leader()
                 term = (await world.status(blocked))["term"]

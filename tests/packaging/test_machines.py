@@ -273,5 +273,7 @@ def test_vagrant_cluster_is_accepted_after_a_failed_installation(machines, packa
     assert_tokens_are_in_no_file(machines, output)
 
 
-# This test takes 10 minutes, so only `scripts/test --vagrant` collects it. CI would count a skipped test as failed.
+# These tests take minutes, so only `scripts/test --long` and `--vagrant` collect them. CI would count a skipped test as
+# failed.
+test_vagrant_cluster_elects_another_leader_while_the_first_is_halted.__test__ = "PYSWARM_TEST_LONG" in os.environ
 test_vagrant_cluster_is_accepted_after_a_failed_installation.__test__ = "PYSWARM_TEST_VAGRANT" in os.environ

@@ -7,7 +7,7 @@ import subprocess
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import ParamSpec, TypeVar
 
 P = ParamSpec("P")
@@ -120,7 +120,7 @@ def serve(name: str, port: int) -> None:
             threading.Thread(target=echo, args=(connection, address), daemon=True).start()
 
     def echo(connection: socket.socket, client: str) -> None:
-        with connection:
+        with connection, suppress(ConnectionResetError):
             connection.sendall(f"{name} {client}".encode())
             while data := connection.recv(100):
                 connection.sendall(data)

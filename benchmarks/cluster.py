@@ -3,15 +3,16 @@
 `python -m benchmarks.cluster [--peer docker|none] [--only NAME]...` prints JSON. It needs root.
 """
 
-import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from benchmarks.report import summary
 from benchmarks.sides import Bound, Measure, compare
-from benchmarks.target import Target
+from benchmarks.target import Target, engine_of
 from core.clock import SECOND
 from pyswarm.client.connection import Client
 from pyswarm.tools.dev import Host
@@ -56,12 +57,7 @@ def _bare_engines(hosts: Sequence[Host], count: int) -> float:
             started.append((api, container))
 
     per_thread = max(1, count // len(hosts) // 2)
-    threads = [
-        threading.Thread(target=work, args=(Client(f"unix://{host.path('/run/docker.sock')}", "v1.41"), per_thread))
-        for host in hosts
-        for _ in range(2)
-    ]
-    seconds = _run_threads(threads)
+    seconds = _run_together([partial(work, engine_of(host), per_thread) for host in hosts for _ in range(2)])
     for api, container in started:
         api.delete(f"/containers/{container}", {"force": True})
     return seconds
@@ -91,7 +87,7 @@ def eight_creating(target: Target) -> dict[str, Any]:
         for number in range(50):
             created.append(target.create(api, f"empty-{client}-{number}", 0))
 
-    seconds = _run_threads([threading.Thread(target=work, args=(client,)) for client in range(8)])
+    seconds = _run_together([partial(work, client) for client in range(8)])
     api = target.api(leader)
     for service in created:
         api.delete(f"/services/{service}")
@@ -193,12 +189,12 @@ def _pss_mb(pid: int) -> float:
     return 0.0
 
 
-def _run_threads(threads: Sequence[threading.Thread]) -> float:
+def _run_together(calls: Sequence[Callable[[], None]]) -> float:
+    """Run each call in a thread, and return the seconds until all have ended. Raises the error of a failed call."""
     begin = time.monotonic()
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    with ThreadPoolExecutor(len(calls)) as pool:
+        for running in [pool.submit(call) for call in calls]:
+            running.result()
     return time.monotonic() - begin
 
 

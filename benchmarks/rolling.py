@@ -9,7 +9,7 @@ from typing import Any
 
 from benchmarks.report import summary
 from benchmarks.sides import Bound, compare
-from benchmarks.target import Target
+from benchmarks.target import Target, engine_of
 from core.errors import PyswarmError
 from pyswarm.client.connection import Client
 
@@ -127,7 +127,7 @@ def _is_replaced(before: set[str], now: set[str]) -> bool:
 
 
 def _engines(target: Target) -> list[Client]:
-    return [Client(f"unix://{host.path('/run/docker.sock')}", "v1.41") for host in target.hosts]
+    return [engine_of(host) for host in target.hosts]
 
 
 def _containers(engine: Client) -> list[str]:

@@ -15,6 +15,17 @@ from pyswarm.tools.dev import Host, Lab
 TIMEOUT = 120.0
 
 
+class AnyClient(Client):
+    """A client that also accepts the socket of a Docker Engine, which pyswarm's commands refuse."""
+
+    def _check_engine(self) -> None:
+        pass
+
+
+def engine_of(host: Host) -> Client:
+    return AnyClient(f"unix://{host.path('/run/docker.sock')}", "v1.41")
+
+
 class Target(ABC):
     """A cluster on the lab's hosts. The managers are m1, m2 and so on, and the workers w1, w2 and so on. The
     constructor forms the cluster."""
@@ -46,7 +57,7 @@ class Target(ABC):
         self.wait(lambda: self.count_ready() == len(self.hosts))
 
     def api(self, host: Host) -> Client:
-        return Client(f"unix://{host.path(self.socket)}", self.version)
+        return AnyClient(f"unix://{host.path(self.socket)}", self.version)
 
     def kill_daemon(self, host: Host) -> None:
         os.kill(self.pids(host)[0], signal.SIGKILL)

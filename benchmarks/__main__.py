@@ -32,7 +32,7 @@ RUNS = {
     "takeover_2500": "takeover --agents 2500 --processes 2",
     "cluster": "cluster",
     "takeover_10000": "takeover --agents 10000 --processes 2",
-    "rolling": "rolling",
+    "rolling": "rolling --only rolling_update --only crash",
     "fleet": "fleet --only one_replica --only many_replicas --only published_replicas",
     "lists": "lists --rounds 1 --only 'docker node ls' --only 'docker service ls' --only 'service ps large'",
     "scheduler": "scheduler --rounds 3 --only '1k nodes, 100k services of one task'"
@@ -45,7 +45,7 @@ RUNS = {
     "volumes": "volumes --link 1000",
     "stacks": "stacks",
     "execs": "execs",
-    "logs": "logs --rounds 3",
+    "logs": "logs --rounds 3 --lines 200000",
 }
 """For each name in the template: the benchmark's module, and its arguments."""
 

@@ -37,6 +37,11 @@ class Client:
         self._is_checked = False
 
     @property
+    def is_remote(self) -> bool:
+        """Whether the daemon is reached through SSH, so that paths of this machine mean nothing to it."""
+        return self.host.startswith("ssh://")
+
+    @property
     def socket_path(self) -> str:
         scheme, separator, path = self.host.partition("://")
         if scheme != "unix" or not separator or not path.startswith("/"):

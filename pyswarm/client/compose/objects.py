@@ -1,4 +1,4 @@
-"""Converts the networks, secrets and configs of a stack to the bodies of API calls."""
+"""Converts the secrets and configs of a stack to the bodies of API calls."""
 
 import base64
 from collections.abc import Mapping
@@ -6,55 +6,11 @@ from pathlib import Path
 from typing import Any
 
 from core.limits import MAX_DATA
-from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, labelled, object_name
 from pyswarm.client.compose.section import Section
-from pyswarm.client.compose.services import networks_of
 
 Json = dict[str, Any]
-
-
-def network_bodies(stack: Stack, name: str) -> tuple[list[Json], list[str]]:
-    """Return the bodies for the networks that services use, and the names of networks that must exist already."""
-    used = {key for service in stack.services.values() for key in networks_of(Section(service, ""))}
-    bodies, external = [], []
-    for key in sorted(used):
-        place = next(iter(stack.services.values())).place
-        definition = Section(stack.networks.get(key) or Table(place), f"networks.{key}")
-        if is_external(definition):
-            external.append(object_name(name, key, definition))
-        else:
-            bodies.append(_network(definition, object_name(name, key, definition), name))
-    return bodies, external
-
-
-def _network(definition: Section, full_name: str, stack: str) -> Json:
-    if definition.flag("enable_ipv4") is False:
-        definition.fail("enable_ipv4", "cannot be false: the cluster's networks use IPv4")
-    body: Json = {
-        "Name": full_name,
-        "Driver": definition.text("driver") or "overlay",
-        "Labels": labelled(stack, definition.mapping("labels")),
-        "Options": definition.mapping("driver_opts"),
-        "Internal": bool(definition.flag("internal")),
-        "Attachable": bool(definition.flag("attachable")),
-        "EnableIPv6": bool(definition.flag("enable_ipv6")),
-    }
-    ipam = definition.section("ipam")
-    configs = [
-        {
-            "Subnet": item.text("subnet"),
-            "IPRange": item.text("ip_range"),
-            "Gateway": item.text("gateway"),
-            "AuxiliaryAddresses": item.mapping("aux_addresses"),
-        }
-        for item in ipam.sections("config")
-    ]
-    if configs or ipam.text("driver"):
-        present = [{key: value for key, value in config.items() if value} for config in configs]
-        body["IPAM"] = {"Driver": ipam.text("driver") or "default", "Config": present}
-    return body
 
 
 def file_bodies(stack: Stack, name: str, kind: str) -> list[Json]:

@@ -7,22 +7,16 @@ from typing import Any
 from core.images import is_image_name
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.mounts import mounts
-from pyswarm.client.compose.names import IMAGE, is_external, labelled, object_name, undefined
+from pyswarm.client.compose.names import IMAGE, labelled, object_name, undefined
+from pyswarm.client.compose.networks import attachments, is_on_host_network
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.start_order import dependencies, must_complete
 from pyswarm.client.formatting import tagged_image_name
 
 Json = dict[str, Any]
 
-DEFAULT_NETWORK = "default"
-"""The network of services without the key `networks`."""
-HOST_MODE = "host"
-"""The only supported value of `network_mode`. Docker's command ignores this key."""
 NO_NEW_PRIVILEGES = frozenset({"no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"})
 """The only supported values in `security_opt`. Docker's command ignores this key."""
-_NODE_NETWORKS = ("host", "bridge")
-_NO_NETWORK = "none"
-_NETWORK_NEEDED = "a service needs a network: to isolate it, use a network with `internal: true`"
 _RESTART = re.compile(r"(no|always|unless-stopped|on-failure)(?::([0-9]+))?")
 _CONDITIONS = {"always": "any", "unless-stopped": "any", "on-failure": "on-failure", "no": "none"}
 _READABLE_BY_ALL = 0o444
@@ -45,7 +39,7 @@ def service_body(stack: Stack, name: str, key: str) -> Json:
         "Resources": _resources(service, deploy),
         "RestartPolicy": _restart_policy(service, deploy, must_end=must_complete(key, stack.services)),
         "Placement": _placement(deploy.section("placement")),
-        "Networks": _networks(service, stack, name, key),
+        "Networks": attachments(service, stack, name, key),
         "LogDriver": _log_driver(service),
     }
     body = {
@@ -231,38 +225,6 @@ def _placement(placement: Section) -> Json:
             "MaxReplicas": placement.whole("max_replicas_per_node"),
         }
     )
-
-
-def networks_of(service: Section) -> list[str]:
-    if service.text("network_mode") == HOST_MODE:
-        return []
-    return list(service.table.get("networks") or [DEFAULT_NETWORK])
-
-
-def is_on_host_network(service: Section, stack: Stack) -> bool:
-    """Return whether the service uses the nodes' own network. Such a service needs no published ports."""
-    definitions = {key: Section(stack.networks[key], "") for key in networks_of(service) if key in stack.networks}
-    external = {object_name("", key, item) for key, item in definitions.items() if is_external(item)}
-    return "host" in external or service.text("network_mode") == HOST_MODE
-
-
-def _networks(service: Section, stack: Stack, name: str, key: str) -> list[Json]:
-    if service.text("network_mode") == HOST_MODE:
-        return [{"Target": HOST_MODE}]
-    if service.text("network_mode") == _NO_NETWORK:
-        service.fail("network_mode", _NETWORK_NEEDED)
-    found = []
-    for network in networks_of(service):
-        if network not in stack.networks and network != DEFAULT_NETWORK:
-            service.fail("networks", undefined(network, "networks", stack.networks))
-        own = service.section("networks").section(network)
-        definition = Section(stack.networks.get(network) or type(own.table)(own.table.place), f"networks.{network}")
-        target = object_name(name, network, definition)
-        if target == _NO_NETWORK:
-            service.fail("networks", _NETWORK_NEEDED)
-        aliases = own.texts("aliases") + ([] if target in _NODE_NETWORKS else [key])
-        found.append(_filled({"Target": target, "Aliases": aliases, "DriverOpts": own.mapping("driver_opts")}))
-    return sorted(found, key=lambda item: str(item["Target"]))
 
 
 def _log_driver(service: Section) -> Json | None:

@@ -7,8 +7,9 @@ from pyswarm.client.compose.document import StackError, Table
 from pyswarm.client.compose.load import SECTIONS, Stack
 from pyswarm.client.compose.mounts import unknown_options
 from pyswarm.client.compose.names import is_external
+from pyswarm.client.compose.networks import HOST_MODE, is_on_host_network
 from pyswarm.client.compose.section import Section
-from pyswarm.client.compose.services import HOST_MODE, NO_NEW_PRIVILEGES, is_on_host_network
+from pyswarm.client.compose.services import NO_NEW_PRIVILEGES
 
 _IGNORED_BY_REASON = {
     "pyswarm does not build images": "build develop",

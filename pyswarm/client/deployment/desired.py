@@ -10,9 +10,10 @@ from core.labels import STACK
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name, scoped
-from pyswarm.client.compose.objects import file_bodies, network_bodies
+from pyswarm.client.compose.networks import is_on_host_network, network_bodies
+from pyswarm.client.compose.objects import file_bodies
 from pyswarm.client.compose.section import Section
-from pyswarm.client.compose.services import is_on_host_network, service_body
+from pyswarm.client.compose.services import service_body
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.existing_networks import check_networks
 from pyswarm.client.deployment.port_order import port_holders, published_ports

@@ -4,7 +4,8 @@ import pytest
 
 from core.errors import InvalidArgument
 from pyswarm.client.compose.load import load
-from pyswarm.client.compose.objects import file_bodies, network_bodies
+from pyswarm.client.compose.networks import network_bodies
+from pyswarm.client.compose.objects import file_bodies
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.compose.unsupported import check
 

@@ -90,6 +90,9 @@ class Items(list[Any]):
 class Reset:
     """The value of a key with the tag `!reset`. The tag removes the key, even if earlier files set the key."""
 
+    def __bool__(self) -> bool:
+        return False
+
 
 def parse(text: str, file: str) -> Table:
     """Return the first document in `text`. Raises StackError."""

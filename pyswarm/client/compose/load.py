@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from core.errors import InvalidArgument
-from pyswarm.client.compose.document import MAX_LENGTH, Items, Place, Reset, StackError, Table, parse
+from pyswarm.client.compose.document import MAX_LENGTH, Place, Reset, StackError, Table, parse
 from pyswarm.client.compose.environment import with_environment
 from pyswarm.client.compose.interpolation import Interpolation
 from pyswarm.client.compose.merge import merged, without_resets
@@ -18,6 +18,7 @@ from pyswarm.client.compose.normal import (
     normal_service,
     without_empty_values,
 )
+from pyswarm.client.compose.relative_paths import resolve_service_paths
 from pyswarm.client.compose.start_order import check_dependencies, dependency_warnings, in_start_order
 from pyswarm.client.inputs.files import read_text
 
@@ -104,6 +105,9 @@ class _Loader:
         stack = Stack()
         for file in files:
             self._merge(stack, self._read(file), file)
+        for service in stack.services.values():
+            if "build" in service:
+                _complete_build(service["build"], files[0])
         return stack
 
     def _merge(self, stack: Stack, document: Table, file: _File) -> None:
@@ -159,7 +163,7 @@ class _Loader:
         service = normal_service(services[name], name)
         self.warnings += ignored_volume_options(services[name], name)
         service = with_environment(service, name, file.folder, file.variables)
-        service = _with_volume_paths(service, file.folder, file.variables)
+        resolve_service_paths(service, file.folder, file.variables)
         base = service.pop("extends", None)
         if base is None:
             return service
@@ -194,6 +198,20 @@ class _Loader:
         return document
 
 
+def _complete_build(build: Table, file: _File) -> None:
+    """Add the default context and Dockerfile. Arguments without a value get it from a variable, or are left out."""
+    if not build.get("context"):
+        build.put("context", str(file.folder))
+    if "dockerfile" not in build and "dockerfile_inline" not in build:
+        build.put("dockerfile", "Dockerfile")
+    arguments = build.get("args") or {}
+    for name in [name for name, value in arguments.items() if value is None]:
+        if name in file.variables:
+            arguments[name] = file.variables[name]
+        else:
+            del arguments[name]
+
+
 def _default_variables(folder: Path) -> Mapping[str, str]:
     path = folder / ".env"
     return _read_variables(path) if path.is_file() else {}
@@ -213,15 +231,3 @@ def _is_chosen(service: Table, profiles: set[str]) -> bool:
 
 def _resolved(path: str, folder: Path) -> Path:
     return Path(os.path.normpath(folder / Path(path).expanduser()))
-
-
-def _with_volume_paths(service: Table, folder: Path, environment: Mapping[str, str]) -> Table:
-    """Make the sources of bind mounts absolute. `~` is the variable HOME."""
-    volumes = service.get("volumes")
-    for volume in volumes if isinstance(volumes, Items) else ():
-        source = volume.get("source")
-        if volume.get("type") == "bind" and source:
-            if source.startswith("~"):
-                source = environment.get("HOME", "~") + source[1:]
-            volume["source"] = source if source.startswith("/") else os.path.normpath(folder / source)
-    return service

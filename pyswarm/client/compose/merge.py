@@ -19,6 +19,7 @@ def _port(port: Any) -> object:
 
 _IDENTITIES: Mapping[str, Callable[[Any], object]] = {
     "configs": lambda reference: reference.get("source"),
+    "devices": lambda device: device.get("target") or device.get("source"),
     "ports": _port,
     "secrets": lambda reference: reference.get("source"),
     "volumes": lambda volume: volume.get("target"),

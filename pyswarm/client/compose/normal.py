@@ -13,6 +13,8 @@ from pyswarm.client.inputs.ports import parse_publish
 
 Normalize = Callable[[Any, Place], Any]
 
+SHORT_FORM = "x-short-form"
+"""A key of a bind mount: true if the file wrote it like `./a:/a`. Compose creates a missing source of such a mount."""
 _PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
 _RESTRICTIONS = ("ro", "rro", "readonly", "read_only", "read-only", "noexec", "nosuid", "nodev")
 """Other unknown options of a volume are ignored with a warning. These must not be."""
@@ -204,6 +206,8 @@ def _volume(value: Any, place: Place) -> list[Table]:
     if source:
         volume.put("source", source, place)
     volume.put("target", target, place)
+    if volume["type"] == "bind":
+        volume.put(SHORT_FORM, True, place)
     for option in filter(None, options.split(",")):
         if option in ("ro", "rw"):
             volume.put("read_only", option == "ro", place)
@@ -252,30 +256,67 @@ def _health_check(value: Any, place: Place) -> Table:
     )
 
 
+def _build(value: Any, place: Place) -> Table:
+    return _normalized(value if isinstance(value, Table) else _table(place, context=value), _BUILD, "build")
+
+
+def _device(value: Any, place: Place) -> list[Table]:
+    if isinstance(value, Table):
+        return [value]
+    source, *rest = value.split(":")
+    if len(rest) > 2:
+        raise InvalidArgument(f"invalid device {value!r}: write it like /dev/sda or /dev/sda:/dev/xvda:rw")
+    target, permissions = rest[0] if rest else "", rest[1] if len(rest) == 2 else "rwm"
+    return [_table(place, source=source, target=target or source, permissions=permissions)]
+
+
+def _gpus(value: Any, place: Place) -> Any:
+    return _list([_table(place, count=value)], place) if isinstance(value, str) else value
+
+
+def _hook(value: Table, place: Place) -> list[Table]:
+    return [_normalized(value, {"command": _words, "environment": _VARIABLES}, "hook")]
+
+
+_VARIABLES = _mapping("=", None)
 _SETTINGS = _mapping("=", "")
 _TEXTS = _items(lambda value, place: [text_of(value)])
 _REFERENCES = _items(lambda value, place: [value if isinstance(value, Table) else _table(place, source=value)])
 
 _DEFINITION: Mapping[str, Normalize] = {"labels": _SETTINGS, "driver_opts": _SETTINGS}
+_BUILD: Mapping[str, Normalize] = {
+    "additional_contexts": _SETTINGS,
+    "args": _VARIABLES,
+    "extra_hosts": _hosts,
+    "labels": _SETTINGS,
+    "secrets": _REFERENCES,
+    "ssh": _VARIABLES,
+    "ulimits": _limits,
+}
 _DEPLOY: Mapping[str, Normalize] = {"labels": _SETTINGS}
 _SERVICE: Mapping[str, Normalize] = {
     "annotations": _SETTINGS,
+    "build": _build,
     "command": _words,
     "configs": _REFERENCES,
     "depends_on": _named("condition", lambda place: _table(place, condition="service_started")),
     "deploy": lambda value, place: _normalized(value, _DEPLOY, "deploy"),
+    "devices": _items(_device),
     "dns": _TEXTS,
     "dns_opt": _TEXTS,
     "dns_search": _TEXTS,
     "entrypoint": _words,
     "env_file": _items(lambda value, place: [value if isinstance(value, Table) else _table(place, path=value)]),
-    "environment": _mapping("=", None),
+    "environment": _VARIABLES,
     "extra_hosts": _hosts,
+    "gpus": _gpus,
     "group_add": _TEXTS,
     "healthcheck": _health_check,
     "labels": _SETTINGS,
     "networks": _named("", lambda place: Table(place)),
     "ports": _items(_port),
+    "post_start": _items(_hook),
+    "pre_stop": _items(_hook),
     "profiles": _TEXTS,
     "secrets": _REFERENCES,
     "sysctls": _SETTINGS,

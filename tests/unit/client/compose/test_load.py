@@ -11,6 +11,7 @@ from pyswarm.client.compose.load import Stack, load
 from pyswarm.client.compose.objects import file_bodies
 
 WEB = "services:\n  web:\n    image: x\n"
+PROJECT_MARKS = {"x-short-form": True, "x-project-path": True}
 
 
 @pytest.fixture
@@ -98,7 +99,7 @@ def test_extended_service_can_be_in_the_same_or_another_file(folder):
         lib__base_yml="services: {base: {image: x, environment: [A=1], volumes: ['./data:/data']}}",
     )
     services = load(["a.yml"], {}).services
-    volume = {"type": "bind", "source": f"{folder}/lib/data", "target": "/data"}
+    volume = {"type": "bind", "source": f"{folder}/lib/data", "target": "/data", **PROJECT_MARKS}
     web = {"image": "y", "environment": {"A": "1"}, "volumes": [volume]}
     assert services == {"web": web, "two": {**web, "user": "u"}}
 
@@ -197,3 +198,43 @@ def test_configs_and_secrets_are_read_from_each_kind_of_source(folder):
     ]
     with pytest.raises(StackError, match=r"secrets\.c\.environment: the variable TOKEN is not set"):
         file_bodies(load_text(text), "s", "secrets")
+
+
+def test_build_is_merged_in_its_long_form_with_absolute_paths(folder):
+    write(
+        a_yml="services: {web: {build: app}, api: {build: {args: [SET, UNSET, A=1]}}}",
+        b_yml="services: {web: {build: {target: dev, additional_contexts: [a=lib, b=docker-image://x]}}}",
+    )
+    services = load(["a.yml", "b.yml"], {"SET": "2"}).services
+    assert services["web"]["build"] == {
+        "context": f"{folder}/app",
+        "dockerfile": "Dockerfile",
+        "target": "dev",
+        "additional_contexts": {"a": f"{folder}/lib", "b": "docker-image://x"},
+    }
+    assert services["api"]["build"] == {
+        "context": str(folder),
+        "dockerfile": "Dockerfile",
+        "args": {"SET": "2", "A": "1"},
+    }
+
+
+def test_bind_mounts_say_how_the_file_wrote_them(folder):
+    volumes = "['~/a:/a', '/b:/b', {type: bind, source: c, target: /c}]"
+    assert load_text(f"{WEB}    volumes: {volumes}", HOME="/home/me").services["web"]["volumes"] == [
+        {"type": "bind", "source": "/home/me/a", "target": "/a", **PROJECT_MARKS},
+        {"type": "bind", "source": "/b", "target": "/b", "x-short-form": True},
+        {"type": "bind", "source": f"{folder}/c", "target": "/c", "x-project-path": True},
+    ]
+
+
+def test_devices_gpus_and_hooks_get_their_long_forms():
+    keys = "devices: [/dev/a, '/dev/b:/dev/c:r'], gpus: all, pre_stop: [{command: a 'b c', environment: [A=1]}]"
+    assert load_text(f"services: {{web: {{{keys}}}}}").services["web"] == {
+        "devices": [
+            {"source": "/dev/a", "target": "/dev/a", "permissions": "rwm"},
+            {"source": "/dev/b", "target": "/dev/c", "permissions": "r"},
+        ],
+        "gpus": [{"count": "all"}],
+        "pre_stop": [{"command": ["a", "b c"], "environment": {"A": "1"}}],
+    }

@@ -6,7 +6,7 @@ from contextlib import ExitStack, suppress
 from typing import Any
 
 from core.errors import PyswarmError
-from pyswarm.tools.dev import Host
+from pyswarm.tools.dev import OWN_FOLDER, Host
 from tests.support.engine_api import EngineApi
 from tests.support.lab import ENGINE_SOCKET, Cluster, ignoring_errors, new_hosts
 from tests.support.volumes import volumes
@@ -101,6 +101,9 @@ def _clean(cluster: Cluster, new: State) -> None:
     for engine in engines:
         for volume in engine.request("GET", "/volumes")["Volumes"] or ():
             engine.request("DELETE", f"/volumes/{volume['Name']}")
+    for host in cluster.hosts:
+        if any(host.path(OWN_FOLDER).iterdir()):
+            host.run("find", OWN_FOLDER, "-mindepth", "1", "-delete")
 
 
 def _state(cluster: Cluster) -> State:

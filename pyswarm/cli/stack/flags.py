@@ -69,6 +69,12 @@ _OPTIONS = (
         show_default=True,
         help="Query the registry to resolve image digest and supported platforms.",
     ),
+    click.option(
+        "--project-paths",
+        type=Choice(["node", "copy"]),
+        help="Use bind mounts such as ./data as paths on the nodes, or copy them to the cluster (default: copy over "
+        "SSH, else node).",
+    ),
     click.option("--with-registry-auth", is_flag=True, help="Send registry authentication details to the nodes."),
     click.option(
         "-d/ ", "--detach/--no-detach", default=None, help="Exit immediately instead of waiting for the services."
@@ -98,4 +104,5 @@ def options_of(given: Mapping[str, Any]) -> DeployOptions:
         wait=given["detach"] is False or given["timeout"] is not None or given["rollback_on_failure"],
         timeout=given["timeout"],
         rollback_on_failure=given["rollback_on_failure"],
+        project_paths=given["project_paths"],
     )

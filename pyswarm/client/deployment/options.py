@@ -16,3 +16,9 @@ class DeployOptions(NamedTuple):
     """The limit of the wait in nanoseconds: 0 for no limit, None for the default."""
     rollback_on_failure: bool = False
     """Whether to return to the earlier state after an error. Failures of tasks count only with `wait`."""
+    project_paths: Literal["node", "copy"] | None = None
+    """Whether bind mounts of `./`, `../` and `~` mean paths on the nodes, or files that the deployment copies."""
+
+    def copies_files(self, is_remote: bool) -> bool:
+        """Return whether the project's files are copied to the cluster. By default, a remote client copies them."""
+        return is_remote if self.project_paths is None else self.project_paths == "copy"

@@ -6,7 +6,8 @@ between hosts. Requires root. Not tested on cgroup v2.
 """
 
 from pyswarm.tools.dev.host import Host
+from pyswarm.tools.dev.init import OWN_FOLDER
 from pyswarm.tools.dev.lab import Lab, LabConfig
 from pyswarm.tools.dev.shell import LabError
 
-__all__ = ["Host", "Lab", "LabConfig", "LabError"]
+__all__ = ["OWN_FOLDER", "Host", "Lab", "LabConfig", "LabError"]

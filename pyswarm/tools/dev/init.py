@@ -1,8 +1,8 @@
 """The first process of a simulated host: a minimal init system.
 
-It mounts the host's own /run, /etc/docker and state folders. Then it starts the Docker Engine, and the pyswarm daemon
-if the host belongs to a cluster. After that, it only reaps orphaned processes. If it is killed, the kernel kills all
-processes of the host.
+It mounts the host's own /run, /etc/docker, /srv/host and state folders. Then it starts the Docker Engine, and the
+pyswarm daemon if the host belongs to a cluster. After that, it only reaps orphaned processes. If it is killed, the
+kernel kills all processes of the host.
 """
 
 import json
@@ -19,6 +19,8 @@ from pyswarm.daemon.launch import LOG, detached
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
 from pyswarm.tools.dev.shell import run
 
+OWN_FOLDER = "/srv/host"
+"""Each host has its own files here, and keeps them when it is off. The user's other folders are the machine's."""
 ENGINE_SOCKET = "/run/docker.sock"
 CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
 # `pause_threshold` is the share of time that containerd may spend on garbage collections. If the disk is
@@ -80,6 +82,7 @@ def mount_own_folders(disk: Path) -> None:
         ("docker", "/var/lib/docker"),
         ("pyswarm", DEFAULT_STATE_DIR),
         ("log", LOG.parent),
+        ("own", OWN_FOLDER),
     ):
         (disk / own).mkdir(mode=0o700, exist_ok=True)
         Path(place).mkdir(parents=True, exist_ok=True)

@@ -1,8 +1,17 @@
-"""Image names."""
+"""Image names, and the names and tickets of the images that the cluster stores."""
 
+import hmac
 import re
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:  # commands start faster without the model
+    from core.model import ImageSpec, TaskSpec
 
 DOCKER_HUB = "docker.io"
+CLUSTER_REGISTRY = "pyswarm.invalid"
+"""The registry in the names of the cluster's own images. No name server resolves it."""
+SINCE = 5
+"""The first feature level with stored images."""
 MAX_LENGTH = 1024
 # The grammar of https://github.com/distribution/reference, without some rare forms of hosts.
 _COMPONENT = r"[a-z0-9]+(?:(?:\.|__|_|-+)[a-z0-9]+)*"
@@ -11,6 +20,7 @@ _NAME = re.compile(
     r"(?::\w[\w.-]{0,127})?(?:@sha256:[0-9a-f]{64})?",
     re.ASCII,
 )
+_DIGEST = re.compile("sha256:[0-9a-f]{64}")
 
 
 def is_image_name(text: str) -> bool:
@@ -26,3 +36,43 @@ def registry_of(image: str) -> str:
     names_host = slash and (any(sign in first for sign in ".:") or first == "localhost" or first != first.lower())
     host = first.lower()
     return host if names_host and host != f"index.{DOCKER_HUB}" else DOCKER_HUB
+
+
+def is_digest(text: str) -> bool:
+    return _DIGEST.fullmatch(text) is not None
+
+
+def is_cluster_image(image: str) -> bool:
+    return registry_of(image) == CLUSTER_REGISTRY
+
+
+def split_reference(image: str) -> tuple[str, str, str]:
+    """Return the name, tag and digest in `[pyswarm.invalid/]NAME[:TAG][@DIGEST]`. Missing parts are empty."""
+    rest, _, digest = (image.partition("/")[2] if is_cluster_image(image) else image).partition("@")
+    name, _, tag = rest.partition(":")
+    return name, tag, digest
+
+
+def cluster_reference(name: str, digest: str) -> str:
+    return f"{CLUSTER_REGISTRY}/{name}@{digest}"
+
+
+def reference_of(spec: "ImageSpec") -> str:
+    return cluster_reference(spec.name, spec.digest)
+
+
+def without_tag(image: str) -> str:
+    """Return the reference of a cluster's image as orders have it. Docker's client keeps the tag beside the digest."""
+    name, _, digest = split_reference(image)
+    return cluster_reference(name, digest)
+
+
+def images_of(spec: "TaskSpec") -> list[str]:
+    """Return the references of the cluster's images that a task uses, without tags."""
+    used = [spec.container.image]
+    return [without_tag(image) for image in used if is_cluster_image(image)]
+
+
+def ticket_for(key: bytes, node_id: str) -> str:
+    """Return the ticket with which this node may fetch the blobs of the image that has this key."""
+    return hmac.new(key, node_id.encode(), "sha256").hexdigest()

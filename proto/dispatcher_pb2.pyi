@@ -32,6 +32,7 @@ class AgentMessage(_message.Message):
     CERTIFICATE_FIELD_NUMBER: _builtins.int
     NETWORK_ACK_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
+    IMAGES_FIELD_NUMBER: _builtins.int
     FOLLOWING_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def register(self) -> Global___Register: ...
@@ -50,6 +51,10 @@ class AgentMessage(_message.Message):
         """after the first VolumeOrders of a session, and after each change"""
 
     @_builtins.property
+    def images(self) -> _model_pb2.NodeImages:
+        """after each change; an empty first report is not sent"""
+
+    @_builtins.property
     def following(self) -> _containers.RepeatedCompositeFieldContainer[Global___AgentMessage]:
         """sent together with this message, if `Welcome.accepts_following` is set"""
 
@@ -63,13 +68,14 @@ class AgentMessage(_message.Message):
         certificate: Global___HeldCertificate | None = ...,
         network_ack: _model_pb2.NetworkAck | None = ...,
         volumes: _model_pb2.NodeVolumes | None = ...,
+        images: _model_pb2.NodeImages | None = ...,
         following: _abc.Iterable[Global___AgentMessage] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "certificate", b"certificate", "heartbeat", b"heartbeat", "ingress_ack", b"ingress_ack", "network_ack", b"network_ack", "register", b"register", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "certificate", b"certificate", "heartbeat", b"heartbeat", "images", b"images", "ingress_ack", b"ingress_ack", "network_ack", b"network_ack", "register", b"register", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "certificate", b"certificate", "following", b"following", "heartbeat", b"heartbeat", "ingress_ack", b"ingress_ack", "network_ack", b"network_ack", "register", b"register", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "certificate", b"certificate", "following", b"following", "heartbeat", b"heartbeat", "images", b"images", "ingress_ack", b"ingress_ack", "network_ack", b"network_ack", "register", b"register", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["register", "heartbeat", "status", "ingress_ack", "certificate", "network_ack", "volumes"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["register", "heartbeat", "status", "ingress_ack", "certificate", "network_ack", "volumes", "images"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -112,6 +118,7 @@ class Register(_message.Message):
     ACCEPTS_FOLLOWING_FIELD_NUMBER: _builtins.int
     STANDBY_FIELD_NUMBER: _builtins.int
     HAS_TASKS_FIELD_NUMBER: _builtins.int
+    ACCEPTS_IMAGES_FIELD_NUMBER: _builtins.int
     addr: _builtins.str
     """the node's advertised address; empty: the source address of the connection"""
     accepts_streams: _builtins.bool
@@ -126,6 +133,8 @@ class Register(_message.Message):
     """
     has_tasks: _builtins.bool
     """the node probably has its tasks already, and handles `Assignments.running`"""
+    accepts_images: _builtins.bool
+    """the node handles `DispatcherMessage.images`"""
     @_builtins.property
     def description(self) -> _model_pb2.NodeDescription: ...
     def __init__(
@@ -138,10 +147,11 @@ class Register(_message.Message):
         accepts_following: _builtins.bool = ...,
         standby: _builtins.bool = ...,
         has_tasks: _builtins.bool = ...,
+        accepts_images: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_following", b"accepts_following", "accepts_ingress_changes", b"accepts_ingress_changes", "accepts_streams", b"accepts_streams", "addr", b"addr", "description", b"description", "has_tasks", b"has_tasks", "standby", b"standby"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_following", b"accepts_following", "accepts_images", b"accepts_images", "accepts_ingress_changes", b"accepts_ingress_changes", "accepts_streams", b"accepts_streams", "addr", b"addr", "description", b"description", "has_tasks", b"has_tasks", "standby", b"standby"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -222,6 +232,7 @@ class DispatcherMessage(_message.Message):
     INVITATION_FIELD_NUMBER: _builtins.int
     INGRESS_CHANGE_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
+    IMAGES_FIELD_NUMBER: _builtins.int
     FOLLOWING_FIELD_NUMBER: _builtins.int
     networks: _builtins.bytes
     """a serialized NetworkUpdate, so that changes for many nodes are serialized only once"""
@@ -248,6 +259,12 @@ class DispatcherMessage(_message.Message):
         """
 
     @_builtins.property
+    def images(self) -> _model_pb2.ImageOrders:
+        """After `Register.accepts_images`, at feature level 5: at the start of the session, and when the node's own
+        orders change. Sent before the tasks that use the images.
+        """
+
+    @_builtins.property
     def following(self) -> _containers.RepeatedCompositeFieldContainer[Global___DispatcherMessage]:
         """sent together with this message, if `Register.accepts_following` is set"""
 
@@ -264,13 +281,14 @@ class DispatcherMessage(_message.Message):
         invitation: _streams_pb2.StreamInvitation | None = ...,
         ingress_change: _model_pb2.IngressChange | None = ...,
         volumes: _model_pb2.VolumeOrders | None = ...,
+        images: _model_pb2.ImageOrders | None = ...,
         following: _abc.Iterable[Global___DispatcherMessage] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "status_ack", b"status_ack", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "images", b"images", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "status_ack", b"status_ack", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "following", b"following", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "status_ack", b"status_ack", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "following", b"following", "images", b"images", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "status_ack", b"status_ack", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["welcome", "info", "assignments", "status_ack", "ingress", "logs", "networks", "invitation", "ingress_change", "volumes"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["welcome", "info", "assignments", "status_ack", "ingress", "logs", "networks", "invitation", "ingress_change", "volumes", "images"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 

@@ -82,6 +82,7 @@ class Change(_message.Message):
     ATTACHED_CONTAINER_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
     BACKUP_TARGET_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
     kind: Global___Change.Kind.ValueType
     @_builtins.property
     def cluster(self) -> _model_pb2.Cluster: ...
@@ -103,6 +104,8 @@ class Change(_message.Message):
     def volume(self) -> _model_pb2.Volume: ...
     @_builtins.property
     def backup_target(self) -> _model_pb2.BackupTarget: ...
+    @_builtins.property
+    def image(self) -> _model_pb2.Image: ...
     def __init__(
         self,
         *,
@@ -117,12 +120,13 @@ class Change(_message.Message):
         attached_container: _model_pb2.AttachedContainer | None = ...,
         volume: _model_pb2.Volume | None = ...,
         backup_target: _model_pb2.BackupTarget | None = ...,
+        image: _model_pb2.Image | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "network", b"network", "node", b"node", "object", b"object", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "network", b"network", "node", b"node", "object", b"object", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "kind", b"kind", "network", b"network", "node", b"node", "object", b"object", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "kind", b"kind", "network", b"network", "node", b"node", "object", b"object", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_object: _TypeAlias = _typing.Literal["cluster", "node", "service", "task", "secret", "config", "network", "attached_container", "volume", "backup_target"]  # noqa: Y015
+    _WhichOneofReturnType_object: _TypeAlias = _typing.Literal["cluster", "node", "service", "task", "secret", "config", "network", "attached_container", "volume", "backup_target", "image"]  # noqa: Y015
     _WhichOneofArgType_object: _TypeAlias = _typing.Literal["object", b"object"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_object) -> _WhichOneofReturnType_object | None: ...
 
@@ -146,6 +150,7 @@ class StoreSnapshotRecord(_message.Message):
     ATTACHED_CONTAINER_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
     BACKUP_TARGET_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
     level: _builtins.int
     """The first record if the feature level is above 1. Earlier versions of pyswarm refuse a snapshot with this
     record. Otherwise, they would lose the fields that they do not know.
@@ -172,6 +177,8 @@ class StoreSnapshotRecord(_message.Message):
     def volume(self) -> _model_pb2.Volume: ...
     @_builtins.property
     def backup_target(self) -> _model_pb2.BackupTarget: ...
+    @_builtins.property
+    def image(self) -> _model_pb2.Image: ...
     def __init__(
         self,
         *,
@@ -187,12 +194,13 @@ class StoreSnapshotRecord(_message.Message):
         attached_container: _model_pb2.AttachedContainer | None = ...,
         volume: _model_pb2.Volume | None = ...,
         backup_target: _model_pb2.BackupTarget | None = ...,
+        image: _model_pb2.Image | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "level", b"level", "network", b"network", "node", b"node", "record", b"record", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "record", b"record", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "level", b"level", "network", b"network", "node", b"node", "record", b"record", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "record", b"record", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 

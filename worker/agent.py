@@ -12,6 +12,7 @@ from core import codec
 from core.clock import Clock
 from core.errors import FailedPrecondition
 from core.model import (
+    ImageOrders,
     IngressAck,
     IngressChange,
     IngressState,
@@ -32,6 +33,7 @@ from proto.streams_pb2 import StreamInvitation
 from worker.connections import TOLERANCE
 from worker.database import Database
 from worker.executor import Controller, Executor
+from worker.images import Images
 from worker.keeper import SessionKeeper
 from worker.link import Connect
 from worker.managers import ManagerList
@@ -79,6 +81,7 @@ class Agent:
         networks: Networks | None = None,
         streams: StreamServer | None = None,
         volumes: Volumes | None = None,
+        images: Images | None = None,
         errors: Callable[[], tuple[str, ...]] = tuple,
         version: str = "",
         timeout_factor: int = 1,
@@ -100,6 +103,7 @@ class Agent:
         self._networks = NetworksFollower(own_networks)
         self._streams = streams
         self._volumes = volumes
+        self._images = images
         self._version = version
         self._node = NodeWatch(executor, own_networks, volumes, self.reconnect, errors)
         self._keeper = SessionKeeper(self._managers, rng, self._hold_session, timeout_factor)
@@ -235,6 +239,7 @@ class Agent:
             accepts_streams=True,
             accepts_ingress_changes=True,
             accepts_following=True,
+            accepts_images=self._images is not None,
         )
 
     # The next methods implement `worker.session.Handler`.
@@ -304,6 +309,11 @@ class Agent:
         assert self._session is not None
         if self._volumes is not None:
             self._volumes.offer(orders, self._session.report_volumes)
+
+    def on_images(self, orders: ImageOrders) -> None:
+        assert self._session is not None
+        if self._images is not None:
+            self._images.offer(orders, self._session.report_images)
 
     def on_invitation(self, invitation: StreamInvitation) -> None:
         if self._streams is not None:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from typing import Protocol
 
 import grpc
@@ -13,11 +14,14 @@ from core.errors import DeadlineExceeded, FailedPrecondition, Unavailable
 from core.logs import logger
 from core.model import (
     Config,
+    ImageOrder,
+    ImageOrders,
     IngressAck,
     IngressChange,
     IngressState,
     NetworkAck,
     NetworkUpdate,
+    NodeImages,
     NodeVolumes,
     Secret,
     SecretOrConfig,
@@ -75,6 +79,10 @@ class Handler(Protocol):
     def on_ingress_change(self, change: IngressChange) -> None: ...
     def on_networks(self, update: NetworkUpdate) -> None: ...
     def on_volumes(self, orders: VolumeOrders) -> None: ...
+    def on_images(self, orders: ImageOrders) -> None:
+        """`orders` is always complete."""
+        ...
+
     def on_invitation(self, invitation: StreamInvitation) -> None: ...
     async def controller(self, task_id: str) -> Controller | None: ...
 
@@ -97,6 +105,8 @@ class Session:
         self._certificate: pb.HeldCertificate | None = None
         self._volumes: NodeVolumes | None = None
         self._sent_volumes: NodeVolumes | None = None
+        self._image_orders: dict[str, ImageOrder] = {}
+        self._images = self._sent_images = NodeImages()
         self._report_age = 0.0
         self._report_repetitions = 0
         self._parts: list[pb.Assignments] = []
@@ -171,6 +181,11 @@ class Session:
         self._volumes = report if report != self._sent_volumes else None
         self._wake.set()
 
+    def report_images(self, report: NodeImages) -> None:
+        """Send the report, unless it equals the last one of this session."""
+        self._images = report
+        self._wake.set()
+
     def send_certificate(self, certificate: pb.HeldCertificate) -> None:
         self._certificate = certificate
         self._wake.set()
@@ -206,6 +221,8 @@ class Session:
                 self._update_networks(codec.load(NetworkUpdate, message.networks))
             case "volumes":
                 self._handler.on_volumes(codec.decode(VolumeOrders, message.volumes))
+            case "images":
+                self._update_images(codec.decode(ImageOrders, message.images))
             case "logs":
                 assert self._logs is not None
                 self._logs.handle(message.logs)
@@ -249,6 +266,12 @@ class Session:
         parts, self._network_parts = self._network_parts, []
         self._handler.on_networks(joined(parts))
 
+    def _update_images(self, changes: ImageOrders) -> None:
+        for image_id in changes.removed:
+            self._image_orders.pop(image_id, None)
+        self._image_orders |= {order.image_id: order for order in changes.orders}
+        self._handler.on_images(replace(changes, complete=True, orders=tuple(self._image_orders.values()), removed=()))
+
     async def _write(self) -> None:
         """Send messages until cancelled.
 
@@ -287,6 +310,9 @@ class Session:
         while self._volumes is not None:  # the leader must learn of a missing volume before its task fails
             self._sent_volumes, self._volumes = self._volumes, None
             yield pb.AgentMessage(volumes=codec.encode(self._sent_volumes))
+        if self._images != self._sent_images:
+            self._sent_images = self._images
+            yield pb.AgentMessage(images=codec.encode(self._sent_images))
         if self._applied is not None and (report := self._reporter.take()) is not None:
             self._report_age = 0.0
             yield pb.AgentMessage(status=report)

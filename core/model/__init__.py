@@ -18,6 +18,16 @@ from core.model.container import (
 )
 from core.model.dns import DNSClient, DNSService, DNSZone
 from core.model.explanation import Explanation, NodeVerdict, Objection
+from core.model.images import (
+    Blob,
+    ImageHolder,
+    ImageOrder,
+    ImageOrders,
+    ImageSource,
+    ImageSpec,
+    ImageStatus,
+    NodeImages,
+)
 from core.model.ingress import (
     Backend,
     IngressAck,
@@ -48,6 +58,7 @@ from core.model.objects import (
     Config,
     Endpoint,
     FailureStreak,
+    Image,
     Meta,
     Network,
     Node,
@@ -149,6 +160,7 @@ __all__ = [
     "BackupTargetSpec",
     "BindOptions",
     "Binding",
+    "Blob",
     "Cluster",
     "ClusterSpec",
     "Config",
@@ -172,6 +184,13 @@ __all__ = [
     "FileTarget",
     "GenericResource",
     "HealthCheck",
+    "Image",
+    "ImageHolder",
+    "ImageOrder",
+    "ImageOrders",
+    "ImageSource",
+    "ImageSpec",
+    "ImageStatus",
     "IngressAck",
     "IngressChange",
     "IngressNetwork",
@@ -199,6 +218,7 @@ __all__ = [
     "NetworkUpdate",
     "Node",
     "NodeDescription",
+    "NodeImages",
     "NodeSpec",
     "NodeState",
     "NodeStatus",

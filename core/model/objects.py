@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.levels import LEVEL
+from core.model.images import ImageHolder, ImageSpec
 from core.model.network import NetworkAddress, NetworkError, NetworkReference, NetworkSpec, Subnet
 from core.model.spec import (
     ClusterSpec,
@@ -339,4 +340,22 @@ class BackupTarget:
     spec: BackupTargetSpec = field(default_factory=BackupTargetSpec)
 
 
-StoreObject = Cluster | Node | Service | Task | Secret | Config | Network | AttachedContainer | Volume | BackupTarget
+@dataclass(frozen=True, slots=True)
+class Image:
+    """One build of an image that the cluster stores. The name and the digest together are unique."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: ImageSpec = field(default_factory=ImageSpec)
+    tags: tuple[str, ...] = ()
+    """A tag belongs to at most one image of a name."""
+    pushed_at: int = 0
+    """When a user last pushed this image."""
+    holders: tuple[ImageHolder, ...] = ()
+    key: bytes = field(default=b"", repr=False)
+    """Signs the tickets with which nodes fetch the blobs."""
+
+
+StoreObject = (
+    Cluster | Node | Service | Task | Secret | Config | Network | AttachedContainer | Volume | BackupTarget | Image
+)

@@ -13,6 +13,7 @@ from core.model import (
     BackupTarget,
     Cluster,
     Config,
+    Image,
     Network,
     Node,
     Secret,
@@ -28,6 +29,7 @@ from manager.control.filters import Selection
 from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
 from manager.control.validation.checks import check_size
 from manager.store import STORED, Transaction, View
+from manager.store.kinds import without_key
 from manager.volumes import commands
 
 T = TypeVar("T", bound=StoreObject)
@@ -97,6 +99,7 @@ _ALL: tuple[ControlKind[Any], ...] = (
     ControlKind(
         BackupTarget, writes=_checked_writes(BackupTarget, commands.check_target, commands.check_target_unused)
     ),
+    ControlKind(Image, public=without_key),
 )
 CONTROLLED: Mapping[type[Any], ControlKind[Any]] = {item.kind: item for item in _ALL}
 

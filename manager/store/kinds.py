@@ -8,11 +8,13 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Any, Generic, TypeVar
 
+from core.images import images_of, reference_of
 from core.model import (
     AttachedContainer,
     BackupTarget,
     Cluster,
     Config,
+    Image,
     MountType,
     Network,
     Node,
@@ -89,6 +91,10 @@ def _nodes_of_volume(volume: Volume) -> Iterable[str]:
     return filter(None, (volume.node_id, target, volume.standby.place, *(item.node_id for item in volume.removals)))
 
 
+def without_key(image: Image) -> Image:
+    return changed(image, key=b"")
+
+
 _ALL: tuple[StoredKind[Any], ...] = (
     StoredKind(Cluster, "cluster"),
     StoredKind(
@@ -110,6 +116,7 @@ _ALL: tuple[StoredKind[Any], ...] = (
         name=lambda service: service.spec.name,
         indexes={
             "volume": _volumes_of_service,
+            "image": lambda service: images_of(service.spec.task),
             "network": lambda service: [reference.network_id for reference in service.spec.task.networks],
         },
     ),
@@ -133,6 +140,17 @@ _ALL: tuple[StoredKind[Any], ...] = (
         labels=lambda volume: volume.labels,
     ),
     StoredKind(BackupTarget, "backup_target", name=lambda target: target.spec.name),
+    StoredKind(
+        Image,
+        "image",
+        name=lambda image: reference_of(image.spec),
+        indexes={
+            "name": lambda image: [image.spec.name],
+            "node": lambda image: [holder.node_id for holder in image.holders],
+            "blob": lambda image: [blob.digest for blob in image.spec.blobs],
+        },
+        watched=without_key,
+    ),
 )
 STORED: Mapping[type[Any], StoredKind[Any]] = {item.kind: item for item in _ALL}
 KINDS: Mapping[str, Kind] = {item.key: item.kind for item in _ALL}

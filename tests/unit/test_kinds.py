@@ -8,7 +8,18 @@ import pytest
 
 import core.model
 from core.codec import dump, load
-from core.model import AttachedContainer, BackupTarget, Cluster, Network, Node, Service, StoreObject, Task, Volume
+from core.model import (
+    AttachedContainer,
+    BackupTarget,
+    Cluster,
+    Image,
+    Network,
+    Node,
+    Service,
+    StoreObject,
+    Task,
+    Volume,
+)
 from manager.control.kinds import CONTROLLED
 from manager.store import STORED
 from manager.store.level import level_for
@@ -19,7 +30,7 @@ from pyswarm.daemon.wire.kinds import SHOWN
 
 WITHOUT_EVENTS = {Cluster, Task, AttachedContainer}
 """Kinds that users do not create, and that have no entry in the API's table."""
-WITH_OWN_HANDLERS = {Node, Service, Network, Volume}
+WITH_OWN_HANDLERS = {Node, Service, Network, Volume, Image}
 
 
 def missing_parts(kind: Any) -> Iterator[str]:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from core.model import BackupTarget, Config, Network, Node, Secret, Service, ServiceMode, StoreObject, Volume
+from core.model import BackupTarget, Config, Image, Network, Node, Secret, Service, ServiceMode, StoreObject, Volume
 from manager.store import STORED
 from pyswarm.daemon.wire.backup_targets import read_target_spec, show_target
 from pyswarm.daemon.wire.json_types import Json
@@ -61,6 +61,14 @@ def _of_volume(volume: Volume) -> dict[str, str]:
     }
 
 
+def _of_image(image: Image) -> dict[str, str]:
+    return {
+        "digest": image.spec.digest,
+        "tags": ",".join(image.tags),
+        "copies": str(sum(holder.is_complete for holder in image.holders)),
+    }
+
+
 _ALL: tuple[WireKind[Any], ...] = (
     WireKind(Node, event_values=_of_node),
     WireKind(Service, event_values=_of_service),
@@ -69,5 +77,6 @@ _ALL: tuple[WireKind[Any], ...] = (
     WireKind(Config, Codec(read_config_spec, show_config)),
     WireKind(Volume, event_values=_of_volume, is_in_engine=True),
     WireKind(BackupTarget, Codec(read_target_spec, show_target)),
+    WireKind(Image, event_values=_of_image, is_in_engine=True),
 )
 SHOWN: Mapping[type[Any], WireKind[Any]] = {item.kind: item for item in _ALL}

@@ -1,0 +1,115 @@
+"""Images that the cluster stores, and what managers and nodes tell each other about them.
+
+Managers store only this description. The data is in the blob stores of the holders. Times are nanoseconds since the
+epoch; sizes are bytes. docs/images.md describes the behaviour.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from core.model.spec import Platform
+
+# Stored by the managers
+
+
+@dataclass(frozen=True, slots=True)
+class Blob:
+    digest: str = ""
+    """`sha256:` and 64 hexadecimal digits."""
+    size: int = 0
+    media_type: str = ""
+    """Set only for manifests and indexes."""
+
+
+@dataclass(frozen=True, slots=True)
+class ImageSpec:
+    name: str = ""
+    """Without registry, tag and digest, such as `shop/web`."""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    digest: str = ""
+    """The digest of the manifest or index."""
+    blobs: tuple[Blob, ...] = ()
+    """Each blob once: the index if there is one, and each manifest, followed by its config and its layers."""
+    platforms: tuple[Platform, ...] = ()
+    """Empty if the image fits every node."""
+
+    @property
+    def size(self) -> int:
+        return sum(blob.size for blob in self.blobs)
+
+
+@dataclass(frozen=True, slots=True)
+class ImageHolder:
+    """A node that must keep a copy of an image."""
+
+    node_id: str = ""
+    since: int = 0
+    """When the node became a holder."""
+    is_complete: bool = False
+    """Whether the node has reported that it has all blobs."""
+    error: str = ""
+    """Why the node cannot complete its copy."""
+
+
+# Sent to nodes
+
+
+@dataclass(frozen=True, slots=True)
+class ImageSource:
+    node_id: str = ""
+    addr: str = ""
+    """Without port."""
+
+
+@dataclass(frozen=True, slots=True)
+class ImageOrder:
+    """An image that a node must hold, or that one of its unfinished tasks or jobs of volumes uses."""
+
+    image_id: str = ""
+    reference: str = ""
+    """`pyswarm.invalid/NAME@DIGEST`."""
+    blobs: tuple[Blob, ...] = ()
+    sources: tuple[ImageSource, ...] = ()
+    """The other holders, best first."""
+    ticket: str = field(default="", repr=False)
+    """What this node shows to a source (see `core.images.ticket_for`)."""
+    key: bytes = field(default=b"", repr=False)
+    """Only for holders, which check other nodes' tickets with it."""
+    held_since: int = 0
+    """`ImageHolder.since`; 0 if the node is not a holder."""
+
+
+@dataclass(frozen=True, slots=True)
+class ImageOrders:
+    """The changes of a node's orders. The first message of a session is complete."""
+
+    complete: bool = False
+    orders: tuple[ImageOrder, ...] = ()
+    removed: tuple[str, ...] = ()
+    """Ids of images."""
+    deleted: tuple[str, ...] = ()
+    """All references in the node's latest `NodeImages.in_engine` whose images the cluster no longer stores."""
+
+
+# Reported by nodes
+
+
+@dataclass(frozen=True, slots=True)
+class ImageStatus:
+    """The state of a holder's copy. See `ImageHolder` for the fields of the same name."""
+
+    image_id: str = ""
+    held_since: int = 0
+    """From the order. The leader ignores a status that belongs to an earlier order."""
+    is_complete: bool = False
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeImages:
+    """A node's complete report."""
+
+    images: tuple[ImageStatus, ...] = ()
+    """The copies that the node must hold. An image that is not listed keeps its last state."""
+    in_engine: tuple[str, ...] = ()
+    """The references of the cluster's images that the node's engine has."""

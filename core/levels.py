@@ -11,3 +11,5 @@ LEVEL = 5
 """The level of this version."""
 LEVEL_HEADER = "Pyswarm-Feature-Level"
 """The header with the level in the daemon's response to a ping. An older daemon ignores newer fields of requests."""
+COMPLETE_SPEC_HEADER = "Pyswarm-Complete-Spec"
+"""An update of a service with this header removes the fields that only pyswarm has, if the spec lacks them."""

@@ -141,19 +141,22 @@ class BindOptions(_message.Message):
     PROPAGATION_FIELD_NUMBER: _builtins.int
     NON_RECURSIVE_FIELD_NUMBER: _builtins.int
     CREATE_MOUNTPOINT_FIELD_NUMBER: _builtins.int
+    SELINUX_FIELD_NUMBER: _builtins.int
     propagation: _builtins.str
     non_recursive: _builtins.bool
     create_mountpoint: _builtins.bool
+    selinux: _builtins.str
     def __init__(
         self,
         *,
         propagation: _builtins.str = ...,
         non_recursive: _builtins.bool = ...,
         create_mountpoint: _builtins.bool = ...,
+        selinux: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_mountpoint", b"create_mountpoint", "non_recursive", b"non_recursive", "propagation", b"propagation"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_mountpoint", b"create_mountpoint", "non_recursive", b"non_recursive", "propagation", b"propagation", "selinux", b"selinux"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -11,6 +11,8 @@ class BindOptions:
     propagation: str = ""
     non_recursive: bool = False
     create_mountpoint: bool = False
+    selinux: str = field(default="", metadata={"pyswarm_only": True})
+    """Relabels the source: `z` for all containers, `Z` for this container only."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,7 @@ from pyswarm.cli.service.waiting import follow_change
 from pyswarm.cli.volume.notes import print_plan
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.images import pin_image
-from pyswarm.client.deployment.service_calls import check_host_addresses, check_services
+from pyswarm.client.deployment.service_calls import check_known_fields, check_services
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.registry_auth import auth_headers
 
@@ -58,7 +58,7 @@ _NOUNS = "badger crane falcon ferret finch gecko heron ibex koala lemur lynx mar
 def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: Any) -> None:
     name = given["name"] or f"{random.choice(_ADJECTIVES.split())}_{random.choice(_NOUNS.split())}"
     spec = service_spec(name, image, arguments, given)
-    check_host_addresses(client, spec)
+    check_known_fields(client, spec)
     add_references(client, spec["TaskTemplate"]["ContainerSpec"], given)
     template = spec["TaskTemplate"]
     change_networks(client, spec, given["network"], ())

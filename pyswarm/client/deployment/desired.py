@@ -18,7 +18,7 @@ from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.existing_networks import check_networks
 from pyswarm.client.deployment.port_order import port_holders, published_ports
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.service_calls import check_host_addresses, check_services
+from pyswarm.client.deployment.service_calls import check_known_fields, check_services
 
 NOUNS = ("secret", "config")
 
@@ -46,7 +46,7 @@ def desired_stack(client: Client, stack: Stack, name: str, prune: bool, reporter
     files = {noun: file_bodies(stack, name, f"{noun}s") for noun in NOUNS}
     desired = DesiredStack(name, networks, external, files, [service_body(stack, name, key) for key in stack.services])
     for service in desired.services:
-        check_host_addresses(client, service)
+        check_known_fields(client, service)
     _check_external(client, stack, desired)
     for warning in check_networks(stack, name, client.get("/networks") if stack.networks else ()):
         reporter.warn(warning)

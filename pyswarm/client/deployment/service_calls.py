@@ -1,35 +1,42 @@
-"""The API calls that check and update services, with the host addresses of ports as the user has stated them."""
+"""The API calls that check and update services, including the fields that only pyswarm has."""
 
 from collections.abc import Mapping, Sequence
 
 from core.errors import FailedPrecondition
 from core.host_addresses import SINCE
+from core.levels import COMPLETE_SPEC_HEADER
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.reporter import Reporter
 
+_NEWER_FIELDS = {
+    "TaskTemplate.ContainerSpec.Mounts.BindOptions.SELinux": 5,
+}
+"""The first feature level (core.levels) whose daemons know each field. Earlier daemons would ignore it."""
 
-def check_host_addresses(client: Client, spec: Json) -> None:
-    """Raise FailedPrecondition if the daemon would ignore a host address, and so open the port on all addresses."""
-    addresses = [port["HostIP"] for port in _ports(spec) if port.get("HostIP")]
+
+def check_known_fields(client: Client, spec: Json) -> None:
+    """Raise FailedPrecondition if the daemon would ignore a field of the spec."""
+    addresses = _values(spec, ("EndpointSpec", "Ports", "HostIP"))
     if addresses and client.feature_level() < SINCE:
         raise FailedPrecondition(
             f"service {spec['Name']} has a port on {addresses[0]}, but the daemon at {client.host} runs a version of "
             "pyswarm that would open it on all addresses: update and restart the daemon"
         )
+    for path, level in _NEWER_FIELDS.items():
+        if _values(spec, path.split(".")) and client.feature_level() < level:
+            raise FailedPrecondition(
+                f"service {spec['Name']} has the setting {path}, but the daemon at {client.host} runs a version of "
+                "pyswarm that would ignore it: update and restart the daemon"
+            )
 
 
-def _with_stated_addresses(spec: Json) -> Json:
-    """Return the spec with the field `HostIP` in every port. In an update, a port without it keeps its address."""
-    if not _ports(spec):
-        return spec
-    return {
-        **spec,
-        "EndpointSpec": {**spec["EndpointSpec"], "Ports": [{"HostIP": "", **port} for port in _ports(spec)]},
-    }
-
-
-def _ports(spec: Json) -> list[Json]:
-    return (spec.get("EndpointSpec") or {}).get("Ports") or []
+def _values(value: Json, keys: Sequence[str]) -> list[Json]:
+    """Return the values that are set at the path `keys`. The path can lead through lists."""
+    if not value or not keys:
+        return [value] if value else []
+    if isinstance(value, list):
+        return [found for item in value for found in _values(item, keys)]
+    return _values(value.get(keys[0]), keys[1:])
 
 
 def check_services(client: Client, specs: Sequence[Json], reporter: Reporter) -> None:
@@ -47,7 +54,8 @@ def send_update(
     Raises ApiError, also if another client has updated the service since `current` was read.
     """
     query = {"version": current["Version"]["Index"], **({"rollback": "previous"} if rollback else {})}
-    check_host_addresses(client, current["Spec"])
-    response = client.post(f"/services/{current['ID']}/update", _with_stated_addresses(current["Spec"]), query, headers)
+    check_known_fields(client, current["Spec"])
+    headers = {**(headers or {}), COMPLETE_SPEC_HEADER: "1"}
+    response = client.post(f"/services/{current['ID']}/update", current["Spec"], query, headers)
     for warning in (response or {}).get("Warnings") or ():
         reporter.warn_once(warning)

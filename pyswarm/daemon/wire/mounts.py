@@ -49,6 +49,7 @@ def _read_bind(fields: Fields | None) -> BindOptions | None:
         propagation=fields.text("Propagation"),
         non_recursive=fields.flag("NonRecursive"),
         create_mountpoint=fields.flag("CreateMountpoint"),
+        selinux=fields.text("SELinux"),
     )
 
 
@@ -57,6 +58,7 @@ def _show_bind(bind: BindOptions) -> Json:
         Propagation=bind.propagation,
         NonRecursive=bind.non_recursive,
         CreateMountpoint=bind.create_mountpoint,
+        SELinux=bind.selinux,
     )
 
 

@@ -7,6 +7,7 @@ from aiohttp import web
 
 from core.errors import InvalidArgument
 from core.ids import is_id
+from core.levels import COMPLETE_SPEC_HEADER
 from core.model import MountType, Service, ServiceSpec
 from core.socket_mounts import service_notes
 from manager.control import TaskCounts, ambiguous_names
@@ -17,6 +18,7 @@ from manager.volumes import problems
 from pyswarm.common.http import as_json, json_response, read_body
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.host_addresses import with_host_addresses
+from pyswarm.daemon.api.own_fields import with_own_fields
 from pyswarm.daemon.api.registry_auth import with_credentials
 from pyswarm.daemon.http.audit import log_change
 from pyswarm.daemon.http.errors import rpc
@@ -86,15 +88,24 @@ async def update(request: web.Request) -> web.Response:
         spec = read_service_spec(body)
         # If the service changes after this read, the leader refuses the update.
         current = await rpc(cluster.get_service(ref))
-        if not has_dependencies(body):
-            spec = replace(spec, depends_on=current.spec.depends_on)
-        spec = with_host_addresses(spec, stated_host_addresses(body), current.spec)
+        if COMPLETE_SPEC_HEADER not in request.headers:
+            spec = _with_omitted_fields(request, spec, body, current.spec)
         spec = with_credentials(spec, request, current)
         await rpc(cluster.update_service(current.id, wanted, spec, by=author(request)))
         log_change(request, current.spec.name, "update")
         known = _socket_notes(current.spec)
         warnings = [*_warnings(request, spec), *(note for note in _socket_notes(spec) if note not in known)]
     return json_response({"Warnings": warnings or None})
+
+
+def _with_omitted_fields(request: web.Request, spec: ServiceSpec, body: object, current: ServiceSpec) -> ServiceSpec:
+    """Return `spec` with the current values of the fields that Docker's clients do not know and so omit."""
+    if not has_dependencies(body):
+        spec = replace(spec, depends_on=current.depends_on)
+    spec = with_host_addresses(spec, stated_host_addresses(body), current)
+    view = request.app[NODE].view()
+    networks = (view.network(item.network_id) for item in current.task.networks) if view is not None else ()
+    return with_own_fields(spec, current, {network.id: network.spec.name for network in networks if network})
 
 
 def _warnings(request: web.Request, spec: ServiceSpec) -> list[str]:

@@ -1,0 +1,32 @@
+"""Fields that only pyswarm has survive updates by Docker's command, and pyswarm's command can remove them."""
+
+from core.model import Mount
+from tests.support.docker_cli import DockerCli
+from tests.support.memory_cluster import MemoryCluster
+from tests.support.pyswarm_cli import PyswarmCli
+
+
+def mounts(cluster: MemoryCluster) -> dict[str, Mount]:
+    (service,) = cluster.store.services()
+    return {mount.target: mount for mount in service.spec.task.container.mounts}
+
+
+async def test_a_mount_keeps_its_own_fields_until_it_changes(
+    session, pyswarm: PyswarmCli, docker: DockerCli, cluster: MemoryCluster
+):
+    labelled = [
+        {"Type": "bind", "Source": "/srv", "Target": target, "BindOptions": {"SELinux": "z"}}
+        for target in ("/a", "/b", "/c")
+    ]
+    body = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "web", "Mounts": labelled}}}
+    async with session.post("http://host/services/create", json=body) as response:
+        assert response.status == 201
+    update = ("service", "update", "--detach", "web")
+    await docker("service", "scale", "--detach", "web=2")
+    await docker(*update, "--mount-add", "type=bind,source=/srv,target=/a,readonly")
+    await docker(*update, "--mount-add", "type=bind,source=/other,target=/b")
+    await pyswarm(*update, "--mount-add", "type=bind,source=/srv,target=/c")
+    labels = {target: mount.bind and mount.bind.selinux for target, mount in mounts(cluster).items()}
+    assert labels == {"/a": "z", "/b": None, "/c": None}
+    await docker("service", "rollback", "--detach", "web")
+    assert mounts(cluster)["/c"].bind.selinux == "z"

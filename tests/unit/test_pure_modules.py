@@ -36,7 +36,7 @@ PURE_MODULES = {
     "pyswarm/dashboard": "actions cluster usage",
     "pyswarm/dashboard/views": "*",
     "pyswarm/daemon": "task_lookup",
-    "pyswarm/daemon/api": "host_addresses",
+    "pyswarm/daemon/api": "host_addresses own_fields",
     "pyswarm/daemon/api/history": "*",
     "pyswarm/daemon/wire": "discovery",
     "pyswarm/tools/monitoring": "*",

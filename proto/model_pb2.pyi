@@ -273,11 +273,15 @@ class Mount(_message.Message):
     BIND_FIELD_NUMBER: _builtins.int
     VOLUME_FIELD_NUMBER: _builtins.int
     TMPFS_FIELD_NUMBER: _builtins.int
+    PROJECT_PATH_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
     type: _builtins.int
     source: _builtins.str
     target: _builtins.str
     read_only: _builtins.bool
     consistency: _builtins.str
+    project_path: _builtins.str
+    files: _builtins.str
     @_builtins.property
     def bind(self) -> Global___BindOptions: ...
     @_builtins.property
@@ -295,10 +299,12 @@ class Mount(_message.Message):
         bind: Global___BindOptions | None = ...,
         volume: Global___VolumeOptions | None = ...,
         tmpfs: Global___TmpfsOptions | None = ...,
+        project_path: _builtins.str = ...,
+        files: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["bind", b"bind", "tmpfs", b"tmpfs", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind", b"bind", "consistency", b"consistency", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs", b"tmpfs", "type", b"type", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind", b"bind", "consistency", b"consistency", "files", b"files", "project_path", b"project_path", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs", b"tmpfs", "type", b"type", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

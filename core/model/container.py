@@ -43,6 +43,11 @@ class Mount:
     bind: BindOptions | None = None
     volume: VolumeOptions | None = None
     tmpfs: TmpfsOptions | None = None
+    project_path: str = field(default="", metadata={"pyswarm_only": True})
+    """The path as the compose file wrote it, such as `./html`."""
+    files: str = field(default="", metadata={"pyswarm_only": True})
+    """The stored archive with the project's files, `pyswarm.invalid/NAME@DIGEST`: the content of a bind mount, or the
+    first content of a volume."""
 
 
 @dataclass(frozen=True, slots=True)

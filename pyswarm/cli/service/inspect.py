@@ -174,7 +174,10 @@ def _container(container: Json) -> Iterator[str]:
         yield "Mounts:"
     for mount in container.get("Mounts") or ():
         yield f" Target:\t{mount['Target']}"
-        yield f"  Source:\t{mount.get('Source', '')}"
+        if not (mount["Type"] == "bind" and mount.get("Files")):
+            yield f"  Source:\t{mount.get('Source', '')}"
+        if mount.get("ProjectPath"):
+            yield f"  Project path:\t{mount['ProjectPath']}"
         yield f"  ReadOnly:\t{str(mount.get('ReadOnly', False)).lower()}"
         yield f"  Type:\t\t{mount['Type']}"
     for noun in ("Config", "Secret"):

@@ -10,6 +10,8 @@ from pyswarm.client.deployment.reporter import Reporter
 
 _NEWER_FIELDS = {
     "TaskTemplate.ContainerSpec.Mounts.BindOptions.SELinux": 5,
+    "TaskTemplate.ContainerSpec.Mounts.Files": 5,
+    "TaskTemplate.ContainerSpec.Mounts.ProjectPath": 5,
 }
 """The first feature level (core.levels) whose daemons know each field. Earlier daemons would ignore it."""
 

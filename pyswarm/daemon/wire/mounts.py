@@ -21,6 +21,8 @@ def read_mount(fields: Fields) -> Mount:
         bind=_read_bind(fields.child("BindOptions")),
         volume=_read_volume(fields.child("VolumeOptions")),
         tmpfs=_read_tmpfs(fields.child("TmpfsOptions")),
+        project_path=fields.text("ProjectPath"),
+        files=fields.text("Files"),
     )
 
 
@@ -32,6 +34,8 @@ def show_mount(mount: Mount) -> Json:
             Target=mount.target,
             ReadOnly=mount.read_only,
             Consistency=mount.consistency,
+            ProjectPath=mount.project_path,
+            Files=mount.files,
         ),
         **omit_none(
             BindOptions=mount.bind and _show_bind(mount.bind),

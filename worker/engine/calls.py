@@ -67,9 +67,9 @@ class Engine:
 
     # Containers
 
-    async def create(self, name: str, config: Object) -> tuple[str, Sequence[str]]:
+    async def create(self, name: str, config: Object, platform: str = "") -> tuple[str, Sequence[str]]:
         """Return the container's id and the engine's warnings."""
-        created = await self._call("POST", "/containers/create", {"name": name}, config)
+        created = await self._call("POST", "/containers/create", {"name": name, **_platform(platform)}, config)
         return created["Id"], created.get("Warnings") or ()
 
     async def start(self, container_id: str) -> None:
@@ -105,9 +105,9 @@ class Engine:
         async with self._stream("GET", f"/containers/{_quoted(container_id)}/logs", query) as response:
             yield response.content.iter_any()
 
-    async def create_exec(self, container: str, command: Sequence[str]) -> str:
-        """Return the id of a new exec instance, which has no terminal and no input."""
-        config = {"Cmd": command, "AttachStdout": True, "AttachStderr": True}
+    async def create_exec(self, container: str, command: Sequence[str], **options: object) -> str:
+        """Return the id of a new exec instance without terminal and input. `options` are added to its config."""
+        config = {"Cmd": command, "AttachStdout": True, "AttachStderr": True, **options}
         return str((await self._call("POST", f"/containers/{_quoted(container)}/exec", body=config))["Id"])
 
     @asynccontextmanager
@@ -122,11 +122,24 @@ class Engine:
     # Images
 
     async def inspect_image(self, image: str) -> Object:
-        return await self._object(f"/images/{quote(image, safe='/:@')}/json")
+        return await self._object(f"{_image_path(image)}/json")
 
-    async def pull(self, image: str, registry_auth: str) -> None:
+    async def image_tags(self) -> Sequence[str]:
+        """Return each NAME:TAG of the engine's images."""
+        return [tag for image in await self._call("GET", "/images/json") or () for tag in image.get("RepoTags") or ()]
+
+    async def tag_image(self, image: str, new_name: str) -> None:
+        """`new_name` is NAME:TAG."""
+        name, _, tag = new_name.rpartition(":")
+        await self._call("POST", f"{_image_path(image)}/tag", {"repo": name, "tag": tag})
+
+    async def remove_image(self, image: str) -> None:
+        """Remove the name, and the image with its last name. The engine refuses the latter if a container uses it."""
+        await self._call("DELETE", _image_path(image))
+
+    async def pull(self, image: str, registry_auth: str, platform: str = "") -> None:
         """The default tag is `latest`. `registry_auth` is the value of the header X-Registry-Auth, or empty."""
-        query = {"fromImage": image}
+        query = {"fromImage": image, **_platform(platform)}
         if "@" not in image and ":" not in image.rpartition("/")[2]:
             query["tag"] = "latest"
         headers = [("X-Registry-Auth", registry_auth)] if registry_auth else []
@@ -278,6 +291,14 @@ async def _message(response: aiohttp.ClientResponse) -> str:
 
 def _quoted(name: str) -> str:
     return quote(name, safe="")
+
+
+def _image_path(image: str) -> str:
+    return f"/images/{quote(image, safe='/:@')}"
+
+
+def _platform(platform: str) -> dict[str, str]:
+    return {"platform": platform} if platform else {}
 
 
 def _filters(**filters: Sequence[str]) -> str:

@@ -9,13 +9,13 @@ from worker.task_errors import TaskError
 class Images:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._pulls: dict[tuple[str, str], asyncio.Task[None]] = {}
+        self._pulls: dict[tuple[str, str, str], asyncio.Task[None]] = {}
 
-    async def pull(self, image: str, registry_auth: str) -> None:
+    async def pull(self, image: str, registry_auth: str, platform: str = "") -> None:
         """Pull the image. The pull continues if this call is cancelled."""
-        key = (image, registry_auth)
+        key = (image, registry_auth, platform)
         if key not in self._pulls:
-            self._pulls[key] = asyncio.create_task(self._engine.pull(image, registry_auth))
+            self._pulls[key] = asyncio.create_task(self._engine.pull(*key))
             self._pulls[key].add_done_callback(lambda _: self._pulls.pop(key))
             self._pulls[key].add_done_callback(ignore_error)
         try:

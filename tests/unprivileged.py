@@ -24,7 +24,7 @@ def main(command: list[str]) -> int:
     """Run `command` with a temporary home folder, and return its exit code."""
     user = pwd.getpwnam("nobody")
     os.umask(0o022)
-    _make_reachable([*_PROJECT.iterdir(), Path(sys.prefix).resolve(), Path(sys.base_prefix).resolve()])
+    make_reachable([*_PROJECT.iterdir(), Path(sys.prefix).resolve(), Path(sys.base_prefix).resolve()])
     with tempfile.TemporaryDirectory() as home:
         os.chown(home, user.pw_uid, user.pw_gid)
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("XDG_", "DOCKER_"))}
@@ -41,7 +41,7 @@ def main(command: list[str]) -> int:
         )
 
 
-def _make_reachable(paths: list[Path]) -> None:
+def make_reachable(paths: list[Path]) -> None:
     """Cover each private folder above `paths` with an empty public one, and mount the paths there again."""
     hidden = {path: folder for path in sorted(paths) if path.exists() and (folder := _private_folder_above(path))}
     if not hidden:

@@ -11,7 +11,7 @@ from core.errors import PyswarmError
 from core.text import printable
 from pyswarm.cli.parsing.commands import Group, Lazy
 from pyswarm.cli.parsing.usage import ERROR, explain
-from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE
+from pyswarm.common.socket_path import CONTEXT_VARIABLE, DEFAULT_SOCKET, HOST_VARIABLE
 
 INTERRUPTED = 130
 """The exit code after Ctrl-C."""
@@ -27,6 +27,7 @@ COMMANDS: Lazy = {
     "unlock": ("pyswarm.cli.cluster.unlock", "unlock", "Unlock this manager"),
     "unlock-key": ("pyswarm.cli.cluster.unlock", "unlock_key", "Manage the unlock key"),
     "swarm": ("pyswarm.cli.cluster.swarm", "swarm", "Manage the cluster (init, join, leave, update, ca and more)"),
+    "context": ("pyswarm.cli.context", "context", "Manage contexts, which name remote clusters"),
     "node": ("pyswarm.cli.node", "node", "Manage nodes"),
     "network": ("pyswarm.cli.network", "network", "Manage networks"),
     "volume": ("pyswarm.cli.volume", "volume", "Manage the volumes of services"),
@@ -55,13 +56,20 @@ COMMANDS: Lazy = {
     "dev": ("pyswarm.cli.machine.dev", "dev", "Run several test hosts on this machine"),
     "completion": ("pyswarm.cli.parsing.completion", "completion", "Print a shell's completion script"),
 }
+_LOCAL_COMMANDS = ("check", "daemon", "dev", "raft")
+"""They act on this machine."""
+_COMMANDS_WITHOUT_DAEMON = ("completion", "context", "metrics")
 
 
 @click.pass_context
-def _connect(ctx: click.Context, host: str) -> None:
-    from pyswarm.client.connection import Client
+def _connect(ctx: click.Context, /, **_: object) -> None:
+    """Give the subcommand its client. A remote client logs in at its first call."""
+    from pyswarm.cli.parsing.host import local_client, selected_client
 
-    ctx.obj = Client(host)
+    name = ctx.invoked_subcommand or ""
+    if name not in _COMMANDS_WITHOUT_DAEMON:
+        ctx.obj = local_client(ctx, name) if name in _LOCAL_COMMANDS else selected_client(ctx)
+        ctx.call_on_close(ctx.obj.close)
 
 
 def _print_version(ctx: click.Context, param: click.Parameter, requested: bool) -> None:
@@ -77,8 +85,15 @@ host_option = click.option(
     "--host",
     envvar=HOST_VARIABLE,
     default=f"unix://{DEFAULT_SOCKET}",
-    metavar="unix://PATH",
-    help=f"The daemon's socket (default: {HOST_VARIABLE} in the environment, or else unix://{DEFAULT_SOCKET}).",
+    metavar="URL",
+    help=f"The daemon, like ssh://USER@HOST or unix://PATH (default: {HOST_VARIABLE} in the environment, or else the "
+    f"context's hosts, or else unix://{DEFAULT_SOCKET}).",
+)
+context_option = click.option(
+    "-c",
+    "--context",
+    metavar="NAME",
+    help=f"The context (default: {CONTEXT_VARIABLE} in the environment, or else that of `pyswarm context use`).",
 )
 version_option = click.option(
     "-v",
@@ -97,6 +112,7 @@ cli = Group(
     help="A container orchestrator with Docker Swarm's simplicity.",
 )
 host_option(cli)
+context_option(cli)
 version_option(cli)
 
 

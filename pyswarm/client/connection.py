@@ -1,52 +1,89 @@
-"""An HTTP client for the daemon's unix socket. It uses only the standard library, for a fast start."""
+"""An HTTP client for the daemon's socket, also through SSH. It uses only the standard library, for a fast start."""
 
 import http.client
 import json
 import os
 import shlex
 import socket
-from collections.abc import Callable, Iterator, Mapping
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from io import BufferedReader, BytesIO
-from typing import Any, BinaryIO, TypeVar
+from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
 from urllib.parse import quote, urlencode
 
 from core.errors import MAY_BE_MADE, FailedPrecondition, InvalidArgument, Unavailable
 from core.levels import FIRST, LEVEL_HEADER
 from pyswarm.client.errors import ApiError, CannotConnect
+from pyswarm.client.ssh.address import SCHEME, SshAddress, parse_address
+from pyswarm.client.unix_http import UnixConnection
 from pyswarm.common.socket_path import DEFAULT_SOCKET, HOST_VARIABLE
+
+if TYPE_CHECKING:
+    from pyswarm.client.ssh.tunnel import Tunnel
 
 API_VERSION = "v1.44"
 _CHUNK = 65536
 _OTHER_ENGINES = {"Docker": "Docker Engine", "Libpod": "Podman"}
 """Engines that may listen on the socket instead of pyswarm. The keys are their names in the header `Server`."""
 Json = Any
+Body = str | BinaryIO | Iterable[bytes] | None
 T = TypeVar("T")
 
 
 class Client:
-    """Paths do not contain the API version. Every call opens a new connection.
+    """`host` is a `unix://` or `ssh://` address, or a tunnel. Paths do not contain the API version.
+
+    A remote client logs in at its first call, and stays logged in until `close`. With `may_prompt`, ssh may then ask
+    for a password. `timeout` limits each operation on a local socket, in seconds.
 
     Raises CannotConnect if no daemon listens, FailedPrecondition if the socket cannot be used, and ApiError for an
     error status. Raises Unavailable for a broken connection or a response that is not JSON.
     """
 
-    def __init__(self, host: str, version: str = API_VERSION) -> None:
-        self.host = host
+    def __init__(
+        self, host: "str | Tunnel", version: str = API_VERSION, *, may_prompt: bool = True, timeout: float | None = None
+    ) -> None:
+        if isinstance(host, str) and host.startswith(SCHEME):
+            from pyswarm.client.ssh.tunnel import Tunnel
+
+            host = Tunnel([parse_address(host)], may_prompt)
+        self._host = host
+        self._tunnel = None if isinstance(host, str) else host
         self._version = version
+        self._timeout = timeout
         self._is_checked = False
+
+    @property
+    def host(self) -> str:
+        """The daemon's address, as the flag --host takes it."""
+        return self._host if isinstance(self._host, str) else str(self._host.address)
 
     @property
     def is_remote(self) -> bool:
         """Whether the daemon is reached through SSH, so that paths of this machine mean nothing to it."""
-        return self.host.startswith("ssh://")
+        return self._tunnel is not None
+
+    @property
+    def remote_addresses(self) -> "list[SshAddress]":
+        """The hosts of which the client uses one. The list is empty for a local daemon."""
+        return list(self._tunnel.addresses) if self._tunnel else []
 
     @property
     def socket_path(self) -> str:
+        """The path of a socket on this machine that leads to the daemon. A remote client logs in for it."""
+        if self._tunnel is not None:
+            return self._tunnel.open()
         scheme, separator, path = self.host.partition("://")
         if scheme != "unix" or not separator or not path.startswith("/"):
-            raise FailedPrecondition(f"cannot use host {self.host!r}: write it like unix://{DEFAULT_SOCKET}")
+            raise FailedPrecondition(
+                f"cannot use host {self.host!r}: write it like unix://{DEFAULT_SOCKET} or ssh://root@192.0.2.1"
+            )
         return path
+
+    def close(self) -> None:
+        if self._tunnel is not None:
+            self._tunnel.close()
 
     def is_up(self) -> bool:
         try:
@@ -57,7 +94,8 @@ class Client:
 
     def feature_level(self) -> int:
         """Return the daemon's feature level (core.levels). Daemons below level 5 do not report it."""
-        return int(self._send("GET", "/_ping", None, None).getheader(LEVEL_HEADER, FIRST))
+        self._check_engine()
+        return int(self._fetch("GET", "/_ping")[0].getheader(LEVEL_HEADER, FIRST))
 
     def get(
         self,
@@ -77,16 +115,25 @@ class Client:
     ) -> Json:
         return self._call("POST", path, query, body, True, headers)
 
-    def delete(self, path: str, query: Mapping[str, object] | None = None) -> None:
-        self._call("DELETE", path, query, None, True, None)
+    def delete(self, path: str, query: Mapping[str, object] | None = None) -> Json:
+        return self._call("DELETE", path, query, None, True, None)
+
+    def put(self, path: str, chunks: Iterable[bytes], headers: Mapping[str, str]) -> None:
+        """Send `chunks` as the body of a PUT request."""
+        self._read("PUT", path, None, chunks, headers)
 
     def upload(self, path: str, file: BinaryIO, query: Mapping[str, object], headers: Mapping[str, str]) -> Json:
-        return self._parsed(self._do(self._send("POST", path, query, file, headers).read))
+        return self._parsed(self._read("POST", path, query, file, headers))
 
     def stream(
-        self, path: str, query: Mapping[str, object] | None = None, headers: Mapping[str, str] | None = None
+        self,
+        path: str,
+        query: Mapping[str, object] | None = None,
+        headers: Mapping[str, str] | None = None,
+        body: Json = None,
     ) -> Iterator[bytes]:
-        response = self._send("GET", path, query, None, headers)
+        """Yield the response in parts. The request is a GET, or a POST if it has a `body`."""
+        response = self._send("GET" if body is None else "POST", path, query, *_encoded(body, headers))
         while chunk := self._do(lambda: response.read1(_CHUNK)):
             yield chunk
 
@@ -109,6 +156,11 @@ class Client:
         reader, response.fp = response.fp, BufferedReader(BytesIO())  # keep `reader` open when `response` is deleted
         return socket.socket(fileno=os.dup(reader.fileno())), reader
 
+    def open_raw(self) -> socket.socket:
+        """Return a connection to the daemon on which the caller speaks HTTP."""
+        connection: socket.socket = self._connect().sock
+        return connection
+
     def _call(
         self,
         method: str,
@@ -118,20 +170,41 @@ class Client:
         parse: bool,
         headers: Mapping[str, str] | None,
     ) -> Json:
-        data, kind = (None, {}) if body is None else (json.dumps(body), {"Content-Type": "application/json"})
-        response = self._do(self._send(method, path, query, data, {**kind, **(headers or {})}).read)
+        response = self._read(method, path, query, *_encoded(body, headers))
         return self._parsed(response) if parse and response else None
+
+    def _read(
+        self, method: str, path: str, query: Mapping[str, object] | None, body: Body, headers: Mapping[str, str]
+    ) -> bytes:
+        """Make a call, and return the whole body of its response."""
+        self._check_engine()
+        response, data = self._fetch(method, self._target(path, query), body, headers)
+        if response.status >= 400:
+            raise ApiError(response.status, reason_of(data))
+        return data
+
+    def _fetch(
+        self, method: str, target: str, body: Body = None, headers: Mapping[str, str] | None = None
+    ) -> tuple[http.client.HTTPResponse, bytes]:
+        connection = self._connect()
+        response = self._exchange(connection, method, target, body, headers)
+        data = self._do(response.read)
+        # After an error, the daemon may close the connection without reading the request's body.
+        if self._tunnel is not None and (response.status < 400 or body is None):
+            self._tunnel.release(connection)
+        return response, data
 
     def _send(
         self,
         method: str,
         path: str,
         query: Mapping[str, object] | None,
-        body: str | BinaryIO | None,
+        body: Body,
         headers: Mapping[str, str] | None = None,
     ) -> http.client.HTTPResponse:
+        """Make a call, and return its response before the body is read."""
         self._check_engine()
-        response = self._exchange(method, self._target(path, query), body, headers)
+        response = self._exchange(self._connect(), method, self._target(path, query), body, headers)
         if response.status >= 400:
             raise ApiError(response.status, reason_of(self._do(response.read)))
         return response
@@ -144,7 +217,7 @@ class Client:
         """Raise FailedPrecondition if another engine listens on the socket."""
         if self._is_checked:
             return
-        server = self._exchange("GET", "/_ping").getheader("Server", "")
+        server = self._fetch("GET", "/_ping")[0].getheader("Server", "")
         if name := _OTHER_ENGINES.get(server.partition("/")[0]):
             raise FailedPrecondition(
                 f"{self.host} is the socket of {name}, not of the pyswarm daemon, which listens on "
@@ -153,19 +226,24 @@ class Client:
         self._is_checked = True
 
     def _exchange(
-        self,
-        method: str,
-        target: str,
-        body: str | BinaryIO | None = None,
-        headers: Mapping[str, str] | None = None,
+        self, connection: UnixConnection, method: str, target: str, body: Body, headers: Mapping[str, str] | None
     ) -> http.client.HTTPResponse:
-        connection = self._connect()
-        advice = "" if method == "GET" else f". {MAY_BE_MADE}"
-        self._do(lambda: connection.request(method, target, body, dict(headers or {})), advice)
+        def send() -> None:
+            try:
+                connection.request(method, target, body, dict(headers or {}))
+            except (BrokenPipeError, ConnectionResetError):
+                # The daemon may refuse a request before it has read the body. Its response then has the reason.
+                with suppress(OSError):
+                    connection.sock.shutdown(socket.SHUT_WR)
+
+        advice = "" if method in ("GET", "PUT") else f". {MAY_BE_MADE}"
+        self._do(send, advice)
         return self._do(connection.getresponse, advice)
 
-    def _connect(self) -> "_UnixConnection":
-        connection = _UnixConnection(self.socket_path)
+    def _connect(self) -> UnixConnection:
+        if self._tunnel is not None:
+            return self._tunnel.connect()
+        connection = UnixConnection(self.socket_path, self._timeout)
         try:
             connection.connect()
         except (FileNotFoundError, ConnectionRefusedError):
@@ -176,6 +254,7 @@ class Client:
         except PermissionError:
             raise FailedPrecondition(
                 f"permission denied on {self.host}: run this as root, or as a member of the socket's group"
+                f"{_how_to_join_group(self.socket_path)}"
             ) from None
         except OSError as error:
             raise FailedPrecondition(f"cannot use host {self.host!r}: {error.strerror or error}") from None
@@ -205,12 +284,29 @@ def path_to(collection: str, reference: str) -> str:
 
 
 def _how_to_start(socket_path: str) -> str:
+    if sys.platform != "linux":
+        return (
+            "The daemon runs only on Linux. To use another machine, add `-H ssh://USER@HOST`, or see `pyswarm context`."
+        )
     if socket_path == DEFAULT_SOCKET:
         return "To start it, run `systemctl start pyswarm` as root, or `pyswarm daemon` if there is no systemd unit."
     return (
         f"To start it there, run `pyswarm daemon --socket {shlex.quote(socket_path)}` as root. Without --host and "
         f"{HOST_VARIABLE}, `pyswarm` connects to {DEFAULT_SOCKET}."
     )
+
+
+def _how_to_join_group(socket_path: str) -> str:
+    import grp
+    import pwd
+
+    with suppress(OSError, KeyError):
+        if group := os.stat(socket_path).st_gid:
+            command = shlex.join(("usermod", "-aG", grp.getgrgid(group).gr_name, pwd.getpwuid(os.getuid()).pw_name))
+            return (
+                f"\nMembers have root's rights on all nodes. To become one, run `{command}` as root, and log in again."
+            )
+    return ""
 
 
 class Duplex:
@@ -244,14 +340,11 @@ class Duplex:
         self._sock.close()
 
 
-class _UnixConnection(http.client.HTTPConnection):
-    def __init__(self, path: str) -> None:
-        super().__init__("localhost")
-        self._path = path
-
-    def connect(self) -> None:
-        self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | getattr(socket, "SOCK_CLOEXEC", 0))
-        self.sock.connect(self._path)
+def _encoded(body: Json, headers: Mapping[str, str] | None) -> tuple[str | None, dict[str, str]]:
+    """Return the text and the headers of a request with a JSON body, or without a body if `body` is None."""
+    if body is None:
+        return None, dict(headers or {})
+    return json.dumps(body), {"Content-Type": "application/json", **(headers or {})}
 
 
 def shown_parameter(value: object) -> str:

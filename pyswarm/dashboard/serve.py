@@ -25,13 +25,13 @@ _LOG = logging.getLogger("pyswarm.dashboard.http")
 _LOG.addFilter(HideRequests())
 
 
-def run(socket_path: str, port: int, is_read_only: bool) -> None:
+def run(socket_path: str, port: int, is_read_only: bool, is_remote: bool) -> None:
     """Serve until an interrupt. Raises FailedPrecondition if the port is in use."""
     configure()
-    asyncio.run(_run(socket_path, port, is_read_only))
+    asyncio.run(_run(socket_path, port, is_read_only, is_remote))
 
 
-async def _run(socket_path: str, port: int, is_read_only: bool) -> None:
+async def _run(socket_path: str, port: int, is_read_only: bool, is_remote: bool) -> None:
     access = Access()
     # Browsers also send the cookies of servers on other ports of this address, so the headers can be long.
     runner = web.AppRunner(
@@ -51,12 +51,12 @@ async def _run(socket_path: str, port: int, is_read_only: bool) -> None:
             raise FailedPrecondition(
                 f"cannot listen on {_ADDRESS}:{port}: {reason}; choose another port with --port"
             ) from None
-        await _wait_for_end(access, port)
+        await _wait_for_end(access, port, is_remote)
     finally:
         await runner.cleanup()
 
 
-async def _wait_for_end(access: Access, port: int) -> None:
+async def _wait_for_end(access: Access, port: int, is_remote: bool) -> None:
     """Print an address, and another one whenever the user presses Enter. Return on SIGINT or SIGTERM."""
     loop, ended = asyncio.get_running_loop(), asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
@@ -72,12 +72,10 @@ async def _wait_for_end(access: Access, port: int) -> None:
             loop.remove_reader(sys.stdin)
 
     show_address()
-    name = socket.gethostname()
-    print(
-        f"Open this address within {TOKEN_SECONDS // 60} minutes; it works once.\n"
-        f"From another machine, first run: ssh -L {port}:{_ADDRESS}:{port} root@{name}",
-        file=sys.stderr,
-    )
+    print(f"Open this address within {TOKEN_SECONDS // 60} minutes; it works once.", file=sys.stderr)
+    if not is_remote:
+        forward = f"ssh -L {port}:{_ADDRESS}:{port} root@{socket.gethostname()}"
+        print(f"From another machine, first run: {forward}", file=sys.stderr)
     if sys.stdin.isatty():
         print("Enter prints another address, Ctrl-C ends the dashboard.", file=sys.stderr)
         loop.add_reader(sys.stdin, read_enter)

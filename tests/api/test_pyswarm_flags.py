@@ -106,11 +106,12 @@ async def test_host_flag_overrides_the_environment(pyswarm, socket_path):
     assert (await pyswarm.run("-H", f"unix://{socket_path}", "info", environment=elsewhere)).exit == 0
 
 
-@pytest.mark.parametrize("host", ["", "foo", "tcp://1.2.3.4:2375", "ssh://a", "unix://", "unix://relative"])
+@pytest.mark.parametrize("host", ["", "foo", "tcp://1.2.3.4:2375", "unix://", "unix://relative"])
 async def test_invalid_host_is_refused_with_an_example(pyswarm, host):
     refused = await pyswarm.run("-H", host, "node", "ls")
     assert (refused.exit, refused.stdout) == (1, "")
-    assert refused.stderr == f"cannot use host {host!r}: write it like unix:///run/pyswarm/pyswarm.sock\n"
+    examples = "unix:///run/pyswarm/pyswarm.sock or ssh://root@192.0.2.1"
+    assert refused.stderr == f"cannot use host {host!r}: write it like {examples}\n"
 
 
 @pytest.mark.parametrize("command", sorted(FILTERS.keys() - {"network prune"}))

@@ -18,6 +18,7 @@ from pyswarm.cli.cluster.unlock import print_unlock_key
 from pyswarm.cli.machine.check import warn_about_machine
 from pyswarm.cli.network.ipam import parse_range
 from pyswarm.cli.parsing.commands import Group, command
+from pyswarm.cli.parsing.host import require_linux, require_one_node
 from pyswarm.cli.parsing.options import BOOLEAN, COUNT, NUMBER, PERIOD, POSITIVE_COUNT, Choice, Parsed
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.inputs.fields import comma_separated
@@ -165,7 +166,8 @@ def init(
 ) -> None:
     keep_listen_addr = force_new_cluster and ctx.get_parameter_source("listen_addr") is ParameterSource.DEFAULT
     ensure_daemon(ctx.obj)
-    warn_about_machine(ctx.obj, data_path_port)
+    if not ctx.obj.is_remote:
+        warn_about_machine(ctx.obj, data_path_port)
     node_id = ctx.obj.post(
         "/swarm/init",
         {
@@ -213,7 +215,8 @@ def join(
     if not secret:
         raise click.ClickException("no token on standard input: write it there as one line")
     ensure_daemon(client)
-    warn_about_machine(client)
+    if not client.is_remote:
+        warn_about_machine(client)
     with _progress_printed(client):
         client.post(
             "/swarm/join",
@@ -233,10 +236,13 @@ def join(
 
 def _print_docker_context(client: Client) -> None:
     """Print to standard error, because scripts parse the standard output of `init` and `join`."""
+    host = client.host
+    for address in client.remote_addresses:  # without a path, Docker's client would use the engine's socket
+        host = f"ssh://{address.login}{address.socket}"
     click.echo(
         "\nThe `docker` command talks to the Docker Engine, which does not know this cluster: do not run `docker swarm "
         "init`.\nTo make `docker` talk to pyswarm, run once:\n\n"
-        f"    docker context create pyswarm --docker {shlex.quote(f'host={client.host}')}\n"
+        f"    docker context create pyswarm --docker {shlex.quote(f'host={host}')}\n"
         "    docker context use pyswarm",
         err=True,
     )
@@ -273,6 +279,7 @@ def _print_progress(client: Client, done: threading.Event) -> None:
 @click.option("-f", "--force", is_flag=True, help="Leave even if this node is a manager. The quorum may be lost.")
 @click.pass_obj
 def leave(client: Client, force: bool) -> None:
+    require_one_node(client, "leave")
     client.post("/swarm/leave", query={"force": force})
     click.echo("Node left the swarm.")
 
@@ -339,7 +346,10 @@ def print_how_to_join(client: Client) -> None:
 
 
 def ensure_daemon(client: Client) -> None:
-    if not client.is_up():
+    """Start the daemon if it is local and does not run, for a command that makes its node a member of a cluster."""
+    require_one_node(client, click.get_current_context().info_name or "")
+    if not client.is_remote and not client.is_up():
+        require_linux("A node")
         from pyswarm.daemon.launch import start_daemon
 
         start_daemon(client.socket_path, client.is_up)

@@ -5,6 +5,7 @@ import sys
 import click
 
 from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.host import require_one_node
 from pyswarm.client.connection import Client
 from pyswarm.client.inputs.files import read_line
 
@@ -12,6 +13,7 @@ from pyswarm.client.inputs.files import read_line
 @command("unlock", "Unlock this manager after a restart.")
 @click.pass_obj
 def unlock(client: Client) -> None:
+    require_one_node(client, "unlock")
     state = client.get("/info")["Swarm"]["LocalNodeState"]
     if state == "inactive":
         raise click.ClickException("Error: This node is not part of a swarm")

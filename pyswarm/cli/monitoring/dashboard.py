@@ -1,14 +1,20 @@
 """`pyswarm dashboard`: show and change the cluster in a browser."""
 
+import threading
+import time
+from contextlib import suppress
+
 import click
 
-from core.errors import FailedPrecondition
+from core.errors import FailedPrecondition, PyswarmError
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import IntRange
 from pyswarm.client.connection import Client
 from pyswarm.client.errors import ApiError
 
 DEFAULT_PORT = 9378
+_RECONNECT_INTERVAL = 3.0
+"""In seconds."""
 
 
 @command("dashboard", "Show and change the cluster in a browser.")
@@ -19,7 +25,17 @@ def dashboard(client: Client, port: int, read_only: bool) -> None:
     _check_manager(client)
     from pyswarm.dashboard.serve import run
 
-    run(client.socket_path, port, read_only)
+    if client.is_remote:
+        threading.Thread(target=_stay_connected, args=(client,), daemon=True).start()
+    run(client.socket_path, port, read_only, client.is_remote)
+
+
+def _stay_connected(client: Client) -> None:
+    """Call the daemon regularly, so that the client logs in again after its login or its manager is lost."""
+    while True:
+        time.sleep(_RECONNECT_INTERVAL)
+        with suppress(PyswarmError, OSError):  # the pages show that the daemon does not respond
+            client.is_up()
 
 
 def _check_manager(client: Client) -> None:

@@ -22,6 +22,7 @@ _UNSET_PLACEMENT = (
 system = Group(
     "system",
     {
+        "dial-stdio": ("pyswarm.cli.machine.dial", "dial_stdio", "Connect standard input and output to the daemon"),
         "events": ("pyswarm.cli.monitoring.events", "events", "Show events of the cluster and of this node"),
         "info": (__name__, "info", "Show this node and its cluster"),
     },
@@ -106,6 +107,8 @@ def version(client: Client, template: str) -> None:
     try:
         server = client.get("/version")
     except CannotConnect:
+        if client.is_remote:
+            raise
         server = None
     if template:
         print_object({"Client": own, "Server": server}, template)

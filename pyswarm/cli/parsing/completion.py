@@ -1,6 +1,7 @@
 """`pyswarm completion SHELL`, and functions that complete names of objects and files."""
 
 from collections.abc import Callable, Iterable
+from contextlib import closing
 
 import click
 from click.shell_completion import CompletionItem
@@ -8,7 +9,8 @@ from click.shell_completion import CompletionItem
 from core.errors import PyswarmError
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion_scripts import SCRIPTS
-from pyswarm.client.connection import Client, Json
+from pyswarm.cli.parsing.host import selected_client
+from pyswarm.client.connection import Json
 
 Complete = Callable[[click.Context, click.Parameter, str], list[CompletionItem]]
 
@@ -27,7 +29,8 @@ def complete_names(path: str, names_of: Callable[[Json], Iterable[str]]) -> Comp
 
     def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
         try:
-            found = Client(ctx.find_root().params["host"]).get(path)
+            with closing(selected_client(ctx, may_prompt=False)) as client:
+                found = client.get(path)
         except PyswarmError:
             return []
         names = {name for item in found for name in names_of(item)}

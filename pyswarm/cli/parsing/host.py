@@ -1,0 +1,77 @@
+"""Selects the daemon that a command uses, from the global flags, the environment and the stored contexts."""
+
+import os
+import sys
+from contextlib import suppress
+
+import click
+from click.core import ParameterSource
+
+from core.errors import FailedPrecondition, InvalidArgument, PyswarmError
+from pyswarm.client.connection import Client
+from pyswarm.client.contexts import DEFAULT, Contexts
+from pyswarm.common.socket_path import CONTEXT_VARIABLE, DEFAULT_SOCKET
+
+
+def context_name(ctx: click.Context) -> str:
+    """Return the name of the selected context, or an empty string if --host or its variable takes precedence.
+
+    The order is: flags, the variable of the host, the variable of the context, the stored name.
+    """
+    root = ctx.find_root()
+    source = root.get_parameter_source("host")
+    if (name := root.params.get("context")) is not None:
+        if source is ParameterSource.COMMANDLINE:
+            raise InvalidArgument("--host and --context exclude each other: leave one out")
+        return str(name) or DEFAULT
+    if source is not ParameterSource.DEFAULT:
+        return ""
+    return os.environ.get(CONTEXT_VARIABLE) or Contexts().current()
+
+
+def selected_client(ctx: click.Context, may_prompt: bool = True) -> Client:
+    """Return a client of the selected daemon. The caller closes it."""
+    if name := context_name(ctx):
+        contexts = Contexts()
+        return contexts.client(contexts.get(name), may_prompt)
+    return Client(ctx.find_root().params["host"], may_prompt=may_prompt)
+
+
+def local_client(ctx: click.Context, command: str) -> Client:
+    """Return a client for a command that acts on this machine, whichever daemon is selected.
+
+    Raises FailedPrecondition if a flag selects another machine. A variable or a stored context only causes a note,
+    because it must not stop this machine's daemon from starting.
+    """
+    require_linux(f"`pyswarm {command}`")
+    has_flag = ParameterSource.COMMANDLINE in map(ctx.get_parameter_source, ("host", "context"))
+    remote = None
+    with suppress(*(() if has_flag else (PyswarmError, OSError))):
+        client = selected_client(ctx)
+        if not client.is_remote:
+            return client
+        remote = client.remote_addresses[0]
+    if remote is not None:
+        advice = f"To run it there, use `{remote.ssh_command} pyswarm {command} ...`."
+        if has_flag:
+            raise FailedPrecondition(f"`pyswarm {command}` acts only on the machine on which it runs. {advice}")
+        click.echo(f"NOTE: `pyswarm {command}` acts on this machine, not on {remote.host}. {advice}", err=True)
+    return Client(f"unix://{DEFAULT_SOCKET}")
+
+
+def require_linux(what: str) -> None:
+    """Raise FailedPrecondition on other systems, which lack the daemon's libraries."""
+    if sys.platform != "linux":
+        raise FailedPrecondition(
+            f"{what} needs Linux. From this machine, use a Linux host through SSH: `pyswarm init --ssh root@HOST` "
+            "creates a cluster, and `-H ssh://root@HOST` selects one."
+        )
+
+
+def require_one_node(client: Client, command: str) -> None:
+    """Raise FailedPrecondition if a command for a single node would reach any one of several."""
+    if len(addresses := client.remote_addresses) > 1:
+        raise FailedPrecondition(
+            f"`pyswarm {command}` acts on one node, but the context has several hosts: name the node, as in "
+            f"`pyswarm -H {addresses[0]} {command}`"
+        )

@@ -1,0 +1,160 @@
+"""Contexts: named lists of managers, stored in the user's configuration folder."""
+
+import json
+import os
+import re
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from core.errors import FailedPrecondition, InvalidArgument, NotFound
+from pyswarm.client.connection import Client
+from pyswarm.client.ssh.address import SshAddress, parse_address
+from pyswarm.common.socket_path import DEFAULT_SOCKET
+
+DEFAULT = "default"
+"""The context of this machine's daemon. It always exists, and cannot be changed."""
+_NAME = re.compile(r"[A-Za-z0-9][\w.+-]{0,127}", re.ASCII)
+
+
+@dataclass(frozen=True)
+class Context:
+    name: str
+    hosts: tuple[str, ...]
+    """One `unix://` address, or one or more `ssh://` addresses of managers of one cluster."""
+    description: str = ""
+
+
+def checked_name(name: str) -> str:
+    """Return `name`. Raises InvalidArgument if a context cannot have it."""
+    if not _NAME.fullmatch(name):
+        raise InvalidArgument(
+            f"invalid context name {name!r}: use up to 128 letters, digits and `_.+-`, beginning with a letter or digit"
+        )
+    return name
+
+
+def checked_hosts(hosts: list[str]) -> tuple[str, ...]:
+    """Return the addresses in their normal form, each once. Raises InvalidArgument."""
+    if len(hosts) == 1 and hosts[0].startswith("unix:///"):
+        return (hosts[0],)
+    if not hosts or any(host.startswith("unix://") for host in hosts):
+        raise InvalidArgument("a context needs one or more hosts like ssh://root@192.0.2.1, or one like unix:///PATH")
+    return tuple(dict.fromkeys(str(parse_address(host)) for host in hosts))
+
+
+class Contexts:
+    """The stored contexts. Each has its own file, so that commands that run at the same time lose no change."""
+
+    def __init__(self) -> None:
+        self._folder = Path(os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config"), "pyswarm")
+        self._current = self._folder / "current-context"
+
+    def names(self) -> list[str]:
+        return [DEFAULT, *sorted(file.stem for file in self._folder.glob("contexts/*.json"))]
+
+    def current(self) -> str:
+        """Return the name that `use` has stored."""
+        try:
+            return self._current.read_text(errors="replace").strip() or DEFAULT
+        except (FileNotFoundError, NotADirectoryError, PermissionError):  # HOME may be missing, or another user's
+            return DEFAULT
+
+    def use(self, name: str) -> None:
+        _write(self._current, self.get(name).name)
+
+    def get(self, name: str) -> Context:
+        """Raises NotFound, or FailedPrecondition if the context's file is damaged."""
+        if name == DEFAULT:
+            return Context(DEFAULT, (f"unix://{DEFAULT_SOCKET}",), "This machine's daemon")
+        file = self._file(name, "json")
+        try:
+            stored = json.loads(file.read_bytes())
+            if not isinstance(stored["Hosts"], list):
+                raise TypeError
+            return Context(name, checked_hosts(stored["Hosts"]), str(stored.get("Description", "")))
+        except FileNotFoundError:
+            raise _not_found(name) from None
+        except (ValueError, LookupError, TypeError, AttributeError, RecursionError, InvalidArgument):
+            raise FailedPrecondition(
+                f"{file} is damaged: run `pyswarm context rm --force {name}`, and create the context again"
+            ) from None
+
+    def save(self, context: Context) -> None:
+        """Create or replace a context."""
+        _write(
+            self._file(context.name, "json"), json.dumps({"Hosts": context.hosts, "Description": context.description})
+        )
+        self._file(context.name, "last").unlink(missing_ok=True)
+
+    def add_host(self, name: str, address: SshAddress) -> bool:
+        """Add a host to a context, and return whether it is new there."""
+        context = self.get(name)
+        if is_new := str(address) not in context.hosts:
+            self.save(replace(context, hosts=(*context.hosts, str(address))))
+        return is_new
+
+    def remove(self, name: str) -> None:
+        """Remove a context. If it is the current one, the default context becomes current. Raises NotFound."""
+        try:
+            self._file(name, "json").unlink()
+        except FileNotFoundError:
+            raise _not_found(name) from None
+        self._file(name, "last").unlink(missing_ok=True)
+        if self.current() == name:
+            self._current.unlink()
+
+    def client(self, context: Context, may_prompt: bool = True) -> Client:
+        """Return a client. Of several hosts, it uses a working manager, and first tries the one that was used last."""
+        if len(context.hosts) == 1:
+            return Client(context.hosts[0], may_prompt=may_prompt)
+        from pyswarm.client.ssh.tunnel import Tunnel
+
+        last_host, _ = self._last(context.name)
+        addresses = [parse_address(host) for host in sorted(context.hosts, key=lambda host: host != last_host)]
+        return Client(Tunnel(addresses, may_prompt, partial(self._check_manager, context.name)))
+
+    def _check_manager(self, name: str, address: SshAddress, socket_path: str) -> None:
+        """Raise PyswarmError unless the daemon is a working manager of the cluster that the context has used so far."""
+        from pyswarm.client.ssh.tunnel import FAILOVER_TIMEOUT
+
+        cluster = Client(f"unix://{socket_path}", timeout=2 * FAILOVER_TIMEOUT).get("/swarm")["ID"]
+        last_host, last_cluster = self._last(name)
+        if last_cluster not in ("", cluster):
+            raise FailedPrecondition(
+                f"it now belongs to another cluster. If that is intended, run `pyswarm context update {name}`."
+            )
+        if last_host != str(address):
+            with suppress(OSError):  # a read-only home folder must not stop the command
+                _write(self._file(name, "last"), f"{address} {cluster}")
+
+    def _last(self, name: str) -> tuple[str, str]:
+        """Return the host that was used last and the id of its cluster, or empty strings."""
+        try:
+            host, cluster = self._file(name, "last").read_text().split()
+        except (OSError, ValueError):
+            return "", ""
+        return host, cluster
+
+    def _file(self, name: str, suffix: str) -> Path:
+        if name == DEFAULT:
+            raise InvalidArgument(
+                f"the context {DEFAULT} stands for this machine and cannot be changed: use another name"
+            )
+        return self._folder / "contexts" / f"{checked_name(name)}.{suffix}"
+
+
+def _not_found(name: str) -> NotFound:
+    return NotFound(f"context {name} not found: `pyswarm context ls` lists the contexts")
+
+
+def _write(file: Path, text: str) -> None:
+    """Replace `file` atomically."""
+    file.parent.mkdir(parents=True, exist_ok=True)
+    temporary = file.with_name(f".{file.name}.{os.getpid()}")
+    try:
+        temporary.write_text(text + "\n")
+        temporary.replace(file)
+    finally:
+        temporary.unlink(missing_ok=True)

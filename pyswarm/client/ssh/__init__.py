@@ -1,0 +1,1 @@
+"""Reaches other machines with the system's `ssh` command."""

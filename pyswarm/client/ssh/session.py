@@ -1,0 +1,116 @@
+"""One SSH login, over which commands run and sockets are forwarded."""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import suppress
+from pathlib import Path
+
+from core.errors import FailedPrecondition
+from core.text import printable
+from pyswarm.client.errors import CannotConnect
+from pyswarm.client.ssh.address import SshAddress
+from pyswarm.client.ssh.failures import login_failure
+
+CONNECT_TIMEOUT = 20
+"""In seconds."""
+SSH_FAILED = 255
+"""The exit code of `ssh` for its own errors."""
+_POLL = 0.005
+_QUIET = 3.0
+"""Seconds after which a login shows ssh's messages, because they may ask the user to touch a key or to open a page."""
+_MAX_TEMPORARY_PATH = 55
+"""A socket's path has at most 104 bytes on macOS, and ssh appends 17 to the path of its control socket."""
+_OPTIONS = (
+    *("ControlMaster=yes", "ControlPersist=no", "RemoteCommand=none", "ClearAllForwardings=yes"),
+    *("StreamLocalBindUnlink=yes", "ServerAliveInterval=10", "ServerAliveCountMax=3"),
+)
+# The subshell ends ssh when its input ends, so also if this process is killed. In that case it reads no line, and
+# removes the folder too. ssh ignores Ctrl-C, because a command may still call the daemon after it.
+_SUPERVISED = """
+trap '' INT QUIT
+folder=$1; shift
+exec 3<&0
+(trap '' HUP TERM; read -r _ <&3 || rm -rf -- "$folder"; kill $$) 2>/dev/null &
+exec "$@" </dev/null >/dev/null 3<&-
+"""
+
+
+def private_folder() -> "tempfile.TemporaryDirectory[str]":
+    """Return a new folder for sockets that only this user can enter."""
+    parent = tempfile.gettempdir()
+    is_usable = len(os.fsencode(parent)) <= _MAX_TEMPORARY_PATH and not set(parent) & set(":%$\\[")
+    return tempfile.TemporaryDirectory(prefix="pyswarm-", dir=parent if is_usable else "/tmp")  # noqa: S108
+
+
+class Session:
+    """Logs in to `address`, and keeps its files in `folder`, which comes from `private_folder`.
+
+    With `may_prompt`, ssh may ask on the terminal for a password, or whether to accept a host key. Raises CannotConnect
+    if the login fails, and FailedPrecondition if ssh is not installed.
+    """
+
+    def __init__(
+        self, address: SshAddress, folder: Path, may_prompt: bool = True, timeout: int = CONNECT_TIMEOUT
+    ) -> None:
+        if shutil.which("ssh") is None:
+            raise FailedPrecondition(f"cannot reach {address}: the command `ssh` is missing; install OpenSSH's client")
+        self.address = address
+        self._control = folder / "control"
+        self._log = folder / "log"
+        self._control.unlink(missing_ok=True)
+        options = [*_OPTIONS, f"ConnectTimeout={timeout}", *(() if may_prompt else ("BatchMode=yes",))]
+        command = [
+            *("ssh", "-N", "-a", "-x", "-S", str(self._control), *(f"-o{option}" for option in options)),
+            *(("-l", address.user) if address.user else ()),
+            *(("-p", str(address.port)) if address.port else ()),
+            *("--", address.host),
+        ]
+        with self._log.open("wb") as log:
+            self._process = subprocess.Popen(
+                ["/bin/sh", "-c", _SUPERVISED, "pyswarm", folder, *command],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+            )
+        try:
+            self._wait_for_login(may_prompt)
+        except BaseException:
+            self.close()
+            raise
+
+    @property
+    def is_open(self) -> bool:
+        return self._process.poll() is None
+
+    def command(self, remote: str) -> list[str]:
+        """Return the command line that runs the shell command `remote` on the host."""
+        return [*self._client(), "-T", "--", self.address.host, remote]
+
+    def forward(self, local: str) -> None:
+        """Forward the connections to the new socket `local` to the address's socket, if the server allows it."""
+        request = [*self._client(), "-O", "forward", "-L", f"{local}:{self.address.socket}", "--", self.address.host]
+        subprocess.run(request, stdin=subprocess.DEVNULL, capture_output=True)
+
+    def close(self) -> None:
+        """End the login, and wait until ssh has ended."""
+        with suppress(ValueError):  # it is closed already
+            self._process.communicate(b"\n")
+
+    def _client(self) -> list[str]:
+        # Without the ProxyCommand, ssh would log in again if it cannot use the control socket.
+        return ["ssh", "-F", os.devnull, "-S", str(self._control), "-oProxyCommand=false"]
+
+    def _wait_for_login(self, shows_messages: bool) -> None:
+        start, shown = time.monotonic(), 0
+        while not self._control.exists():
+            is_open, output = self.is_open, self._log.read_text(errors="replace")
+            if not is_open:
+                raise CannotConnect(login_failure(self.address, output.strip()))
+            if shows_messages and time.monotonic() > start + _QUIET and len(output) > shown:
+                sys.stderr.write(printable(output[shown:]))
+                shown = len(output)
+            time.sleep(_POLL)

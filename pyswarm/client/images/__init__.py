@@ -1,0 +1,1 @@
+"""Builds images, and stores them in the cluster."""

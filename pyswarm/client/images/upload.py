@@ -1,0 +1,106 @@
+"""Stores an image in the cluster. Only the blobs that the cluster lacks are sent."""
+
+import zlib
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain
+from pathlib import Path
+
+from core.errors import FailedPrecondition
+from core.images import SINCE
+from core.units import format_size
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.progress.report import Line
+
+IMAGES = "/pyswarm/images"
+_BLOBS = "/pyswarm/blobs"
+_CHUNK = 1 << 20
+_SAMPLE = 1 << 16
+"""If so many bytes at the start of a blob do not shrink, the blob is sent without compression."""
+
+Blobs = Mapping[str, Path | bytes]
+"""The contents of blobs, by their digests."""
+Progress = Callable[[Sequence[Line]], None]
+
+
+def check_daemon(client: Client) -> None:
+    """Raise FailedPrecondition if the daemon is too old to store images."""
+    if client.feature_level() < SINCE:
+        raise FailedPrecondition(
+            f"the daemon at {client.host} runs a version of pyswarm that cannot store images or files: update and "
+            "restart the daemon"
+        )
+
+
+def store_image(
+    client: Client,
+    name: str,
+    manifest: str,
+    blobs: Blobs,
+    progress: Progress,
+    tag: str = "",
+    labels: Mapping[str, str] | None = None,
+) -> Json:
+    """Send the missing `blobs`, and store the image whose manifest or index has the digest `manifest`.
+
+    Return the stored image, once it has two copies (one in a cluster of one node).
+    """
+    send_blobs(client, blobs, name, progress)
+    return client.post(IMAGES, {"Name": name, "Tag": tag, "Manifest": manifest, "Labels": labels or {}})
+
+
+def send_blobs(client: Client, blobs: Blobs, label: str, progress: Progress) -> None:
+    """Send the blobs that the cluster lacks. `label` names them in the progress."""
+    sizes = {digest: len(blob) if isinstance(blob, bytes) else blob.stat().st_size for digest, blob in blobs.items()}
+    send_missing(client, _BLOBS, sizes, lambda digest: _chunks_of(blobs[digest]), label, progress)
+
+
+def send_missing(
+    client: Client,
+    store: str,
+    sizes: Mapping[str, int],
+    read: Callable[[str], Iterator[bytes]],
+    label: str,
+    progress: Progress,
+) -> None:
+    """Send the blobs that are missing at the API's path `store`. `sizes` and `read` take a blob's digest."""
+    check_daemon(client)
+    missing = client.post(f"{store}/missing", {"Digests": list(sizes)})["Missing"]
+    sent, total = 0, sum(sizes[digest] for digest in missing)
+    share = f"{format_size(total)} of {format_size(sum(sizes.values()))}"
+
+    def counted(chunks: Iterable[bytes]) -> Iterator[bytes]:
+        nonlocal sent
+        for chunk in chunks:
+            progress([Line(label, f"sending {share}", min(sent, total), total, logged=f"sending {share}")])
+            sent += len(chunk)
+            yield chunk
+
+    for digest in missing:
+        _put(client, f"{store}/{digest}?size={sizes[digest]}", counted(read(digest)))
+    if missing:
+        progress([Line(label, f"sent {share}")])
+
+
+def _put(client: Client, path: str, chunks: Iterator[bytes]) -> None:
+    """Send a blob. Compression pays off only on a network."""
+    first = next(chunks, b"")
+    sample, content = first[:_SAMPLE], chain([first], chunks)
+    if client.is_remote and len(zlib.compress(sample, 1)) < 0.9 * len(sample):
+        client.put(path, _compressed(content), {"Content-Encoding": "gzip"})
+    else:
+        client.put(path, content, {})
+
+
+def _compressed(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    compressor = zlib.compressobj(1, wbits=zlib.MAX_WBITS | 16)  # 16 selects gzip's format
+    yield from map(compressor.compress, chunks)
+    yield compressor.flush()
+
+
+def _chunks_of(blob: Path | bytes) -> Iterator[bytes]:
+    if isinstance(blob, bytes):
+        yield blob
+        return
+    with blob.open("rb") as file:
+        while chunk := file.read(_CHUNK):
+            yield chunk

@@ -4,6 +4,8 @@ import hmac
 import re
 from typing import TYPE_CHECKING
 
+from core.errors import InvalidArgument
+
 if TYPE_CHECKING:  # commands start faster without the model
     from core.model import ImageSpec, TaskSpec
 
@@ -12,6 +14,17 @@ CLUSTER_REGISTRY = "pyswarm.invalid"
 """The registry in the names of the cluster's own images. No name server resolves it."""
 SINCE = 5
 """The first feature level with stored images."""
+DEFAULT_TAG = "latest"
+PROJECT_PATH = "pyswarm.project-path"
+"""The label of images that hold files of a project, not a container's file system."""
+MAX_BLOB = 10 << 30
+MAX_MANIFEST = 4 << 20
+"""The limit for each manifest, index and config, in bytes."""
+MAX_BLOBS = 512
+"""The limit for one image, with all its platforms."""
+MIN_AGE = 3600 * 10**9
+KEPT_BUILDS = 5
+"""The clean-up keeps this many builds of each name, and all that are younger than MIN_AGE (ns)."""
 MAX_LENGTH = 1024
 # The grammar of https://github.com/distribution/reference, without some rare forms of hosts.
 _COMPONENT = r"[a-z0-9]+(?:(?:\.|__|_|-+)[a-z0-9]+)*"
@@ -20,6 +33,10 @@ _NAME = re.compile(
     r"(?::\w[\w.-]{0,127})?(?:@sha256:[0-9a-f]{64})?",
     re.ASCII,
 )
+_OWN_NAME = re.compile(rf"{_COMPONENT}(?:/{_COMPONENT})*")
+_MAX_OWN_NAME = 200
+"""Engines accept 255 characters, including the address of the node's endpoint."""
+_TAG = re.compile(r"\w[\w.-]{0,127}", re.ASCII)
 _DIGEST = re.compile("sha256:[0-9a-f]{64}")
 
 
@@ -42,8 +59,22 @@ def is_digest(text: str) -> bool:
     return _DIGEST.fullmatch(text) is not None
 
 
+def check_name(name: str, tag: str = "") -> None:
+    """Raise InvalidArgument unless an image of the cluster can have this name and tag."""
+    if len(name) > _MAX_OWN_NAME or not _OWN_NAME.fullmatch(name):
+        raise InvalidArgument(
+            f"{name[:_MAX_OWN_NAME]!r} is not a valid name of an image: use at most {_MAX_OWN_NAME} lower-case letters "
+            "and digits, separated by `/`, `.`, `_` or `-`"
+        )
+    if tag and not _TAG.fullmatch(tag):
+        raise InvalidArgument(
+            f"{tag[:_MAX_OWN_NAME]!r} is not a valid tag: use at most 128 letters, digits, `_`, `.` and `-`, "
+            "and do not begin with `.` or `-`"
+        )
+
+
 def is_cluster_image(image: str) -> bool:
-    return registry_of(image) == CLUSTER_REGISTRY
+    return image.partition("/")[0].lower() == CLUSTER_REGISTRY and "/" in image
 
 
 def split_reference(image: str) -> tuple[str, str, str]:
@@ -65,6 +96,14 @@ def without_tag(image: str) -> str:
     """Return the reference of a cluster's image as orders have it. Docker's client keeps the tag beside the digest."""
     name, _, digest = split_reference(image)
     return cluster_reference(name, digest)
+
+
+def engine_name(image: str) -> str:
+    """Return the name under which a node's engine has the image. An engine keeps a digest only for a real pull."""
+    name, _, digest = split_reference(image)
+    if not (digest and is_cluster_image(image)):
+        return image
+    return f"{CLUSTER_REGISTRY}/{name}:{digest.removeprefix('sha256:')[:12]}"
 
 
 def images_of(spec: "TaskSpec") -> list[str]:

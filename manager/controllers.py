@@ -6,6 +6,7 @@ from core.ids import IdSource
 from manager.allocator import Allocator
 from manager.ca import RootRotator
 from manager.dispatcher import Orphans
+from manager.images.keeper import ImageKeeper
 from manager.orchestrator import (
     ConstraintEnforcer,
     Controller,
@@ -42,4 +43,5 @@ def new_controllers(ids: IdSource, is_suspect: Callable[[str], bool]) -> Sequenc
         Scheduler(is_suspect, homes=VolumePlacement(ids)),
         Reaper(),
         VersionReaper(),
+        ImageKeeper(),
     )

@@ -141,6 +141,26 @@ class ControlStub(object):
                 request_serializer=proto_dot_control__pb2.CommandVolumeRequest.SerializeToString,
                 response_deserializer=proto_dot_control__pb2.Empty.FromString,
                 _registered_method=True)
+        self.AddImage = channel.unary_unary(
+                '/pyswarm.v1.Control/AddImage',
+                request_serializer=proto_dot_control__pb2.AddImageRequest.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.ObjectId.FromString,
+                _registered_method=True)
+        self.TagImage = channel.unary_unary(
+                '/pyswarm.v1.Control/TagImage',
+                request_serializer=proto_dot_control__pb2.TagImageRequest.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.Empty.FromString,
+                _registered_method=True)
+        self.RemoveImage = channel.unary_unary(
+                '/pyswarm.v1.Control/RemoveImage',
+                request_serializer=proto_dot_control__pb2.GetRequest.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.Empty.FromString,
+                _registered_method=True)
+        self.PruneImages = channel.unary_unary(
+                '/pyswarm.v1.Control/PruneImages',
+                request_serializer=proto_dot_control__pb2.PruneImagesRequest.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.ImageList.FromString,
+                _registered_method=True)
         self.InviteNode = channel.unary_unary(
                 '/pyswarm.v1.Control/InviteNode',
                 request_serializer=proto_dot_control__pb2.InviteNodeRequest.SerializeToString,
@@ -283,6 +303,30 @@ class ControlServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AddImage(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def TagImage(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RemoveImage(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PruneImages(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def InviteNode(self, request, context):
         """Sends an invitation to a node over its session.
         """
@@ -403,6 +447,26 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.CommandVolume,
                     request_deserializer=proto_dot_control__pb2.CommandVolumeRequest.FromString,
                     response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
+            ),
+            'AddImage': grpc.unary_unary_rpc_method_handler(
+                    servicer.AddImage,
+                    request_deserializer=proto_dot_control__pb2.AddImageRequest.FromString,
+                    response_serializer=proto_dot_control__pb2.ObjectId.SerializeToString,
+            ),
+            'TagImage': grpc.unary_unary_rpc_method_handler(
+                    servicer.TagImage,
+                    request_deserializer=proto_dot_control__pb2.TagImageRequest.FromString,
+                    response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
+            ),
+            'RemoveImage': grpc.unary_unary_rpc_method_handler(
+                    servicer.RemoveImage,
+                    request_deserializer=proto_dot_control__pb2.GetRequest.FromString,
+                    response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
+            ),
+            'PruneImages': grpc.unary_unary_rpc_method_handler(
+                    servicer.PruneImages,
+                    request_deserializer=proto_dot_control__pb2.PruneImagesRequest.FromString,
+                    response_serializer=proto_dot_control__pb2.ImageList.SerializeToString,
             ),
             'InviteNode': grpc.unary_unary_rpc_method_handler(
                     servicer.InviteNode,
@@ -982,6 +1046,114 @@ class Control(object):
             '/pyswarm.v1.Control/CommandVolume',
             proto_dot_control__pb2.CommandVolumeRequest.SerializeToString,
             proto_dot_control__pb2.Empty.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AddImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/AddImage',
+            proto_dot_control__pb2.AddImageRequest.SerializeToString,
+            proto_dot_control__pb2.ObjectId.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def TagImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/TagImage',
+            proto_dot_control__pb2.TagImageRequest.SerializeToString,
+            proto_dot_control__pb2.Empty.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemoveImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/RemoveImage',
+            proto_dot_control__pb2.GetRequest.SerializeToString,
+            proto_dot_control__pb2.Empty.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PruneImages(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/PruneImages',
+            proto_dot_control__pb2.PruneImagesRequest.SerializeToString,
+            proto_dot_control__pb2.ImageList.FromString,
             options,
             channel_credentials,
             insecure,

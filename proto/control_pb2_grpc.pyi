@@ -58,6 +58,10 @@ class ControlStub:
     """For all kinds in manager/control/kinds.py. Leaders before 0.3.0 have only the RPCs above."""
     RemoveObject: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveObjectRequest, _control_pb2.Empty]
     CommandVolume: _grpc.UnaryUnaryMultiCallable[_control_pb2.CommandVolumeRequest, _control_pb2.Empty]
+    AddImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.AddImageRequest, _control_pb2.ObjectId]
+    TagImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.TagImageRequest, _control_pb2.Empty]
+    RemoveImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]
+    PruneImages: _grpc.UnaryUnaryMultiCallable[_control_pb2.PruneImagesRequest, _control_pb2.ImageList]
     InviteNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.InviteNodeRequest, _control_pb2.Empty]
     """Sends an invitation to a node over its session."""
     Logs: _grpc.UnaryStreamMultiCallable[_control_pb2.LogsRequest, _dispatcher_pb2.LogLine]
@@ -87,6 +91,10 @@ class ControlAsyncStub(ControlStub):
     """For all kinds in manager/control/kinds.py. Leaders before 0.3.0 have only the RPCs above."""
     RemoveObject: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveObjectRequest, _control_pb2.Empty]  # type: ignore[assignment]
     CommandVolume: _aio.UnaryUnaryMultiCallable[_control_pb2.CommandVolumeRequest, _control_pb2.Empty]  # type: ignore[assignment]
+    AddImage: _aio.UnaryUnaryMultiCallable[_control_pb2.AddImageRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
+    TagImage: _aio.UnaryUnaryMultiCallable[_control_pb2.TagImageRequest, _control_pb2.Empty]  # type: ignore[assignment]
+    RemoveImage: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]  # type: ignore[assignment]
+    PruneImages: _aio.UnaryUnaryMultiCallable[_control_pb2.PruneImagesRequest, _control_pb2.ImageList]  # type: ignore[assignment]
     InviteNode: _aio.UnaryUnaryMultiCallable[_control_pb2.InviteNodeRequest, _control_pb2.Empty]  # type: ignore[assignment]
     """Sends an invitation to a node over its session."""
     Logs: _aio.UnaryStreamMultiCallable[_control_pb2.LogsRequest, _dispatcher_pb2.LogLine]  # type: ignore[assignment]
@@ -239,6 +247,34 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.CommandVolumeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
+
+    @_abc_1.abstractmethod
+    def AddImage(
+        self,
+        request: _control_pb2.AddImageRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.ObjectId, _abc.Awaitable[_control_pb2.ObjectId]]: ...
+
+    @_abc_1.abstractmethod
+    def TagImage(
+        self,
+        request: _control_pb2.TagImageRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
+
+    @_abc_1.abstractmethod
+    def RemoveImage(
+        self,
+        request: _control_pb2.GetRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
+
+    @_abc_1.abstractmethod
+    def PruneImages(
+        self,
+        request: _control_pb2.PruneImagesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.ImageList, _abc.Awaitable[_control_pb2.ImageList]]: ...
 
     @_abc_1.abstractmethod
     def InviteNode(

@@ -8,6 +8,8 @@ from core.model import (
     Cluster,
     ClusterSpec,
     Explanation,
+    Image,
+    ImageSpec,
     LogLine,
     LogOptions,
     Network,
@@ -184,6 +186,22 @@ class LeaderApi(Protocol):
         """Store a user's command for the volume with this name or id. The nodes execute it later."""
         ...
 
+    async def add_image(self, spec: ImageSpec, node_id: str) -> str:
+        """Begin the push of an image whose blobs are on this node, and return the image's id. Can be repeated."""
+        ...
+
+    async def tag_image(self, image_id: str, tag: str, labels: Mapping[str, str]) -> None:
+        """Finish a push: move `tag`, which may be empty, to the image, and replace its labels."""
+        ...
+
+    async def remove_image(self, ref: str) -> None:
+        """Remove an image (see `manager.images.catalog.find_image`). Raises FailedPrecondition while it is in use."""
+        ...
+
+    async def prune_images(self, min_age: int, kept_builds: int) -> list[Image]:
+        """Remove and return the unused images that are older than `min_age` (ns), except the last builds."""
+        ...
+
     async def invite_node(self, node_id: str, stream_id: str, ticket: bytes, addr: str) -> None:
         """Let a node open a stream to the manager at `addr` (see manager.streams).
 
@@ -232,6 +250,10 @@ class ControlApi(LeaderApi, Protocol):
 
     async def read_state(self) -> State:
         """Return this manager's store, for answers that depend on several objects. It has confidential data."""
+        ...
+
+    async def check_kind(self, kind: Kind) -> None:
+        """Raise FailedPrecondition if the cluster's feature level is too low for this kind of object."""
         ...
 
     async def has_data(self, kind: SecretOrConfigKind, ref: str, data: bytes) -> bool:

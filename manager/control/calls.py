@@ -50,6 +50,10 @@ class LeaderCalls:
     create_object = LeaderCall(Api.create_object, REPEATABLE, pb.CreateObjectRequest, pb.ObjectId)
     remove_object = LeaderCall(Api.remove_object, WRITE, pb.RemoveObjectRequest, pb.Empty)
     command_volume = LeaderCall(Api.command_volume, WRITE, pb.CommandVolumeRequest, pb.Empty)
+    add_image = LeaderCall(Api.add_image, REPEATABLE, pb.AddImageRequest, pb.ObjectId)
+    tag_image = LeaderCall(Api.tag_image, REPEATABLE, pb.TagImageRequest, pb.Empty)
+    remove_image = LeaderCall(Api.remove_image, WRITE, pb.GetRequest, pb.Empty)
+    prune_images = LeaderCall(Api.prune_images, WRITE, pb.PruneImagesRequest, pb.ImageList)
     invite_node = LeaderCall(Api.invite_node, READ, pb.InviteNodeRequest, pb.Empty)
 
 
@@ -66,6 +70,7 @@ class AllCalls(LeaderCalls):
     service_findings = Call(Api.service_findings, READ)
     task_findings = Call(Api.task_findings, READ)
     read_state = Call(Api.read_state, READ)
+    check_kind = Call(Api.check_kind, READ)
     has_data = Call(Api.has_data, READ)
     list_tasks = Call(Api.list_tasks, READ)
     changes_since = Call(Api.changes_since, READ)

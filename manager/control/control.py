@@ -2,7 +2,8 @@
 
 import asyncio
 import hashlib
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+import os
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from typing import TypeVar
@@ -14,6 +15,8 @@ from core.model import (
     Cluster,
     ClusterSpec,
     Explanation,
+    Image,
+    ImageSpec,
     LogLine,
     LogOptions,
     Network,
@@ -51,8 +54,10 @@ from manager.control.validation import (
     validate_service_spec,
 )
 from manager.control.validation.checks import check_size
+from manager.images import catalog
 from manager.replicator import Replicator
 from manager.store import STORED, Kind, Store, View, lookup
+from manager.store.kinds import without_key
 from manager.version_skew import check_kind
 from manager.volumes import commands
 from manager.watch import Changes, Selector, Watches
@@ -60,6 +65,7 @@ from proto import streams_pb2
 from raft import Member
 
 MAX_REQUEST_ID = 64
+_IMAGE_KEY_BYTES = 32
 _NODES_PER_STEP = 1_000
 _SERVICES_PER_STEP = 100
 _TESTS_PER_STEP = 5_000
@@ -147,7 +153,9 @@ class Control:
         service_id = _id_for(request_id)
         spec = _with_name(spec, service_id)
         now = self._clock.now()
-        await self._replicator.update(lambda tx: services.create_service(tx, service_id, spec, now, by))
+        await self._replicator.update(
+            lambda tx: services.create_service(tx, service_id, catalog.with_pinned_image(tx, spec), now, by)
+        )
         return self._written(Service, service_id)
 
     async def list_services(self, filters: Filters) -> list[tuple[Service, TaskCounts]]:
@@ -163,7 +171,9 @@ class Control:
     async def update_service(self, service_id: str, version: int, spec: ServiceSpec, by: str = "") -> Service:
         validate_service_spec(spec)
         now = self._clock.now()
-        await self._replicator.update(lambda tx: services.update_service(tx, service_id, version, spec, now, by))
+        await self._replicator.update(
+            lambda tx: services.update_service(tx, service_id, version, catalog.with_pinned_image(tx, spec), now, by)
+        )
         return self._written(Service, service_id)
 
     async def rollback_service(self, service_id: str, version: int, by: str = "") -> Service:
@@ -281,6 +291,28 @@ class Control:
         check_kind(Volume, self._members(), self._store)
         made_id, now = new_id(), self._clock.now()
         await self._replicator.update(lambda tx: commands.apply(tx, _by_name(tx, command), made_id, now))
+
+    async def check_kind(self, kind: Kind) -> None:
+        await self._read_barrier()
+        check_kind(kind, self._members(), self._store)
+
+    async def add_image(self, spec: ImageSpec, node_id: str) -> str:
+        check_size(spec)
+        check_kind(Image, self._members(), self._store)
+        made_id, key, now = new_id(), os.urandom(_IMAGE_KEY_BYTES), self._clock.now()
+        return await self._replicator.update(lambda tx: catalog.add_image(tx, made_id, key, spec, node_id, now))
+
+    async def tag_image(self, image_id: str, tag: str, labels: Mapping[str, str]) -> None:
+        now = self._clock.now()
+        await self._replicator.update(lambda tx: catalog.tag_image(tx, image_id, tag, labels, now))
+
+    async def remove_image(self, ref: str) -> None:
+        await self._replicator.update(lambda tx: catalog.remove_image(tx, ref))
+
+    async def prune_images(self, min_age: int, kept_builds: int) -> list[Image]:
+        now = self._clock.now()
+        pruned = await self._replicator.update(lambda tx: catalog.prune_images(tx, now, min_age, kept_builds))
+        return list(map(without_key, pruned))
 
     async def changes_since(self, selectors: Sequence[Selector], since: int) -> tuple[list[Changes], int]:
         await self._read_barrier()

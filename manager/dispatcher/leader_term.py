@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 
+from core import images
 from core.clock import SECOND, Clock
 from core.codec import decode, encode
 from core.errors import InvalidArgument, PyswarmError, Removed, Unavailable
@@ -12,6 +13,7 @@ from core.levels import LEVEL
 from core.logs import logger
 from core.model import (
     Cluster,
+    ImageOrders,
     IngressAck,
     NetworkAck,
     Node,
@@ -27,6 +29,7 @@ from core.volumes import HOMES, SINCE
 from identity.model import NodeIdentity
 from manager.dispatcher import nodes
 from manager.dispatcher.hold import AssignmentHold
+from manager.dispatcher.images import ImageChanges
 from manager.dispatcher.info import cluster_info, cluster_timing, session_info
 from manager.dispatcher.liveness import CatchUp, Liveness, LivenessMonitor
 from manager.dispatcher.nodes import RegistrationLimit
@@ -39,6 +42,7 @@ from manager.distribution.acks import GRACE, AckTimer
 from manager.distribution.ingress_broadcast import IngressBroadcast
 from manager.distribution.ingress_state import IngressTable
 from manager.distribution.network_sync import NetworkSync
+from manager.images.orders import record_status
 from manager.replicator import Replicator
 from manager.store import Commit, Event, EventKind, Store
 from manager.store.level import level_of
@@ -46,6 +50,7 @@ from manager.version_skew import unsupported_ports
 from manager.volumes.homes import has_feature
 from manager.volumes.orders import orders_for
 from proto import dispatcher_pb2 as pb
+from proto import model_pb2
 from raft import Member
 
 _ROLE_LIMIT = 5.0
@@ -189,6 +194,8 @@ class LeaderTerm:
                 self._receive_certificate(session.node_id, message.certificate)
             case "volumes":
                 self._volumes.update(session.node_id, partial(with_volumes, report=read_volumes(message.volumes)))
+            case "images":
+                self._receive_images(session, message.images)
             case "register":
                 raise InvalidArgument("this session is already registered: open a new session")
 
@@ -204,6 +211,12 @@ class LeaderTerm:
         if node is None or not has_feature(node, HOMES) or level_of(self._store) < SINCE:
             return None
         return orders_for(self._store, node.id)
+
+    def next_images(self, session: AgentSession) -> ImageOrders | None:
+        """Return the changes since the last call; None if the node or the cluster is too old for images."""
+        if not session.images.is_accepted or level_of(self._store) < images.SINCE:
+            return None
+        return session.images.next(self._store, session.sent_volumes)
 
     def next_ports(self, session: AgentSession) -> pb.DispatcherMessage | None:
         """Return the changes of the published ports since the last call."""
@@ -233,6 +246,16 @@ class LeaderTerm:
         self.networks.acked(node_id, ack.version)
         errors = [error for error in ack.errors if self._store.network(error.network_id) is not None]
         self._network_errors.update(node_id, partial(nodes.with_network_errors, errors=errors))
+
+    def _receive_images(self, session: AgentSession, report: model_pb2.NodeImages) -> None:
+        def close_after_failure(write: "asyncio.Future[None]") -> None:
+            if isinstance(error := write.exception(), PyswarmError):
+                session.close(Unavailable(f"the report about images was not stored: {error.message}"))
+
+        for image, status in session.images.receive(self._store, report):
+            decide = partial(record_status, node_id=session.node_id, status=status)
+            self._writes.submit(decide, encode(image).ByteSize(), urgent=True).add_done_callback(close_after_failure)
+        session.send_images()
 
     def _receive_certificate(self, node_id: str, held: pb.HeldCertificate) -> None:
         if max(len(held.issuer), len(held.trust_root)) > nodes.DIGEST:
@@ -268,6 +291,8 @@ class LeaderTerm:
             if isinstance(item, Task):
                 if item.node_id in self._sessions:
                     self._sessions[item.node_id].touch(item.id)
+                    if images.images_of(item.spec):
+                        self._sessions[item.node_id].send_images()
                 continue
             for node_id in concerned_nodes(self._store, event):
                 if node_id in self._sessions:
@@ -279,6 +304,10 @@ class LeaderTerm:
                 cluster_changed = cluster_changed or isinstance(item, Cluster)
         if cluster_changed:
             self._refresh_cluster()
+        if (changes := ImageChanges(self._store, commit.events)).ids:
+            for node_id, session in self._sessions.items():
+                if session.images.note(changes):
+                    session.send_images(is_broadcast=node_id not in changes.holders)
         change = self._ingress.observe(self._store, commit.events, commit.index)
         if change.is_new:
             self._broadcast.changed()

@@ -49,6 +49,7 @@ class DispatcherServicer(dispatcher_pb2_grpc.DispatcherServicer):
         session.accepts_streams = first.accepts_streams
         session.accepts_following = first.accepts_following
         session.assignments.has_tasks = first.has_tasks
+        session.images.is_accepted = first.accepts_images
         session.ports.accepts_changes = first.accepts_ingress_changes
         session.ports.accepts_host_addresses = description.level >= host_addresses.SINCE
         # A second message that has arrived already only asked for a response.

@@ -8,8 +8,9 @@ from typing import Protocol
 from core.batching import batch
 from core.codec import encode
 from core.errors import PyswarmError
-from core.model import Role, VolumeOrders
+from core.model import ImageOrders, Role, VolumeOrders
 from manager.dispatcher.assignments import NodeAssignments
+from manager.dispatcher.images import NodeImageOrders
 from manager.dispatcher.inbox import StatusInbox
 from manager.dispatcher.wake_queue import WakeQueue
 from manager.distribution.ingress_state import NodePorts
@@ -23,6 +24,7 @@ class Source(Protocol):
 
     def next_networks(self, session: "AgentSession") -> list[bytes]: ...
     def next_volumes(self, session: "AgentSession") -> VolumeOrders | None: ...
+    def next_images(self, session: "AgentSession") -> ImageOrders | None: ...
     def next_assignments(self, session: "AgentSession") -> list[pb.Assignments]: ...
     def next_ports(self, session: "AgentSession") -> pb.DispatcherMessage | None: ...
 
@@ -54,7 +56,9 @@ class AgentSession:
         self._assignments_due = True
         self._networks_due = True
         self._volumes_due = True
-        self._sent_volumes: VolumeOrders | None = None
+        self.sent_volumes: VolumeOrders | None = None
+        self.images = NodeImageOrders(node_id)
+        self._images_due = True
         self.ports = NodePorts()
         self._ports_due = True
         self.accepts_streams = False
@@ -88,6 +92,11 @@ class AgentSession:
         """Send the orders about volumes if they have changed."""
         self._volumes_due = True
         self._wake()
+
+    def send_images(self, is_broadcast: bool = False) -> None:
+        """Send what has changed in the orders about images. Set `is_broadcast` if many nodes may get the change."""
+        self._images_due = True
+        self._wake(is_broadcast)
 
     def send_ports(self) -> None:
         """Send what has changed in the published ports.
@@ -162,12 +171,9 @@ class AgentSession:
             self._networks_due = False
             for update in source.next_networks(self):
                 yield pb.DispatcherMessage(networks=update)
-        while self._volumes_due:  # orders that change meanwhile must also arrive before the tasks that need them
-            self._volumes_due = False
-            orders = source.next_volumes(self)
-            if orders is not None and orders != self._sent_volumes:
-                self._sent_volumes = orders
-                yield pb.DispatcherMessage(volumes=encode(orders))
+        # Orders that change meanwhile must also arrive before the tasks that need them.
+        while self._volumes_due or self._images_due:
+            yield from self._next_orders(source)
         if self._assignments_due:
             self._assignments_due = False
             for assignments in source.next_assignments(self):
@@ -186,3 +192,15 @@ class AgentSession:
             if not subscription.close:
                 self._subscribed.add(subscription.id)
             yield pb.DispatcherMessage(logs=subscription)
+
+    def _next_orders(self, source: Source) -> Iterator[pb.DispatcherMessage]:
+        if self._volumes_due:
+            self._volumes_due = False
+            orders = source.next_volumes(self)
+            if orders is not None and orders != self.sent_volumes:
+                self.sent_volumes, self._images_due = orders, True  # jobs pull images
+                yield pb.DispatcherMessage(volumes=encode(orders))
+        if self._images_due:
+            self._images_due = False
+            if (images := source.next_images(self)) is not None:
+                yield pb.DispatcherMessage(images=encode(images))

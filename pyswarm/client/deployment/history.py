@@ -12,12 +12,12 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 
 from core.errors import PyswarmError
+from core.labels import STACK_RECORD
 from pyswarm.client.compose.names import labelled
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.lookups import objects_of, services_by_name
 
 _MAX_NAME = 64
-_SUFFIX = ".before-last-change"
 
 Specs = Mapping[str, Json]
 """Specs of services by the services' names. The spec is None if the service did not exist."""
@@ -96,4 +96,4 @@ def _config(client: Client, stack: str) -> Json:
 
 
 def _name(stack: str) -> str:
-    return stack[: _MAX_NAME - len(_SUFFIX)] + _SUFFIX
+    return stack[: _MAX_NAME - len(STACK_RECORD)] + STACK_RECORD

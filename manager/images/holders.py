@@ -1,0 +1,80 @@
+"""Chooses the nodes that keep the copies of an image."""
+
+from heapq import nsmallest
+from itertools import islice
+
+from core.images import SINCE
+from core.model import Availability, Image, ImageHolder, Node, NodeState, Role
+from manager.store import View
+
+COPIES = 3
+FIRST_COPIES = 2
+"""A push ends when this many copies exist."""
+MAX_FAILED = 5
+"""If this many holders fail, no further one is added: the cause is probably not theirs. They keep retrying."""
+
+
+def supports_images(node: Node | None) -> bool:
+    return node is not None and node.description is not None and node.description.level >= SINCE
+
+
+def is_up(node: Node | None) -> bool:
+    """Return whether the node's copies count. A node that has not yet connected to a new leader is probably up."""
+    return node is not None and supports_images(node) and node.status.state is not NodeState.DOWN
+
+
+def is_candidate(node: Node) -> bool:
+    return supports_images(node) and node.status.state is NodeState.READY
+
+
+def copies_of(view: View, image: Image) -> list[ImageHolder]:
+    """Return the holders that are up and have all blobs."""
+    return [holder for holder in image.holders if holder.is_complete and is_up(view.node(holder.node_id))]
+
+
+def copying(view: View, image: Image) -> list[ImageHolder]:
+    """Return the holders that are expected to complete their copies."""
+    waiting = (holder for holder in image.holders if not holder.is_complete and not holder.error)
+    return [holder for holder in waiting if is_up(view.node(holder.node_id))]
+
+
+def wanted_copies(view: View) -> int:
+    """Return how many copies each image should have. Nodes that are down count, so their copies are missed."""
+    return max(1, len(list(islice(filter(supports_images, view.nodes()), COPIES))))
+
+
+def first_copies(view: View) -> int:
+    """Return how many copies a push waits for."""
+    return max(1, len(list(islice(filter(is_up, view.nodes()), FIRST_COPIES))))
+
+
+def next_holders(view: View, image: Image, now: int) -> tuple[ImageHolder, ...]:
+    """Return the holders that the image should have now.
+
+    A holder that is down or has failed is dropped only when enough other copies exist, because it may have the last
+    copy of a blob. New holders are added only while they can fetch from a complete copy.
+    """
+    copies = copies_of(view, image)
+    if len(copies) >= COPIES:
+        return tuple(copies[:COPIES])
+    kept = tuple(holder for holder in image.holders if view.node(holder.node_id) is not None)
+    lacking = COPIES - len(copies) - len(copying(view, image))
+    if not copies or lacking <= 0 or sum(bool(holder.error) for holder in kept) >= MAX_FAILED:
+        return kept
+    return (*kept, *(ImageHolder(node.id, now) for node in _best_candidates(view, image, lacking)))
+
+
+def _best_candidates(view: View, image: Image, count: int) -> list[Node]:
+    """Prefer managers, and then the holders of earlier builds, which have most blobs already.
+
+    A drained worker is probably about to be removed. A drained manager is common.
+    """
+    taken = {holder.node_id for holder in image.holders}
+    builds = view.find(Image, "name", image.spec.name)
+    has_layers = {holder.node_id for build in builds for holder in build.holders if holder.is_complete}
+
+    def rank(node: Node) -> tuple[bool, bool, bool, str]:
+        is_worker = node.role is Role.WORKER
+        return is_worker, is_worker and node.spec.availability is Availability.DRAIN, node.id not in has_layers, node.id
+
+    return nsmallest(count, (node for node in view.nodes() if node.id not in taken and is_candidate(node)), key=rank)

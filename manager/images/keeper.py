@@ -1,0 +1,77 @@
+"""Keeps enough copies of each image, and deletes unused images."""
+
+from collections.abc import Sequence
+
+from core.clock import MILLISECOND, SECOND
+from core.images import KEPT_BUILDS, MIN_AGE
+from core.model import Image, Node
+from manager.images.catalog import prune_images
+from manager.images.holders import COPIES, is_candidate, is_up, next_holders
+from manager.images.usage import last_upload
+from manager.store import Event, EventKind, Transaction
+from manager.worklist import Worklist
+
+CLEAN_UP_DELAY = 600 * SECOND
+"""How long (ns) after a change of the store the next clean-up runs."""
+_MAX_WRITTEN_BLOBS = 1_000
+"""Limits the images that one turn of the controllers writes, so that they fit into an entry of the Raft log."""
+_LEAST_COST = 50
+"""Each checked image counts as at least this number of blobs, because its check can read all nodes."""
+
+
+class ImageKeeper:
+    """Implements `manager.orchestrator.Controller`."""
+
+    def __init__(self) -> None:
+        self._images: Worklist[str] = Worklist()
+        self._incomplete: dict[str, None] = {}
+        """The images that a further node may become a holder of."""
+        self._clean_up_at: int | None = None
+        self._paused_until = 0
+
+    def start(self, tx: Transaction, now: int) -> int | None:
+        self._images.extend(image.id for image in tx.all(Image))
+        return self.step(tx, (), now) if self._images else None
+
+    def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        for event in events:
+            if isinstance(event.object, Image):
+                self._images.add(event.object.id)
+            elif isinstance(event.object, Node):
+                self._node_changed(tx, event, event.object)
+        if self._clean_up_at is None:
+            if (events or self._images) and tx.all(Image):
+                self._clean_up_at = now + CLEAN_UP_DELAY
+        elif self._clean_up_at <= now:
+            self._clean_up(tx, now)
+        if not now < self._paused_until <= now + MILLISECOND:
+            self._place_copies(tx, now)
+        return self._paused_until if self._images else self._clean_up_at
+
+    def _node_changed(self, tx: Transaction, event: Event, node: Node) -> None:
+        old = event.old if isinstance(event.old, Node) else None
+        if event.kind is EventKind.DELETE or is_up(old) != is_up(node):
+            self._images.extend(image.id for image in tx.find(Image, "node", node.id))
+        if is_candidate(node) and (old is None or not is_candidate(old)):
+            self._images.extend(self._incomplete)
+
+    def _place_copies(self, tx: Transaction, now: int) -> None:
+        budget = _MAX_WRITTEN_BLOBS
+        while self._images:
+            if budget <= 0:
+                self._paused_until = now + MILLISECOND
+                return
+            image_id = self._images.pop()
+            self._incomplete.pop(image_id, None)
+            if (image := tx.get(Image, image_id)) is None:
+                continue
+            budget -= max(_LEAST_COST, len(image.spec.blobs))
+            if (holders := next_holders(tx, image, now)) != image.holders:
+                tx.change(image, holders=holders)
+            if sum(not holder.error and is_up(tx.node(holder.node_id)) for holder in holders) < COPIES:
+                self._incomplete[image_id] = None
+
+    def _clean_up(self, tx: Transaction, now: int) -> None:
+        prune_images(tx, now, MIN_AGE, KEPT_BUILDS)
+        has_young = any(now - last_upload(image) < MIN_AGE for image in tx.all(Image))
+        self._clean_up_at = now + CLEAN_UP_DELAY if has_young else None

@@ -1,0 +1,75 @@
+"""Finds what uses the cluster's images, and which images the clean-up deletes."""
+
+import re
+import zlib
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+
+from core.images import CLUSTER_REGISTRY, KEPT_BUILDS, MIN_AGE, PROJECT_PATH, images_of, reference_of, without_tag
+from core.labels import STACK, STACK_RECORD
+from core.model import Image
+from manager.store import View
+from manager.tasks import is_dead
+
+_REFERENCE = re.compile(re.escape(CLUSTER_REGISTRY).encode() + rb"/[\w./:-]{1,1024}@sha256:[0-9a-f]{64}", re.IGNORECASE)
+_MAX_RECORD = 64 << 20
+"""The number of bytes that are read from a stack's record after decompression."""
+
+Users = Mapping[str, Sequence[str]]
+"""Maps references of images to descriptions of their users, such as `service web`."""
+
+
+def users_by_image(view: View) -> Users:
+    found: dict[str, dict[str, None]] = defaultdict(dict)
+    for reference, user in _uses(view):
+        found[reference][user] = None
+    return {reference: list(users) for reference, users in found.items()}
+
+
+def unused_images(view: View, now: int, min_age: int = MIN_AGE, kept_builds: int = KEPT_BUILDS) -> list[Image]:
+    """Return the images that nothing uses, except the last builds of each name and images younger than `min_age`."""
+    images = sorted(view.all(Image), key=lambda image: (-image.pushed_at, image.id))
+    users = users_by_image(view) if images else {}
+    builds: dict[str, int] = defaultdict(int)
+    unused = []
+    for image in images:
+        # Earlier versions of a project's files may contain passwords, so they are not kept without a use.
+        is_build = image.pushed_at > 0 and PROJECT_PATH not in image.spec.labels
+        builds[image.spec.name] += is_build
+        is_recent = now - last_upload(image) < min_age or (is_build and builds[image.spec.name] <= kept_builds)
+        if not is_recent and reference_of(image.spec) not in users:
+            unused.append(image)
+    return unused
+
+
+def last_upload(image: Image) -> int:
+    """Return the time of the last push. If no push has finished, return that of the last change."""
+    return image.pushed_at or min((holder.since for holder in image.holders), default=image.meta.created_at)
+
+
+def _uses(view: View) -> Iterator[tuple[str, str]]:
+    for service in view.services():
+        current = images_of(service.spec.task)
+        yield from ((reference, f"service {service.spec.name}") for reference in current)
+        for reference in images_of(service.previous_spec.task) if service.previous_spec is not None else ():
+            if reference not in current:
+                yield reference, f"the previous spec of service {service.spec.name}"
+    for (service_id, version), spec in view.specs().items():
+        owner = view.service(service_id)
+        if references := set(images_of(spec)).difference(images_of(owner.spec.task) if owner is not None else ()):
+            tasks = (task for task in view.tasks_of_service(service_id) if task.spec_version == version)
+            if task := next((task for task in tasks if not is_dead(task)), None):
+                yield from ((reference, f"a task of service {task.service_name}") for reference in references)
+    for config in view.configs():
+        if config.spec.name.endswith(STACK_RECORD) and STACK in config.spec.labels:
+            user = f"the rollback of stack {config.spec.labels[STACK]}"
+            yield from ((reference, user) for reference in _in_record(config.spec.data))
+
+
+def _in_record(data: bytes) -> list[str]:
+    """Return the references in a stack's record of earlier specs, which is compressed JSON."""
+    try:
+        text = zlib.decompressobj().decompress(data, _MAX_RECORD)
+    except zlib.error:
+        return []
+    return [without_tag(found.decode()) for found in _REFERENCE.findall(text)]

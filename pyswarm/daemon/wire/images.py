@@ -1,0 +1,47 @@
+"""The cluster's images."""
+
+from core.images import reference_of
+from core.model import Image
+from manager.images import problems
+from manager.images.holders import copies_of, wanted_copies
+from manager.images.usage import Users
+from manager.store import View
+from pyswarm.daemon.wire.json_types import Json, show_meta, show_time, sorted_by_key
+from pyswarm.daemon.wire.task_spec import show_platform
+
+
+def show_image(view: View, image: Image, users: Users) -> Json:
+    spec, reference = image.spec, reference_of(image.spec)
+    return {
+        **show_meta(image.id, image.meta),
+        "Name": spec.name,
+        "Tags": list(image.tags),
+        "Digest": spec.digest,
+        "Reference": reference,
+        "Labels": sorted_by_key(spec.labels),
+        "Size": spec.size,
+        "Platforms": [show_platform(platform) for platform in spec.platforms],
+        "PushedAt": show_time(image.pushed_at),
+        "Copies": len(copies_of(view, image)),
+        "WantedCopies": wanted_copies(view),
+        "Holders": [
+            {
+                "NodeID": holder.node_id,
+                "Hostname": problems.host_of(view, holder),
+                "State": problems.state_of(view, holder).value,
+                "Error": holder.error,
+            }
+            for holder in image.holders
+        ],
+        "UsedBy": list(users.get(reference, ())),
+        "Problem": problems.problem_of(view, image),
+    }
+
+
+def show_distribution(image: Image) -> Json:
+    """Return what Docker's API says about an image in a registry."""
+    top = image.spec.blobs[0]
+    return {
+        "Descriptor": {"mediaType": top.media_type, "digest": top.digest, "size": top.size},
+        "Platforms": [{"architecture": item.architecture, "os": item.os} for item in image.spec.platforms],
+    }

@@ -108,7 +108,7 @@ def engine_name(image: str) -> str:
 
 def images_of(spec: "TaskSpec") -> list[str]:
     """Return the references of the cluster's images that a task uses, without tags."""
-    used = [spec.container.image]
+    used = [spec.container.image, *(mount.files for mount in spec.container.mounts if mount.files)]
     return [without_tag(image) for image in used if is_cluster_image(image)]
 
 

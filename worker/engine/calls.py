@@ -96,6 +96,10 @@ class Engine:
         """Return the containers that mount the volume, including stopped containers."""
         return await self._containers(volume=[name])
 
+    async def containers_with_label(self, label: str) -> Sequence[Object]:
+        """Return the containers that have the label, including stopped containers."""
+        return await self._containers(label=[label])
+
     async def paused_containers(self) -> Sequence[Object]:
         """Return all paused containers. Unlike `inspect`, this call cannot hang during a pause."""
         return await self._containers(status=["paused"])

@@ -98,6 +98,31 @@ class VolumeGuard(Protocol):
         ...
 
 
+class ProjectMounts(Protocol):
+    """Provides the mounts with a `project_path`. Raises TaskError and TemporaryError.
+
+    `root` are the user id and group id that root in a container has on the host.
+    """
+
+    async def before_create(self, task: Task, root: tuple[int, int], mounts_subpaths: bool) -> Task:
+        """Return the task with the mounts that its container gets. `mounts_subpaths` is whether the engine can."""
+        ...
+
+    async def before_start(self, task: Task, root: tuple[int, int], user: str) -> None:
+        """Fill the task's new volumes. `user` is the container's user, from the spec or the image."""
+        ...
+
+    async def release(self, task: Task) -> None:
+        """Remove the files that only this task has used. Call this after the container has ended."""
+        ...
+
+    def sweep(self, keep: Collection[str]) -> None:
+        """Start to remove the files of all tasks except `keep`."""
+        ...
+
+    def close(self) -> None: ...
+
+
 class NoVolumeGuard:
     async def before_create(self, task: Task) -> None:
         """Return at once."""

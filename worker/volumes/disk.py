@@ -2,6 +2,8 @@
 
     volumes/NAME/_data/            the engine's volume
     volumes/NAME/pyswarm.json      its marker file
+    volumes/NAME/pyswarm.filled    exists if the volume must not get a project's files, even if it is empty
+    volumes/NAME/pyswarm.filling/  a project's files, before they become the volume's data
     pyswarm-copies/NAME/ID/data/   a copy, described by copy.json beside it
     pyswarm-copies/.removed.json   the volumes that users have removed
     pyswarm-copies/.trash/         folders that wait for their deletion
@@ -30,6 +32,7 @@ COPIES = "pyswarm-copies"
 COPIES_INSIDE = f".{COPIES}"
 """The folder of copies if it must be inside the engine's folder of volumes. This is no valid name of a volume."""
 _DATA, _MARKER = "_data", "pyswarm.json"
+_FILLED, _FILLING = "pyswarm.filled", "pyswarm.filling"
 _COPY_DATA, _COPY_FILE = "data", "copy.json"
 _REPLACED = "~"
 """The suffix of a copy's folder while another copy takes its place."""
@@ -88,6 +91,7 @@ class Disk:
     def set_aside(self, name: str, now: int, expires_at: int = 0) -> None:
         """Make the volume's data a copy, unless there is none. Leave an empty data folder."""
         data = self.data(name)
+        data.with_name(_FILLED).unlink(missing_ok=True)
         if not _is_empty(data):
             copy = Copy(name, self._new_id(name, now), at=now, expires_at=expires_at)
             _rename(data, self._describe(copy) / _COPY_DATA)
@@ -99,12 +103,32 @@ class Disk:
         folder = self.copy_folder(name, copy_id)
         inode = (folder / _COPY_DATA).lstat().st_ino
         self.set_aside(name, now)
+        self._note_filled(name)
         # This marker counts only if `_data` has this inode. So the rename changes the data and the marker at once.
         self._write_marker(name, marker._asdict() | {"inode": inode})
         self.data(name).rmdir()
         _rename(folder / _COPY_DATA, self.data(name))
         self._write_marker(name, marker._asdict())
         self.discard(name, copy_id)
+
+    def is_filled(self, name: str) -> bool:
+        """Return whether the volume has or had content. Otherwise, `fill` may be called."""
+        data = self.data(name)
+        if not data.with_name(_FILLED).exists():
+            if _is_empty(data):
+                return False
+            self._note_filled(name)
+        return True
+
+    def filling_folder(self, name: str) -> Path:
+        """Return where the argument of `fill` can be prepared. The engine removes this folder with the volume."""
+        return self.data(name).with_name(_FILLING)
+
+    def fill(self, name: str, content: Path | None) -> None:
+        """Replace the empty data folder by the folder `content`, which must be on disk. None keeps the empty one."""
+        if content is not None:
+            _rename(content, self.data(name))
+        self._note_filled(name)
 
     def copy_folder(self, name: str, copy_id: str) -> Path:
         return self._copies / _checked(name) / _checked(copy_id)
@@ -239,6 +263,9 @@ class Disk:
             data.chmod(0o755)
             os.chown(data, *self._owner)
             sync_folder(data.parent)
+
+    def _note_filled(self, name: str) -> None:
+        replace_private_file(self.data(name).with_name(_FILLED), b"")
 
     def _write_marker(self, name: str, fields: Mapping[str, Any]) -> None:
         folder = self.data(name).parent

@@ -12,7 +12,7 @@ from core.volumes import options_digest
 from worker.engine.calls import Engine, EngineError, container_root
 from worker.executor.docker.containers import OVERLAP, task_of
 from worker.task_errors import TaskError, TemporaryError
-from worker.volumes.engine import EngineUnavailable, EngineVolume, VolumeContainer, VolumesFolder
+from worker.volumes.engine import VOLUME_LABEL, EngineUnavailable, EngineVolume, VolumeContainer, VolumesFolder
 from worker.volumes.interfaces import VolumeError
 
 _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
@@ -66,7 +66,9 @@ class DockerVolumes:
 
     async def containers(self, name: str) -> Sequence[VolumeContainer]:
         with _volume_errors(f"cannot list the containers of volume {name}"):
-            return [_container(entry) for entry in await self._engine.containers_of_volume(name)]
+            whole = await self._engine.containers_of_volume(name)
+            parts = await self._engine.containers_with_label(VOLUME_LABEL + name)
+        return list({entry["Id"]: _container(entry) for entry in (*whole, *parts)}.values())
 
     async def remove_container(self, container_id: str) -> None:
         with _volume_errors("cannot remove a stopped container"), _unless_missing():

@@ -7,6 +7,9 @@ from typing import NamedTuple, Protocol
 from core.model import VolumeImage
 from worker.volumes.interfaces import VolumeError
 
+VOLUME_LABEL = "io.pyswarm.volume."
+"""With a volume's name, the label of a container that has a part of the volume as a bind mount."""
+
 
 class EngineUnavailable(VolumeError):
     """The engine does not answer. The same call may succeed later."""

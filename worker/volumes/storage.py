@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -102,6 +102,33 @@ class LocalStorage:
             yield
         finally:
             self._holds -= Counter([name])
+
+    # For mounts of a project's folders
+
+    async def is_filled(self, name: str) -> bool:
+        return await self.on_disk(lambda disk: disk.is_filled(name))
+
+    async def fill_once(
+        self, name: str, labels: Mapping[str, str], write: Callable[[Path], Awaitable[Path]] | None
+    ) -> Path:
+        """Create the volume unless it exists, fill it unless it ever had content, and return its data folder.
+
+        `write` creates the content in an empty folder, syncs it, and returns its path. None stands for no content.
+        """
+        partial = await self.on_disk(lambda disk: disk.filling_folder(name))
+        async with self.lock(f"filling {name}"):  # the caller may hold the volume's own lock
+            if (volume := await self.engine.volume(name)) is None:
+                await self.engine.create(name, labels)
+            _check_plain(volume)
+            if not await self.is_filled(name):
+                await self._delete(partial)  # left by a crash
+                try:
+                    await self.on_disk(lambda _: partial.mkdir(mode=0o700))
+                    content = await write(partial) if write is not None else None
+                    await self.on_disk(lambda disk: disk.fill(name, content))
+                finally:
+                    await self._delete(partial)
+        return await self.on_disk(lambda disk: disk.data(name))
 
     # For the reconciler and the claim guard
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from core.clock import SteadyClock
@@ -24,6 +25,7 @@ from worker.executor.docker import DockerExecutor
 from worker.executor.docker.config import CLUSTER_LABEL
 from worker.executor.docker.files import TaskFiles, clear
 from worker.network.node import remove_networks
+from worker.project_files.subpaths import Subpaths
 from worker.reporter import Reporter
 from worker.secrets_and_configs import SecretsAndConfigs
 from worker.worker import Worker
@@ -70,6 +72,9 @@ async def wait_for_removal(removal: Awaitable[None]) -> None:
 def wipe_state(state: StateDir) -> None:
     """Delete the node's state, except secrets that cannot be unmounted."""
     clear(state.mounts)
+    with suppress(OSError):
+        Subpaths(state.subpaths).sweep(())
+        state.subpaths.rmdir()
     state.wipe()
 
 

@@ -6,6 +6,8 @@ certificates/    the node's certificate and key, and the cluster's root certific
 raft/            a manager's Raft log and snapshots
 worker.db        the tasks assigned to this node
 mounts/          the tasks' secrets and configs, in memory file systems
+files/           the tasks' files of projects, unpacked
+subpaths/        parts of volumes, mounted for tasks
 execs/           the ids of commands that users of other nodes run in containers here
 paused/          the ids of containers that are paused for a backup
 restic-cache/    restic's cache of backup repositories
@@ -30,6 +32,7 @@ from core.files import make_private_folder, replace_private_file, sync_folder
 NODE_FILE = "node.json"
 LOCK = "lock"
 _INTERFACES_FILE = "interfaces.json"
+_SUBPATHS = "subpaths"
 _OURS = (
     NODE_FILE,
     f"{NODE_FILE}.new",
@@ -41,6 +44,8 @@ _OURS = (
     "bulk.sock",
     "worker.db*",
     "mounts",
+    "files",
+    _SUBPATHS,
     "execs",
     "paused",
     "restic-cache",
@@ -88,6 +93,8 @@ class StateDir:
         self.raft = path / "raft"
         self.worker_database = path / "worker.db"
         self.mounts = path / "mounts"
+        self.project_files = path / "files"
+        self.subpaths = path / _SUBPATHS
         self.execs = path / "execs"
         self.paused = path / "paused"
         self.restic_cache = path / "restic-cache"
@@ -143,7 +150,7 @@ class StateDir:
         """Delete all of pyswarm's files, except the lock and mounted file systems."""
         self._node.unlink(missing_ok=True)
         for entry in self.path.iterdir():
-            if entry.name == LOCK or not _is_ours(entry):
+            if entry.name in (LOCK, _SUBPATHS) or not _is_ours(entry):
                 continue
             if entry.is_dir():
                 shutil.rmtree(entry, ignore_errors=entry == self.mounts)

@@ -30,19 +30,19 @@ class VolumeServices:
         self, engine_url: str, state: StateDir, credentials: Credentials, find_task: Callable[[str], Task | None]
     ) -> None:
         clock = WallClock()
-        self._storage = LocalStorage(DockerVolumes(engine_url), clock)
+        self.storage = LocalStorage(DockerVolumes(engine_url), clock)
         self._engine = PausingEngine(engine_url, state.paused)
-        mirrors = Mirrors(self._storage, self._engine)
-        backups = Backups(self._storage, self._engine, mirrors, state.restic_cache)
-        transfers = Transfers(self._storage, BulkPort(credentials, state.relay_socket), mirrors.paused)
+        mirrors = Mirrors(self.storage, self._engine)
+        backups = Backups(self.storage, self._engine, mirrors, state.restic_cache)
+        transfers = Transfers(self.storage, BulkPort(credentials, state.relay_socket), mirrors.paused)
         jobs: dict[VolumeJobKind, RunJob] = {
             **transfers.jobs,
             VolumeJobKind.BACKUP: backups.back_up,
             VolumeJobKind.RESTORE: backups.restore,
-            VolumeJobKind.REMOVE: Removal(self._storage, find_task).run,
+            VolumeJobKind.REMOVE: Removal(self.storage, find_task).run,
         }
-        self._reconciler = VolumeReconciler(self._storage, jobs, clock)
-        self.volume_guard = ClaimGuard(self._storage, self._reconciler, find_task)
+        self._reconciler = VolumeReconciler(self.storage, jobs, clock)
+        self.volume_guard = ClaimGuard(self.storage, self._reconciler, find_task)
 
     @property
     def features(self) -> tuple[str, ...]:
@@ -61,5 +61,5 @@ class VolumeServices:
             group.create_task(self._reconciler.run())
 
     async def close(self) -> None:
-        await self._storage.close()
+        await self.storage.close()
         await self._engine.close()

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Sequence
 from core.model import GenericResource, NodeDescription, Platform, Task
 from worker.engine.calls import Engine
 from worker.engine.client import DEFAULT_URL
-from worker.executor import NoVolumeGuard, VolumeGuard
+from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard
 from worker.executor.docker.containers import Containers
 from worker.executor.docker.controller import DockerController, Shared
 from worker.executor.docker.describe import description
@@ -40,6 +40,7 @@ class DockerExecutor:
         networks: Networks | None = None,
         volume_guard: VolumeGuard | None = None,
         sockets: SocketMounts | None = None,
+        project: ProjectMounts | None = None,
     ) -> None:
         self._engine = Engine(url)
         self._generic_resources = generic_resources
@@ -55,16 +56,21 @@ class DockerExecutor:
             node_id=node_id,
             volume_guard=volume_guard or NoVolumeGuard(),
             sockets=sockets,
+            project=project,
         )
 
     def resume(self, task_ids: Collection[str]) -> None:
         self._shared.files.sweep(task_ids)
+        if self._shared.project is not None:
+            self._shared.project.sweep(task_ids)
 
     async def run(self) -> None:
         await self._containers.follow()
 
     async def close(self) -> None:
         self._shared.files.close()
+        if self._shared.project is not None:
+            self._shared.project.close()
         await self._engine.close()
 
     async def describe(self) -> NodeDescription:

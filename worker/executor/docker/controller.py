@@ -3,15 +3,15 @@
 import asyncio
 import dataclasses
 from asyncio import FIRST_COMPLETED
-from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, aclosing, nullcontext, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Mapping, Sequence
+from contextlib import AbstractContextManager, aclosing, asynccontextmanager, nullcontext, suppress
 from typing import Any
 
 from core.errors import FailedPrecondition
 from core.logs import logger
 from core.model import ContainerStatus, LogLine, LogOptions, Task
 from worker.engine.calls import Engine, EngineError
-from worker.executor import NoVolumeGuard, VolumeGuard
+from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard
 from worker.executor.docker import logs
 from worker.executor.docker.config import (
     SEVERAL_NETWORKS_API,
@@ -33,6 +33,7 @@ from worker.task_errors import ExitError, TaskError, TemporaryError, UnhealthyEr
 
 _NOT_FOUND = 404
 _CONFLICT = 409
+_VOLUME_SUBPATH_API = (1, 45)
 _EXIT_EVENT_TIMEOUT = 5.0
 """Seconds to wait, after a stop, for the engine's event with the exit code."""
 _HOST_RESTARTED = "its host lost power or was restarted"
@@ -57,6 +58,7 @@ class Shared:
     node_id: str
     volume_guard: VolumeGuard = dataclasses.field(default_factory=NoVolumeGuard)
     sockets: SocketMounts | None = None
+    project: ProjectMounts | None = None
 
 
 class DockerController:
@@ -113,14 +115,14 @@ class DockerController:
             container.stopped = True
             if container.started and container.ended.done() and (code := container.ended.result()) is not None:
                 self._record_exit(container, code)
-        await self._shared.files.remove(self._task.id)
+        await self._remove_files()
 
     async def remove(self) -> None:
         await self._wait_for_change()
         container = await self._find()
         if container is not None:
             await self._remove(container)
-        await self._shared.files.remove(self._task.id)
+        await self._remove_files()
 
     async def logs(self, options: LogOptions) -> AsyncGenerator[Sequence[LogLine], None]:
         container = await self._find()
@@ -138,8 +140,25 @@ class DockerController:
             async for batch in entries:
                 yield [LogLine._make(ids + entry) for entry in batch]
 
-    def _files(self) -> AbstractAsyncContextManager[None]:
-        return self._shared.files.provided(self._task, self._templates.payload, self._shared.engine.container_root)
+    @asynccontextmanager
+    async def _files(self) -> AsyncIterator[None]:
+        """Provide the secrets and configs. Remove all files of the task if the block raises TaskError."""
+        shared = self._shared
+        try:
+            async with shared.files.provided(self._task, self._templates.payload, shared.engine.container_root):
+                yield
+        except TaskError:
+            await self._remove_files()
+            raise
+
+    async def _remove_files(self) -> None:
+        await self._shared.files.remove(self._task.id)
+        if self._shared.project is not None:
+            await self._shared.project.release(self._task)
+
+    def _project(self) -> ProjectMounts | None:
+        """Return None unless the task mounts a path of a project."""
+        return self._shared.project if any(mount.project_path for mount in self._task.spec.container.mounts) else None
 
     async def _running(self) -> Container:
         container = await self._find()
@@ -158,7 +177,7 @@ class DockerController:
     async def _check(self, container: Container) -> None:
         """Raise an error if the started container was removed, has failed or is unhealthy."""
         if container.ended.done():
-            await self._shared.files.remove(self._task.id)
+            await self._remove_files()
             code = container.ended.result()
             if code is None:
                 raise ContainerGone
@@ -187,11 +206,18 @@ class DockerController:
 
     async def _create_on_volumes(self) -> None:
         await self._shared.volume_guard.before_create(self._task)
-        await self._run_change(self._create)
+        task, engine = await self._templates.task(), self._shared.engine
+        if project := self._project():
+            mounts_subpaths = await engine.api_version() >= _VOLUME_SUBPATH_API
+            task = await project.before_create(task, await engine.container_root(), mounts_subpaths)
+        await self._run_change(lambda: self._create(task))
 
     async def _start_on_volumes(self) -> None:
         release = await self._shared.volume_guard.before_start(self._task)
         try:
+            if (project := self._project()) and (container := await self._find()):
+                user = (await self._shared.engine.inspect(container.id))["Config"]["User"]
+                await project.before_start(self._task, await self._shared.engine.container_root(), user)
             await self._run_change(self._start)
         finally:
             if self._change is None or self._change.done():
@@ -199,9 +225,8 @@ class DockerController:
             else:  # this call was cancelled, but the engine still starts the container
                 self._change.add_done_callback(lambda _: release())
 
-    async def _create(self) -> None:
+    async def _create(self, task: Task) -> None:
         shared, engine = self._shared, self._shared.engine
-        task = await self._templates.task()
         version = await engine.api_version()
         if shared.sockets is not None:
             task = await shared.sockets.replace(task)

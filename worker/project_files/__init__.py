@@ -1,0 +1,1 @@
+"""Provides the mounts of files and folders that a deployment has copied from a project."""

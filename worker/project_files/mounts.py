@@ -1,0 +1,149 @@
+"""Turns a task's mounts of project paths into mounts that the engine knows."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Callable, Collection, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any, TypeVar
+
+from core.errors import PyswarmError
+from core.ids import is_id
+from core.images import split_reference
+from core.logs import logger
+from core.model import Mount, MountType, Task
+from core.project_files import ROOT
+from worker.images.store import BlobStore
+from worker.project_files.archive import unpack
+from worker.project_files.folders import Folders
+from worker.project_files.subpaths import Subpaths
+from worker.project_files.syscalls import sync_filesystem
+from worker.task_errors import TaskError, TemporaryError
+from worker.volumes.engine import VOLUME_LABEL, EngineUnavailable
+from worker.volumes.interfaces import VolumeError
+from worker.volumes.storage import LocalStorage
+
+T = TypeVar("T")
+Root = tuple[int, int]
+"""The user id and group id that root in a container has on the host."""
+Fetch = Callable[[str], AbstractAsyncContextManager[BlobStore]]
+"""Keeps the blobs of the image with this reference on the node during a block. Raises PyswarmError."""
+
+_MAX_MANIFEST = 1 << 20
+
+log = logger("worker.docker")
+
+
+class ProjectFiles:
+    """Implements `worker.executor.ProjectMounts`. One thread changes the folders, so changes never overlap."""
+
+    def __init__(self, folder: Path, subpaths: Path, fetch: Fetch, storage: LocalStorage) -> None:
+        self._folders = Folders(folder)
+        self._subpaths = Subpaths(subpaths)
+        self._fetch = fetch
+        self._storage = storage
+        self._thread = ThreadPoolExecutor(1, "project-files")
+
+    async def before_create(self, task: Task, root: Root, mounts_subpaths: bool) -> Task:
+        container = task.spec.container
+        mounts, labels = list(container.mounts), dict(container.labels)
+        for number, mount in _project_mounts(task):
+            with _task_errors(mount):
+                if mount.type is MountType.BIND:
+                    mounts[number] = replace(mount, source=str(await self._provide(task, number, mount, root)))
+                    continue
+                if mount.files and not await self._storage.is_filled(mount.source):
+                    async with self._layer(mount):  # so that the start does not wait for other nodes
+                        pass
+                if mount.volume is not None and mount.volume.subpath and not mounts_subpaths:
+                    await self._run(self._subpaths.reserve, task.id, number)
+                    source = str(self._subpaths.source(task.id, number))
+                    mounts[number] = Mount(MountType.BIND, source, mount.target, mount.read_only)
+                    labels[VOLUME_LABEL + mount.source] = ""
+        return replace(task, spec=replace(task.spec, container=replace(container, mounts=tuple(mounts), labels=labels)))
+
+    async def before_start(self, task: Task, root: Root, user: str) -> None:
+        # Volumes are filled only now, so that a task that never starts does not fix their content.
+        for number, mount in _project_mounts(task):
+            with _task_errors(mount):
+                if mount.volume is not None:
+                    write = partial(self._write, mount, root) if mount.files else None
+                    data = await self._storage.fill_once(mount.source, mount.volume.labels, write)
+                    if mount.volume.subpath:
+                        await self._run(self._subpaths.provide, task.id, number, data, mount.volume.subpath, root)
+                elif mount.type is MountType.BIND and not mount.read_only:
+                    await self._run(self._folders.give_to_user, task.id, number, user, root)
+
+    async def release(self, task: Task) -> None:
+        # Of a container that the node has found without its task, only the task's id is known.
+        if is_id(task.id) and (_project_mounts(task) or not task.spec.container.image):
+            await self._run(self._clean, lambda part: part.release(task.id))
+
+    def sweep(self, keep: Collection[str]) -> None:
+        self._thread.submit(self._clean, lambda part: part.sweep(keep))
+
+    def close(self) -> None:
+        self._thread.shutdown(wait=False)
+
+    async def _provide(self, task: Task, number: int, mount: Mount, root: Root) -> Path:
+        provide = partial(self._folders.provide, task.id, number, split_reference(mount.files)[2], mount.read_only)
+        if not await self._run(provide, None):
+            async with self._layer(mount) as layer:
+                await self._run(provide, partial(unpack, layer, root=root))
+        return await self._run(self._folders.source, task.id, number)
+
+    async def _write(self, mount: Mount, root: Root, folder: Path) -> Path:
+        async with self._layer(mount) as layer:
+            await self._run(unpack, layer, folder, root)
+        await self._run(sync_filesystem, folder)
+        return folder / ROOT
+
+    @asynccontextmanager
+    async def _layer(self, mount: Mount) -> AsyncIterator[Path]:
+        async with self._fetch(mount.files) as store:
+            manifest = json.loads(await self._run(store.read, split_reference(mount.files)[2], _MAX_MANIFEST))
+            match manifest:
+                case {"layers": [{"digest": str(digest)}]}:
+                    yield store.path(digest)
+                case _:
+                    raise TaskError(f"{mount.files} is an image, not an archive of files")
+
+    def _clean(self, action: Callable[[Folders | Subpaths], None]) -> None:
+        """Run the action for both kinds of mounts. After an error, the next start of the daemon tries again."""
+        for part in (self._subpaths, self._folders):
+            try:
+                action(part)
+            except OSError as error:
+                log.warning("cannot remove a task's files of its project", error=str(error))
+
+    async def _run(self, work: Callable[..., T], *arguments: Any) -> T:
+        """Run `work` in the thread. A cancelled call waits for its end, because the caller then deletes its files."""
+        future = asyncio.get_running_loop().run_in_executor(self._thread, work, *arguments)
+        try:
+            return await asyncio.shield(future)
+        finally:
+            await asyncio.gather(future, return_exceptions=True)
+
+
+def _project_mounts(task: Task) -> list[tuple[int, Mount]]:
+    """Return the mounts with their positions. Raises TaskError for an id that could lead out of a folder."""
+    found = [(number, mount) for number, mount in enumerate(task.spec.container.mounts) if mount.project_path]
+    if found and not is_id(task.id):
+        raise TaskError(f"invalid task id {task.id!r}")
+    return found
+
+
+@contextmanager
+def _task_errors(mount: Mount) -> Iterator[None]:
+    failure = f"cannot provide {mount.project_path} at {mount.target}"
+    try:
+        yield
+    except EngineUnavailable as error:
+        raise TemporaryError(str(error)) from error
+    except OSError as error:
+        raise TaskError(f"{failure}: {error.strerror}") from error
+    except (TaskError, VolumeError, PyswarmError) as error:
+        raise TaskError(f"{failure}: {error}") from error

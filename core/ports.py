@@ -6,5 +6,7 @@ JOINING_OFFSET = 1
 """A manager issues certificates to joining nodes at its own port plus this number."""
 RELAY_PORT = 7947
 """The port of every node for connections between relays, which forward the traffic of published ports."""
+IMAGE_PORTS = range(947, 957)
+"""The engine pulls the cluster's images from the first free one of these, on loopback. Only root can listen there."""
 DNS_PORT = 53
 """The DNS port. On every node, containers send their DNS queries to this port."""

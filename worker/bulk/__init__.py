@@ -3,4 +3,6 @@
 The sender's daemon connects and sends a preamble (core.bulk). The receiver's relay passes the socket to its daemon
 (`port`). Each daemon passes its socket to a child process (`children`), which does TLS and checks the peer and the
 ticket (`connection`). So no data passes through a manager, a relay or a daemon's event loop.
+
+The blobs of images use the same port, with threads in place of child processes (worker.images.peers).
 """

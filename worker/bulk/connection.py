@@ -3,7 +3,6 @@
 import asyncio
 import hmac
 import socket
-import ssl
 import struct
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
@@ -12,7 +11,7 @@ from core.errors import PermissionDenied, PyswarmError, Unavailable
 from identity.model import PemBundle
 from identity.tls import tls_context, verified_peer
 from worker.bulk.children import CONNECTION
-from worker.bulk.messages import Message, failure, pack, unpack
+from worker.bulk.messages import Message, failure, failure_reason, pack, unpack
 
 PINGS = 10
 """The number of pings that are sent within the silence limit. TCP alone would not notice a peer that hangs."""
@@ -109,7 +108,7 @@ class Connection:
         except TimeoutError:
             reason = f"no answer for {self._limit:.0f} s"
         except OSError as error:
-            reason = _reason(error)
+            reason = failure_reason(error)
         self._writer.transport.abort()
         advice = "Check the node and the network, and try again"
         await self._frames.put(Unavailable(f"the connection to {self._peer} has failed: {reason}. {advice}"))
@@ -139,8 +138,8 @@ async def connected(request: Message) -> AsyncIterator[Connection]:
             reader, writer = await (_accept if settings["is_server"] else _connect)(settings)
     except (OSError, asyncio.IncompleteReadError) as error:
         raise Unavailable(
-            f"{peer} has not accepted the connection: {_reason(error)}. Check that its daemon runs and is up to date, "
-            "and see its log"
+            f"{peer} has not accepted the connection: {failure_reason(error)}. Check that its daemon runs and is up "
+            "to date, and see its log"
         ) from None
     connection = Connection(reader, writer, peer, limit)
     try:
@@ -187,15 +186,3 @@ async def _handshake(
     if node_id != settings["peer_id"]:
         raise PermissionDenied(f"expected {settings['peer']}, but the certificate is that of node {node_id}")
     return reader, asyncio.StreamWriter(transport, protocol, reader, loop)
-
-
-def _reason(error: Exception) -> str:
-    if isinstance(error, ssl.SSLCertVerificationError):
-        return f"its certificate is refused ({error.verify_message})"
-    if isinstance(error, ssl.SSLError):
-        return f"TLS error {error.reason}"
-    if isinstance(error, TimeoutError):
-        return "no answer"
-    if isinstance(error, OSError) and not isinstance(error, ConnectionError):
-        return str(error)
-    return "closed by the other side"

@@ -18,7 +18,7 @@ from worker.bulk.messages import Message
 CONNECT_LIMIT = 10.0
 SILENCE_LIMIT = 25.0
 """Seconds without any data from the peer after which a connection fails."""
-MAX_WAITING = 8
+MAX_WAITING = 32
 """The most connections that may wait for one receiver."""
 
 
@@ -43,7 +43,7 @@ class BulkPort:
 
         The child gets its connection from `worker.bulk.connection.connected`.
         """
-        with await self._connect(peer) as sock:
+        with await self.connect(peer) as sock:
             await self._run(sock, peer, module, request, calls, is_server=False)
 
     async def receive(
@@ -80,15 +80,16 @@ class BulkPort:
             "cluster_id": self._credentials.identity.cluster_id,
             "peer_id": peer.node_id,
             "ticket": peer.ticket,
-            "peer": self._describe(peer),
+            "peer": self.describe(peer),
             "silence_limit": SILENCE_LIMIT * self._credentials.timeout_factor,
         }
         await children.run(module, {**request, "connection": settings}, calls, sock)
 
-    def _describe(self, peer: Peer) -> str:
+    def describe(self, peer: Peer) -> str:
         return f"node {peer.node_id} ({peer.address}, TCP port {self._port})"
 
-    async def _connect(self, peer: Peer) -> socket.socket:
+    async def connect(self, peer: Peer) -> socket.socket:
+        """Return a connection that has reached the peer's relay, without TLS. Raises Unavailable."""
         try:
             async with asyncio.timeout(CONNECT_LIMIT * self._credentials.timeout_factor):
                 _, writer = await asyncio.open_connection(peer.address, self._port)
@@ -99,7 +100,7 @@ class BulkPort:
                 writer.close()
         except OSError as error:
             raise Unavailable(
-                f"cannot connect to {self._describe(peer)}: {error.strerror or 'no answer'}. Check that the node runs, "
+                f"cannot connect to {self.describe(peer)}: {error.strerror or 'no answer'}. Check that the node runs, "
                 "and that no firewall blocks the port"
             ) from None
         return sock

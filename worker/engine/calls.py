@@ -141,8 +141,8 @@ class Engine:
         """Remove the name, and the image with its last name. The engine refuses the latter if a container uses it."""
         await self._call("DELETE", _image_path(image))
 
-    async def pull(self, image: str, registry_auth: str, platform: str = "") -> None:
-        """The default tag is `latest`. `registry_auth` is the value of the header X-Registry-Auth, or empty."""
+    async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
+        """Return `image`. The default tag is `latest`. `registry_auth` is the header X-Registry-Auth, or empty."""
         query = {"fromImage": image, **_platform(platform)}
         if "@" not in image and ":" not in image.rpartition("/")[2]:
             query["tag"] = "latest"
@@ -151,6 +151,7 @@ class Engine:
             async for progress in json_lines(response):
                 if "error" in progress:
                     raise EngineError(response.status, progress["error"])
+        return image
 
     # Volumes
 

@@ -10,3 +10,9 @@ class Images(Protocol):
     def offer(self, orders: ImageOrders, send: Callable[[NodeImages], None]) -> None:
         """Apply the complete orders in the background. Call `send` with a report afterwards, and after each change."""
         ...
+
+
+class Puller(Protocol):
+    async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
+        """Bring the image into the engine, and return its name there. Raises TaskError and TemporaryError."""
+        ...

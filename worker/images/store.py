@@ -4,23 +4,23 @@ import asyncio
 import errno
 import hashlib
 import os
-import re
 import tempfile
 import threading
-from collections.abc import AsyncIterable, Callable, Iterator
+from collections.abc import AsyncIterable, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Self
 
 from core.errors import InvalidArgument, NotFound, ResourceExhausted, Unavailable
 from core.files import make_private_folder, move_file, write_all
+from core.images import is_digest
 from core.logs import logger
 
 CHUNK = 1024 * 1024
 RESERVE = 256 * 1024 * 1024
 """The space that blobs leave free, in bytes, because the Raft log is on the same disk. At most 5 % of the disk."""
-_DIGEST = re.compile(r"sha256:([0-9a-f]{64})")
 _PARTIAL = "partial-"
+_TRASH = "trash-"
 
 log = logger("worker.images")
 
@@ -50,13 +50,19 @@ class BlobWriter:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    def check_space(self, size: int) -> None:
+        with self._lock, _disk_errors():
+            disk = os.fstatvfs(self._file.fileno())
+            if disk.f_bavail * disk.f_frsize - size < min(RESERVE, disk.f_blocks * disk.f_frsize // 20):
+                raise OSError(errno.ENOSPC, "")
+
     def write(self, data: bytes) -> None:
         self._size += len(data)
         if self._size > self._limit:
             raise ResourceExhausted(f"the blob has more than {self._limit} bytes")
         self._hash.update(data)
+        self.check_space(len(data))
         with self._lock, _disk_errors():
-            _check_space(self._file.fileno(), len(data))
             write_all(self._file.fileno(), data)
 
     def commit(self) -> None:
@@ -82,15 +88,13 @@ class BlobStore:
     def __init__(self, folder: Path, on_damage: Callable[[], object] = lambda: None) -> None:
         self._folder = folder
         self._on_damage = on_damage
-        for partial in folder.glob(f"{_PARTIAL}*"):
-            with suppress(OSError):
-                partial.unlink()
+        self._delete(_PARTIAL)
+        self.empty_trash()
 
     def path(self, digest: str) -> Path:
-        match = _DIGEST.fullmatch(digest)
-        if match is None:
+        if not is_digest(digest):
             raise InvalidArgument(f"{digest[:100]!r} is not a digest: use sha256: and 64 hexadecimal digits")
-        return self._folder / match[1]
+        return self._folder / digest.removeprefix("sha256:")
 
     def has(self, digest: str) -> bool:
         return self.size(digest) is not None
@@ -110,14 +114,31 @@ class BlobStore:
             return False
         return True
 
-    def digests(self) -> list[str]:
-        return [digest for path in self._folder.glob("*") if _DIGEST.fullmatch(digest := f"sha256:{path.name}")]
+    def expire(self, digest: str) -> None:
+        """Undo `touch`: let the clean-up remove the blob as soon as no image needs it."""
+        with suppress(OSError):
+            os.utime(self.path(digest), (0, 0))
 
-    def remove_if_older(self, digest: str, time: float) -> None:
-        """Remove the blob unless it was written or touched after `time` (seconds since the epoch)."""
-        with suppress(FileNotFoundError):
-            if (path := self.path(digest)).stat().st_mtime <= time:
-                path.unlink()
+    def sizes(self) -> dict[str, int]:
+        """Return the size of each blob, by digest."""
+        digests = filter(is_digest, (f"sha256:{path.name}" for path in self._folder.glob("*")))
+        return {digest: size for digest in digests if (size := self.size(digest)) is not None}
+
+    def discard(self, digests: Iterable[str], before: float) -> bool:
+        """Remove the blobs that were last written or touched before this time (seconds since the epoch).
+
+        This is fast, because only `empty_trash` frees the space. Return whether a blob was removed.
+        """
+        found = False
+        for path in map(self.path, digests):
+            with suppress(OSError):
+                if path.stat().st_mtime < before:
+                    path.rename(path.with_name(_TRASH + path.name))
+                    found = True
+        return found
+
+    def empty_trash(self) -> None:
+        self._delete(_TRASH)
 
     def chunks(self, digest: str) -> Iterator[bytes]:
         """Yield the blob's data. Raises NotFound if it is missing; if it is damaged, remove it and raise at the end."""
@@ -171,11 +192,10 @@ class BlobStore:
         finally:
             await asyncio.shield(asyncio.to_thread(writer.close))
 
-
-def _check_space(descriptor: int, size: int) -> None:
-    disk = os.fstatvfs(descriptor)
-    if disk.f_bavail * disk.f_frsize - size < min(RESERVE, disk.f_blocks * disk.f_frsize // 20):
-        raise OSError(errno.ENOSPC, "")
+    def _delete(self, prefix: str) -> None:
+        for path in self._folder.glob(f"{prefix}*"):
+            with suppress(OSError):
+                path.unlink()
 
 
 @contextmanager

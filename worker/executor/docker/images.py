@@ -2,29 +2,29 @@
 
 import asyncio
 
-from worker.engine.calls import Engine, EngineError
+from worker.images import Puller
 from worker.task_errors import TaskError
 
 
 class Images:
-    def __init__(self, engine: Engine) -> None:
-        self._engine = engine
-        self._pulls: dict[tuple[str, str, str], asyncio.Task[None]] = {}
+    def __init__(self, puller: Puller) -> None:
+        self._puller = puller
+        self._pulls: dict[tuple[str, str, str], asyncio.Task[str]] = {}
 
-    async def pull(self, image: str, registry_auth: str, platform: str = "") -> None:
-        """Pull the image. The pull continues if this call is cancelled."""
+    async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
+        """Pull the image, and return its name in the engine. The pull continues if this call is cancelled."""
         key = (image, registry_auth, platform)
         if key not in self._pulls:
-            self._pulls[key] = asyncio.create_task(self._engine.pull(*key))
+            self._pulls[key] = asyncio.create_task(self._puller.pull(*key))
             self._pulls[key].add_done_callback(lambda _: self._pulls.pop(key))
             self._pulls[key].add_done_callback(ignore_error)
         try:
-            await asyncio.shield(self._pulls[key])
-        except EngineError as error:
+            return await asyncio.shield(self._pulls[key])
+        except TaskError as error:
             raise TaskError(f"image {image} is not on this node and cannot be pulled: {error}") from error
 
 
-def ignore_error(job: "asyncio.Task[None]") -> None:
+def ignore_error(job: "asyncio.Task[object]") -> None:
     """Read the error of `job`, because asyncio logs each error that was not read."""
     if not job.cancelled():
         job.exception()

@@ -8,11 +8,13 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
+import uvloop
 
 from core.errors import InvalidArgument, NotFound, ResourceExhausted
 from worker.images import store as module
 from worker.images.store import CHUNK, BlobStore
 
+LOOP = uvloop.Loop
 DATA = os.urandom(2 * CHUNK + 5)
 DIGEST = "sha256:" + hashlib.sha256(DATA).hexdigest()
 
@@ -29,9 +31,9 @@ def folder(tmp_path: Path) -> Path:
 
 async def test_written_blob_is_private_and_can_be_read(folder: Path) -> None:
     store = BlobStore(folder)
-    assert (store.has(DIGEST), store.touch(DIGEST), store.digests()) == (False, False, [])
+    assert (store.has(DIGEST), store.touch(DIGEST), store.sizes()) == (False, False, {})
     await store.write(DIGEST, parts(DATA), len(DATA))
-    assert (store.size(DIGEST), store.digests(), store.read(DIGEST, len(DATA))) == (len(DATA), [DIGEST], DATA)
+    assert (store.size(DIGEST), store.sizes(), store.read(DIGEST, len(DATA))) == (len(DATA), {DIGEST: len(DATA)}, DATA)
     assert [path.stat().st_mode & 0o777 for path in (folder, store.path(DIGEST))] == [0o700, 0o600]
     with pytest.raises(ResourceExhausted):
         store.read(DIGEST, 100)
@@ -74,7 +76,7 @@ async def test_write_leaves_a_reserve_on_the_disk(folder: Path, monkeypatch: pyt
 def test_partial_files_of_a_crash_are_removed_at_the_start(folder: Path) -> None:
     with BlobStore(folder).writer(DIGEST, len(DATA)) as writer:
         writer.write(DATA[:10])
-        assert BlobStore(folder).digests() == os.listdir(folder) == []
+        assert (BlobStore(folder).sizes(), os.listdir(folder)) == ({}, [])
 
 
 async def test_damaged_blob_is_removed_and_reported(folder: Path) -> None:
@@ -91,12 +93,14 @@ async def test_damaged_blob_is_removed_and_reported(folder: Path) -> None:
 async def test_touched_blob_is_not_removed_as_old(folder: Path) -> None:
     store = BlobStore(folder)
     await store.write(DIGEST, parts(DATA), len(DATA))
-    os.utime(store.path(DIGEST), (0, 0))
+    store.expire(DIGEST)
     store.touch(DIGEST)
-    store.remove_if_older(DIGEST, time.time() - 100)
-    assert store.has(DIGEST)
-    store.remove_if_older(DIGEST, time.time() + 100)
+    assert not store.discard([DIGEST], time.time() - 100)
+    store.expire(DIGEST)
+    assert store.discard([DIGEST], time.time() - 100)
     assert not store.has(DIGEST)
+    store.empty_trash()
+    assert os.listdir(folder) == []
 
 
 @pytest.mark.parametrize("digest", ["", "sha256:../../etc/passwd", DIGEST + "\n", DIGEST.upper(), DIGEST[7:]])

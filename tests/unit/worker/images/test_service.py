@@ -1,0 +1,129 @@
+"""Nodes fetch, hold and delete blobs as the leader orders."""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator
+from dataclasses import replace
+
+import pytest
+import uvloop
+
+from core.errors import NotFound, ResourceExhausted, Unavailable
+from tests.support.certificates import Issuer
+from tests.support.image_nodes import ImageNodes, StoredImage, blob_of, image_nodes
+from tests.support.waiting import eventually
+from worker.images import fetcher, holder, peers, service
+from worker.images.store import CHUNK
+from worker.task_errors import TemporaryError
+
+LOOP = uvloop.Loop
+LAYER = os.urandom(2 * CHUNK + 7)
+WEB = StoredImage("web", b"manifest", b"", LAYER)
+OTHER = StoredImage("other", b"other manifest")
+SIZES = {blob.digest: blob.size for blob in WEB.blobs}
+
+
+@pytest.fixture
+async def nodes(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ImageNodes]:
+    monkeypatch.setattr(fetcher, "ROUNDS", 1)
+    async with image_nodes() as started:
+        yield started
+
+
+async def test_new_holder_fetches_only_missing_blobs_and_reports(nodes: ImageNodes) -> None:
+    source, target = await nodes.add(2, relay=True), await nodes.add(3)
+    await source.hold(WEB)
+    source.store.path(WEB.blobs[0].digest).unlink()
+    target.put(b"manifest")
+    target.offer(WEB.order(3, 2, holds=True))
+    await target.until(lambda status: status.is_complete)
+    assert target.store.read(blob_of(LAYER).digest, len(LAYER)) == LAYER
+    assert not target.reports[0].images[0].is_complete
+
+
+async def test_damaged_blob_comes_from_another_holder_and_is_repaired(nodes: ImageNodes) -> None:
+    damaged, intact, user = await nodes.add(2, relay=True), await nodes.add(3, relay=True), await nodes.add(4)
+    await damaged.hold(WEB, 3)
+    await intact.hold(WEB, 2)
+    path = damaged.store.path(blob_of(LAYER).digest)
+    path.write_bytes(LAYER[::-1])
+    user.offer(WEB.order(4, 9, 2, 3))  # node 9 is off
+    async with user.service.local(WEB.reference) as store:
+        assert store.read(blob_of(LAYER).digest, len(LAYER)) == LAYER
+    await eventually("the holder reports the damage", lambda: not all(r.images[0].is_complete for r in damaged.reports))
+    await damaged.until(lambda status: status.is_complete)
+    assert path.read_bytes() == LAYER
+
+
+async def test_scrub_finds_a_damaged_blob_that_nobody_reads(nodes: ImageNodes, monkeypatch) -> None:
+    monkeypatch.setattr(holder, "FIRST_SCRUB", 0.0)
+    monkeypatch.setattr(holder, "SCRUB_INTERVAL", 0.05)
+    node = await nodes.add(2)
+    await node.hold(WEB)
+    node.store.path(WEB.blobs[0].digest).write_bytes(b"MANIFEST")
+    status = await node.until(lambda status: status.error)
+    assert (status.is_complete, status.error.endswith("no other node holds the image")) == (False, True)
+
+
+async def test_holder_refuses_what_the_ticket_does_not_cover(nodes: ImageNodes) -> None:
+    source, user = await nodes.add(2, relay=True), await nodes.add(3)
+    source.put(b"other manifest")
+    await source.hold(WEB)
+    stranger = await nodes.add(4, credentials=Issuer().credentials("node4"))
+    for node, order, reason in (
+        (user, WEB.order(5, 2), "node node3 has no ticket for the image"),
+        (user, replace(WEB.order(3, 2), ticket=OTHER.order(3).ticket), "has no ticket"),
+        (user, replace(WEB.order(3, 2), blobs=OTHER.blobs), "the blob does not belong to the image"),
+        (user, OTHER.order(3, 2), "it does not hold the image"),
+        (stranger, WEB.order(4, 2), "certificate is refused"),
+    ):
+        with pytest.raises(Unavailable, match=reason):
+            await node.service.fetch(order)
+        assert node.store.sizes() == {}
+
+
+async def test_node_waits_while_the_holder_is_busy(nodes: ImageNodes, monkeypatch) -> None:
+    source, user = await nodes.add(2, relay=True), await nodes.add(3)
+    await source.hold(WEB)
+    monkeypatch.setattr(peers, "MAX_TRANSFERS", 0)
+    fetching = asyncio.create_task(user.service.fetch(WEB.order(3, 2)))
+    assert not (await asyncio.wait([fetching], timeout=0.2))[0]
+    monkeypatch.setattr(peers, "MAX_TRANSFERS", 1)
+    await fetching
+    assert user.store.sizes() == SIZES
+
+
+async def test_full_disk_is_reported_and_leaves_no_file(nodes: ImageNodes, monkeypatch) -> None:
+    source, target = await nodes.add(2, relay=True), await nodes.add(3)
+    await source.hold(WEB)
+    monkeypatch.setattr(os, "fstatvfs", lambda _: os.statvfs_result((1, 1, 1000, 0, 0, 0, 0, 0, 0, 0)))
+    with pytest.raises(ResourceExhausted):
+        await target.service.fetch(WEB.order(3, 2))
+    assert os.listdir(target.folder) == []
+    target.offer(WEB.order(3, 2, holds=True))
+    assert "is full" in (await target.until(lambda status: status.error)).error
+
+
+async def test_blobs_are_deleted_only_on_the_word_of_a_leader(nodes: ImageNodes) -> None:
+    node = await nodes.add(2)
+    await node.hold(WEB)
+    node.put(b"upload", b"old upload")
+    os.utime(node.store.path(blob_of(b"old upload").digest), (1, 1))
+    node.is_connected = False
+    for _ in range(2):  # the second report comes after the first clean-up
+        node.offer()
+        await eventually("the node reports", lambda: node.reports)
+    assert len(node.store.sizes()) == len(WEB.blobs) + 2
+    node.is_connected = True
+    node.offer()
+    await eventually("only the new upload is left", lambda: os.listdir(node.folder) == [blob_of(b"upload").digest[7:]])
+
+
+async def test_image_without_an_order_waits_only_while_no_manager_is_connected(nodes: ImageNodes, monkeypatch) -> None:
+    monkeypatch.setattr(service, "ORDER_WAIT", 0.01)
+    node = await nodes.add(2)
+    with pytest.raises(NotFound, match="the cluster does not store it"):
+        await node.service.local(WEB.reference).__aenter__()
+    node.is_connected = False
+    with pytest.raises(TemporaryError, match="waiting for a manager"):
+        await node.service.pull(WEB.reference, "")

@@ -1,0 +1,163 @@
+"""A node's images: it follows the leader's orders, provides images for tasks, and deletes what is no longer needed."""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+from pathlib import Path
+
+from core.errors import NotFound, PyswarmError
+from core.faults import keep_running
+from core.images import engine_name, is_cluster_image, without_tag
+from core.model import ImageOrder, ImageOrders, NodeImages
+from identity.credentials import Credentials
+from worker.bulk.port import BulkPort
+from worker.engine.calls import Engine, EngineError
+from worker.images.endpoint import Endpoint
+from worker.images.engine_copies import EngineCopies
+from worker.images.fetcher import Fetcher
+from worker.images.holder import Holder
+from worker.images.orders import Orders
+from worker.images.peers import Peers
+from worker.images.store import BlobStore
+from worker.task_errors import TaskError, TemporaryError
+
+CHECK_INTERVAL = 60.0
+"""Seconds between checks for blobs and images that have disappeared or can be deleted."""
+UPLOAD_SECONDS = 3600.0
+"""An uploaded blob that belongs to no image is kept for this long."""
+ORDER_WAIT = 10.0
+
+
+class ImageService:
+    """Implements `worker.images.Images` and `Puller`. `is_connected` says whether the node has a session."""
+
+    def __init__(
+        self,
+        folder: Path,
+        engine_url: str,
+        credentials: Credentials,
+        port: BulkPort,
+        is_connected: Callable[[], bool],
+    ) -> None:
+        loop = asyncio.get_running_loop()
+        self._changed = asyncio.Event()
+        self._engine_changed = asyncio.Event()
+        self.store = BlobStore(folder, lambda: loop.call_soon_threadsafe(self._changed.set))
+        self._is_connected = is_connected
+        self._orders = Orders()
+        self._pinned: list[ImageOrder] = []
+        self._send: Callable[[NodeImages], None] = lambda _: None
+        self._engine = Engine(engine_url)
+        self._peers = Peers(credentials, port, self.store, self._orders.held)
+        self._fetcher = Fetcher(self.store, self._peers, self._orders)
+        self._endpoint = Endpoint(self.store, self._fetcher)
+        self._copies = EngineCopies(self._engine, self._endpoint, self._changed.set)
+        self._holder = Holder(self.store, self._fetcher, self._orders, self._changed.set)
+
+    def offer(self, orders: ImageOrders, send: Callable[[NodeImages], None]) -> None:
+        if orders.deleted or not self._orders.are_known:
+            self._engine_changed.set()
+        for order in self._orders.replace(orders):
+            for blob in order.blobs:
+                self.store.expire(blob.digest)
+        self._send = send
+        self._changed.set()
+
+    async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
+        if not is_cluster_image(image):
+            return await self._engine.pull(image, registry_auth, platform)
+        try:
+            order = await self._order(image)
+            with self._pin(order):
+                return await self._copies.pull(order, platform)
+        except PyswarmError as error:
+            raise TaskError(error.message) from error
+
+    @asynccontextmanager
+    async def local(self, reference: str) -> AsyncIterator[BlobStore]:
+        """Make the image's blobs local and verified until the block ends. Raises PyswarmError and TemporaryError."""
+        order = await self._order(reference)
+        with self._pin(order):
+            await self._fetcher.fetch_all(order, order.blobs)
+            yield self.store
+
+    async def fetch(self, order: ImageOrder) -> None:
+        """Make the order's blobs local and verified, and keep them like uploaded blobs. Raises PyswarmError."""
+        with self._pin(order):
+            await self._fetcher.fetch_all(order, order.blobs)
+            for blob in order.blobs:
+                self.store.touch(blob.digest)
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        await self._orders.until(lambda: self._orders.are_known or None)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(keep_running("the server of blobs", self._serve))
+            group.create_task(keep_running("the check of blobs", self._holder.scrub))
+            group.create_task(keep_running("the clean-up of the engine's images", self._clean_engine))
+            group.create_task(keep_running("the storage of images", self._reconcile))
+
+    async def close(self) -> None:
+        await self._endpoint.close()
+        await self._engine.close()
+        self._peers.close()
+
+    async def _order(self, image: str) -> ImageOrder:
+        """Raises TemporaryError without a manager, and NotFound if the leader sends no order for the image."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(ORDER_WAIT):
+                return await self._orders.until(lambda: self._orders.find(without_tag(image)))
+        if not self._is_connected():
+            raise TemporaryError(f"waiting for a manager, which knows the holders of image {image}")
+        raise NotFound("the cluster does not store it; deploy the stack again, or run `pyswarm image push`")
+
+    async def _serve(self) -> None:
+        await self._orders.until(lambda: next((order for order in self._orders.all if order.held_since), None))
+        await self._peers.serve()
+
+    async def _reconcile(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            while True:
+                await _wait(self._changed)
+                stored = await asyncio.to_thread(self.store.sizes)
+                self._send(NodeImages(self._holder.reconcile(stored, group), tuple(sorted(self._copies.names))))
+                unused = stored.keys() - self._needed()
+                if self._is_connected() and self.store.discard(unused, before=time.time() - UPLOAD_SECONDS):
+                    await asyncio.to_thread(self.store.empty_trash)
+
+    def _needed(self) -> set[str]:
+        """Return the digests of held and pinned images, and of used images that the engine does not have."""
+        names = self._copies.names
+        orders = [order for order in self._orders.all if order.held_since or engine_name(order.reference) not in names]
+        return {blob.digest for order in (*orders, *self._pinned) for blob in order.blobs}
+
+    @contextmanager
+    def _pin(self, order: ImageOrder) -> Iterator[None]:
+        self._pinned.append(order)
+        try:
+            yield
+        finally:
+            self._pinned.remove(order)
+
+    async def _clean_engine(self) -> None:
+        is_listed = False
+        while True:
+            await _wait(self._engine_changed)
+            if is_listed and not self._copies.names:
+                continue
+            with suppress(EngineError, TemporaryError):
+                await self._copies.refresh()
+                is_listed = True
+                if self._is_connected():
+                    ordered = {engine_name(order.reference) for order in self._orders.all}
+                    await self._copies.remove(self._copies.names.intersection(self._orders.deleted) - ordered)
+            self._changed.set()
+
+
+async def _wait(event: asyncio.Event) -> None:
+    """Wait until the event is set, but at most CHECK_INTERVAL. Then clear it."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(CHECK_INTERVAL):
+            await event.wait()
+    event.clear()

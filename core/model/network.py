@@ -45,6 +45,8 @@ class NetworkReference:
     network_id: str = ""
     aliases: tuple[str, ...] = ()
     driver_options: Mapping[str, str] = field(default_factory=dict)
+    address: str = field(default="", metadata={"pyswarm_only": True})
+    """The fixed IPv4 address of a service's only task, without a prefix length; empty if the allocator chooses it."""
 
 
 @dataclass(frozen=True, slots=True)

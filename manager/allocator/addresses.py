@@ -21,8 +21,8 @@ class AddressPool:
         part = IPv4Network(subnet.ip_range or subnet.subnet)
         self._prefix_length = whole.prefixlen
         self._first, self._last = int(part.network_address), int(part.broadcast_address)
-        reserved = {int(IPv4Address(text)) for text in (subnet.gateway, *subnet.reserved.values())}
-        reserved |= {int(whole.network_address), int(whole.broadcast_address)}
+        unusable = {int(IPv4Address(subnet.gateway)), int(whole.network_address), int(whole.broadcast_address)}
+        auxiliary = {int(IPv4Address(text)) for text in subnet.reserved.values()}
         self._ipv6_prefix_length = 0
         """0 if there is no IPv6 subnet."""
         self._ipv6_offset = 0
@@ -32,12 +32,13 @@ class AddressPool:
             begin = int(IPv6Network(ipv6.ip_range or ipv6.subnet).network_address)
             self._ipv6_offset = begin - int(whole.network_address)
             for text in (ipv6.gateway, *ipv6.reserved.values()):
-                reserved.add(int(IPv6Address(text)) - self._ipv6_offset)
-        self._never_assigned = reserved
-        self._reserved = {number for number in reserved if self._first <= number <= self._last}
+                unusable.add(int(IPv6Address(text)) - self._ipv6_offset)
+        self._unusable, self._auxiliary = unusable, auxiliary
+        self._reserved = {number for number in unusable | auxiliary if self._first <= number <= self._last}
+        """The addresses in the subnet's `ip_range` that `take` does not return."""
         self._holders: dict[str, str] = {}
         self._outside: set[str] = set()
-        """The held addresses outside the subnet's `ip_range`."""
+        """The held addresses that are reserved, or outside the subnet's `ip_range`."""
         self._released: OrderedDict[str, None] = OrderedDict()
         """Free addresses in the order of their release."""
         self._newest = (0, "")
@@ -66,7 +67,20 @@ class AddressPool:
         self._holders[address] = holder
         return self._with_ipv6(address)
 
-    def claim(self, holder: str, wanted: str) -> tuple[str, ...]:
+    def reserve(self, wanted: str) -> None:
+        """Keep `take` from returning the address, for as long as this pool exists."""
+        number, address = int(IPv4Address(wanted)), f"{wanted}/{self._prefix_length}"
+        if self._first <= number <= self._last:
+            self._reserved.add(number)
+            self._released.pop(address, None)
+            if address in self._holders:
+                self._outside.add(address)
+
+    def holder_of(self, wanted: str) -> str:
+        """Return the holder of an address without prefix length; empty if there is none."""
+        return self._holders.get(f"{wanted}/{self._prefix_length}", "")
+
+    def claim(self, holder: str, wanted: str, may_be_auxiliary: bool = False) -> tuple[str, ...]:
         """Return the address `wanted` with its prefix length, and its IPv6 address if there is one.
 
         Raises FailedPrecondition if the address is not free, or not in the subnet.
@@ -75,7 +89,8 @@ class AddressPool:
             number = int(IPv4Address(wanted))
         except ValueError:
             raise FailedPrecondition(f"{wanted} is not an IPv4 address") from None
-        if IPv4Address(number) not in self._subnet or number in self._never_assigned:
+        is_refused = number in self._unusable or (number in self._auxiliary and not may_be_auxiliary)
+        if IPv4Address(number) not in self._subnet or is_refused:
             raise FailedPrecondition(f"{wanted} is not an address for containers in the subnet {self._subnet}")
         address = f"{IPv4Address(number)}/{self._prefix_length}"
         if self._holders.get(address, holder) != holder:
@@ -103,7 +118,8 @@ class AddressPool:
 
     def _hold(self, address: str, holder: str) -> None:
         self._holders[address] = holder
-        if not self._first <= int(IPv4Address(address.partition("/")[0])) <= self._last:
+        number = int(IPv4Address(address.partition("/")[0]))
+        if not self._first <= number <= self._last or number in self._reserved:
             self._outside.add(address)
 
     def _take_unvisited(self) -> str | None:

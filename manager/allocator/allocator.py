@@ -1,6 +1,6 @@
 """The allocator: assigns ports and addresses, and then moves tasks from NEW to PENDING."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from core.errors import FailedPrecondition
@@ -27,6 +27,7 @@ from manager.allocator.networks import NetworkTable
 from manager.allocator.ports import PortTable
 from manager.ingress_network import successor_of
 from manager.orchestrator.ordered import waits_for_slot
+from manager.orchestrator.restart import may_still_run
 from manager.store import Event, EventKind, Transaction, View
 from manager.tasks import is_dead, is_wanted
 from manager.worklist import Worklist
@@ -67,6 +68,9 @@ class Allocator:
         return now
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        if events:
+            self._tasks.extend(self._without_fixed)
+            self._without_fixed.clear()
         for event in events:
             self._observe(event)
             if isinstance(event.object, Node) and _has_new_addresses(event.object, event.old):
@@ -110,6 +114,8 @@ class Allocator:
         """For each service whose ports or virtual IPs are not available: the service's waiting tasks."""
         self._held: dict[str, dict[str, None]] = {}
         """For each service that waits for another service: the waiting service's tasks."""
+        self._without_fixed: dict[str, None] = {}
+        """Tasks that wait for their fixed address. They are few, so every event makes them try again."""
 
     # -- events
 
@@ -246,6 +252,8 @@ class Allocator:
         service = tx.service(service_id)
         if service is None:
             return
+        for network_id, address in _fixed_addresses(service.spec.task).items():
+            self._addresses.reserve(network_id, address)
         held = service.endpoint.ports
         try:
             updated = replace(service, endpoint=self._new_endpoint(tx, service), error="")
@@ -287,7 +295,9 @@ class Allocator:
         service = tx.service(task.service_id) if task is not None else None
         if task is None or service is None or task.status.state is not TaskState.NEW or not is_wanted(task):
             return
-        networks = _networks_of(task.spec)
+        fixed = _fixed_addresses(task.spec)
+        networks = [network_id for network_id in _networks_of(task.spec) if network_id not in fixed]
+        claimed: list[NetworkAddress] = []
         refused = self._refused.get(service.id)
         if service.wait_reason:
             self._held.setdefault(service.id, {})[task.id] = None
@@ -296,7 +306,7 @@ class Allocator:
             refused[task.id] = None
             reason = service.error
         else:
-            reason = self._shortage(tx, task.id, networks)
+            reason = self._shortage(tx, task.id, networks) or self._claim_fixed(tx, task.id, fixed, claimed)
         if reason:
             if task.status.err != reason:
                 tx.update(replace(task, status=replace(task.status, timestamp=now, err=reason)))
@@ -309,9 +319,31 @@ class Allocator:
                 status=TaskStatus(now, TaskState.PENDING, "pending task scheduling"),
                 ports=ports,
                 log_driver=cluster.spec.log_driver if cluster is not None and task.spec.log_driver is None else None,
-                addresses=self._addresses.take(task.id, [*networks, *self._ingress_for(ports)]),
+                addresses=(*claimed, *self._addresses.take(task.id, [*networks, *self._ingress_for(ports)])),
             )
         )
+
+    def _claim_fixed(
+        self, tx: Transaction, task_id: str, fixed: Mapping[str, str], claimed: list[NetworkAddress]
+    ) -> str:
+        """Add all of a task's fixed addresses to `claimed`, or return why the task must wait."""
+        for network_id, address in fixed.items():
+            holder = tx.task(self._addresses.holder_of(network_id, address))
+            if holder is not None and not is_wanted(holder) and not may_still_run(tx, holder):
+                # The end of a task on a node that is down may never be reported.
+                lost = [item for item in holder.addresses if item.network_id == network_id]
+                tx.update(replace(holder, addresses=tuple(item for item in holder.addresses if item not in lost)))
+                self._addresses.release(holder.id, lost)
+                holder = None
+            try:
+                claimed += self._addresses.claim(task_id, network_id, address, may_be_auxiliary=True)
+            except FailedPrecondition as refusal:
+                self._addresses.release(task_id, claimed)
+                self._without_fixed[task_id] = None
+                if holder is not None:
+                    return f"waiting for the address {address}, which task {holder.name} still has"
+                return f"{_name_of(tx, network_id)}: {refusal.message}"
+        return ""
 
     def _allocate_container(self, tx: Transaction, attachment_id: str) -> None:
         """Assign an address in each of the container's networks. Release its addresses in all other networks."""
@@ -346,6 +378,10 @@ def _name_of(view: View, network_id: str) -> str:
 
 def _networks_of(spec: TaskSpec) -> list[str]:
     return list(dict.fromkeys(reference.network_id for reference in spec.networks))
+
+
+def _fixed_addresses(spec: TaskSpec) -> dict[str, str]:
+    return {reference.network_id: reference.address for reference in spec.networks if reference.address}
 
 
 def _has_ingress_port(ports: Iterable[PortConfig]) -> bool:

@@ -71,7 +71,17 @@ class NetworkTable:
             for address in self._pools[network_id].take(holder)
         )
 
-    def claim(self, holder: str, network_id: str, address: str) -> tuple[NetworkAddress, ...]:
+    def reserve(self, network_id: str, address: str) -> None:
+        """Assign the address only to holders that ask for it."""
+        if network_id in self._pools:
+            self._pools[network_id].reserve(address)
+
+    def holder_of(self, network_id: str, address: str) -> str:
+        return self._pools[network_id].holder_of(address) if network_id in self._pools else ""
+
+    def claim(
+        self, holder: str, network_id: str, address: str, may_be_auxiliary: bool = False
+    ) -> tuple[NetworkAddress, ...]:
         """Give `holder` the address (without prefix length), or any free address if `address` is empty.
 
         Return the IPv4 address, and an IPv6 address if the network has IPv6. Raises FailedPrecondition if `address` is
@@ -82,7 +92,7 @@ class NetworkTable:
             raise FailedPrecondition("the network has no subnet")
         if not address and not pool.has_free:
             raise FailedPrecondition("no address is free: remove containers or services that use this network")
-        taken = pool.claim(holder, address) if address else pool.take(holder)
+        taken = pool.claim(holder, address, may_be_auxiliary) if address else pool.take(holder)
         return tuple(NetworkAddress(network_id, item) for item in taken)
 
     def release(self, holder: str, addresses: Iterable[NetworkAddress]) -> list[str]:

@@ -24,10 +24,11 @@ def create_network(tx: Transaction, network_id: str, spec: NetworkSpec) -> None:
     Raise AlreadyExists for a name in use or a second ingress network, and InvalidArgument for a subnet in use. Raise
     FailedPrecondition for an encrypted network if no node supports it.
     """
-    objects.create(tx, Network, network_id, spec, _check_new)
+    objects.create(tx, Network, network_id, spec, check_new_network)
 
 
-def _check_new(view: View, spec: NetworkSpec) -> None:
+def check_new_network(view: View, spec: NetworkSpec) -> None:
+    """Raise the errors of `create_network`."""
     if view.network_by_name(spec.name) is not None:
         raise AlreadyExists(f"network with name {spec.name} already exists")
     if spec.ingress:

@@ -20,6 +20,7 @@ from core.model import (
     UpdateStatus,
 )
 from core.ports import JOINING_OFFSET, RELAY_PORT
+from manager.control.fixed_addresses import check_fixed_addresses
 from manager.control.lookup import find_service
 from manager.control.networks import with_network_ids
 from manager.control.proxied_ports import check_proxied_ports
@@ -45,6 +46,7 @@ def create_service(tx: Transaction, service_id: str, spec: ServiceSpec, now: int
         return
     spec = with_network_ids(tx, spec)
     _check_ports(tx, service_id, spec)
+    check_fixed_addresses(tx, spec)
     check_proxied_ports(tx, spec)
     check_references(tx, spec)
     job = JobStatus(last_execution=now) if spec.mode.is_job else None
@@ -67,6 +69,7 @@ def update_service(tx: Transaction, service_id: str, version: int, spec: Service
         raise InvalidArgument("service mode change is not allowed: create a new service, then remove this one")
     spec = with_network_ids(tx, spec)
     _check_ports(tx, service_id, spec)
+    check_fixed_addresses(tx, spec)
     check_proxied_ports(tx, spec, service)
     check_references(tx, spec)
     if spec.mode.is_job:
@@ -91,6 +94,7 @@ def rollback_service(tx: Transaction, service_id: str, version: int, now: int, b
         raise FailedPrecondition(f"service {service_id} does not have a previous spec")
     with_network_ids(tx, service.previous_spec)  # raises NotFound if a network has been removed
     _check_ports(tx, service_id, service.previous_spec)
+    check_fixed_addresses(tx, service.previous_spec)
     check_references(tx, service.previous_spec)
     if service.spec.mode.is_job:
         tx.update(_run_again(with_spec(service, service.previous_spec, None, by), now))

@@ -36,9 +36,14 @@ def is_under_way(view: View, service: Service) -> bool:
 
 
 def config_of(view: View, service: Service) -> UpdateConfig:
-    """Return the settings of the update or rollback. With a volume for one writer, the order is always stop-first."""
+    """Return the settings of the update or rollback.
+
+    With a volume for one writer or with a fixed address, the order is always stop-first.
+    """
     config = (service.spec.rollback if state_of(service) in _ROLLBACK else service.spec.update) or UpdateConfig()
-    if config.order is UpdateOrder.START_FIRST and exclusive_volumes(view, service):
+    if config.order is UpdateOrder.START_FIRST and (
+        exclusive_volumes(view, service) or any(network.address for network in service.spec.task.networks)
+    ):
         return replace(config, order=UpdateOrder.STOP_FIRST)
     return config
 

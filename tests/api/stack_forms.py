@@ -141,7 +141,6 @@ network_mode: bridge
 privileged: true
 depends_on: []
 expose: [80]
-container_name: x
 env_file: []
 read_only: true
 working_dir: ""

@@ -23,6 +23,8 @@ async def deploy(pyswarm: PyswarmCli, folder: Path, service: str, network: str =
         ("volumes: ['/a:/b:ro,noexec']", "", "invalid option 'noexec'"),
         ("volumes: [{type: bind, source: /a, target: /b, bind: {recursive: readonly}}]", "", "bind.recursive"),
         ("", "enable_ipv4: false", "networks.default.enable_ipv4"),
+        ("", "driver_opts: {encrypted: 'true'}", ":2: networks.default: no node of the cluster supports encrypted"),
+        ("", "ipam: {config: [{subnet: 10.9.0.1/24}]}", ":2: networks.default: invalid subnet"),
     ],
 )
 async def test_unsupported_restriction_is_refused(
@@ -57,6 +59,8 @@ async def test_no_new_privileges_applies_and_other_security_options_get_a_warnin
     assert "security_opt" in (await deploy(pyswarm, tmp_path, "security_opt: ['apparmor:strict']")).stderr
 
 
-async def test_fixed_address_of_a_service_gets_a_warning(pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path):
+async def test_fixed_address_outside_a_subnet_gets_a_warning(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
+):
     result = await deploy(pyswarm, tmp_path, "networks: {default: {ipv4_address: 10.0.0.9}}")
     assert "services.web.networks.default.ipv4_address: ignored" in result.stderr

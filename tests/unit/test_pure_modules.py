@@ -19,7 +19,7 @@ PURE_MODULES = {
     "manager": "controller_runner ingress_network version_skew",
     "manager/allocator": "*",
     "manager/attachments": "changes",
-    "manager/control": "address_warnings ambiguous_names explain filters kinds lookup networks nodes"
+    "manager/control": "address_warnings ambiguous_names explain filters fixed_addresses kinds lookup networks nodes"
     " objects overlaps port_errors proxied_ports references remedies secrets_and_configs services",
     "manager/control/findings": "*",
     "manager/control/validation": "*",
@@ -41,8 +41,8 @@ PURE_MODULES = {
     "pyswarm/daemon/wire": "discovery",
     "pyswarm/tools/monitoring": "*",
     "pyswarm/client": "log_lines",
-    "pyswarm/client/compose": "document interpolation merge mounts names normal output section services shell_words"
-    " start_order unsupported",
+    "pyswarm/client/compose": "document fixed_addresses interpolation merge mounts names networks normal output section"
+    " services shell_words start_order unsupported",
     "pyswarm/client/deployment": "existing_networks options port_order reporter",
     "pyswarm/client/progress": "*",
     "pyswarm/client/texts": "*",

@@ -48,6 +48,11 @@ def validate_service_spec(spec: ServiceSpec) -> None:
                 "a service on the network 'host' cannot publish ports, because its containers use the nodes' own "
                 "ports: leave out the published ports or the network"
             )
+    is_single = spec.mode is ServiceMode.REPLICATED and (spec.replicas or 0) <= 1
+    if not is_single and (address := next(filter(None, (item.address for item in spec.task.networks)), "")):
+        raise InvalidArgument(
+            f"only a replicated service with one replica can have the fixed address {address}: leave the address out"
+        )
     _validate_dependencies(spec.name, spec.depends_on)
     _validate_order(spec)
     _validate_socket_label(spec)

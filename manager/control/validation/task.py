@@ -1,6 +1,7 @@
 """Validation of a task's spec."""
 
 import re
+from ipaddress import IPv4Address
 
 from core.errors import InvalidArgument
 from core.model import Placement, RestartPolicy, TaskSpec
@@ -32,6 +33,10 @@ def _validate_networks(spec: TaskSpec) -> None:
     if spec.node_networks and spec.networks:
         raise InvalidArgument(f"a service in the network {spec.node_networks[0]!r} cannot use other networks")
     for network in spec.networks:
+        try:
+            IPv4Address(network.address or 0)
+        except ValueError:
+            raise InvalidArgument(f"invalid address {network.address!r}: write it like 10.0.1.53") from None
         for alias in network.aliases:
             if len(alias) > _MAX_ALIAS or not _ALIAS.fullmatch(alias):
                 raise InvalidArgument(

@@ -50,7 +50,9 @@ _NOUNS = "badger crane falcon ferret finch gecko heron ibex koala lemur lynx mar
 @click.option(
     "--config", multiple=True, type=CONFIG, help="Config to expose to the tasks: NAME, or source=NAME,target=/FILE."
 )
-@click.option("--network", multiple=True, type=NETWORK, help="Network to attach to: NAME, or name=NAME,alias=ALIAS.")
+@click.option(
+    "--network", multiple=True, type=NETWORK, help="Network to attach to: NAME, or name=NAME,alias=ALIAS,ip=ADDRESS."
+)
 @click.option("--dry-run", is_flag=True, help="Show which nodes the tasks would run on, without creating the service.")
 @create_lists
 @shared_flags

@@ -15,7 +15,7 @@ _EXAMPLE = "write it like backend or name=backend,alias=db"
 
 
 def parse_network(text: str) -> Json:
-    """Parse `NAME` or `name=NAME,alias=NAME,driver-opt=KEY=VALUE`. Raises InvalidArgument."""
+    """Parse `NAME` or `name=NAME,alias=NAME,ip=ADDRESS,driver-opt=KEY=VALUE`. Raises InvalidArgument."""
     if "=" not in text:
         return {"Target": text}
     network: Json = {"Target": ""}
@@ -24,6 +24,8 @@ def parse_network(text: str) -> Json:
             network["Target"] = value.strip()
         elif key == "alias":
             network.setdefault("Aliases", []).append(value.strip())
+        elif key == "ip":
+            network["IPv4Address"] = value.strip()
         elif key == "driver-opt" and "=" in value:
             option, _, setting = value.partition("=")
             network.setdefault("DriverOpts", {})[option.strip()] = setting.strip()

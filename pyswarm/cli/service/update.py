@@ -34,7 +34,9 @@ _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
 @add_and_remove("mount", "a mount", " by its target path", MOUNT)
 @add_and_remove("secret", "a secret", " by its name or id", SECRET, SECRET_NAME)
 @add_and_remove("config", "a config", " by its name or id", CONFIG, CONFIG_NAME)
-@click.option("--network-add", multiple=True, type=NETWORK, help="Add a network: NAME, or name=NAME,alias=ALIAS.")
+@click.option(
+    "--network-add", multiple=True, type=NETWORK, help="Add a network: NAME, or name=NAME,alias=ALIAS,ip=ADDRESS."
+)
 @click.option("--network-rm", "networks_to_remove", multiple=True, type=NETWORK_NAME, help="Remove a network.")
 @update_lists
 @click.option("--force", is_flag=True, help="Replace the tasks even if no setting has changed.")

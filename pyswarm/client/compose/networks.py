@@ -1,94 +1,174 @@
 """Converts the networks of a stack, and the services' attachments to them, to the bodies of API calls."""
 
+from collections.abc import Iterator
 from typing import Any
 
+from core.model.network import MTU
 from pyswarm.client.compose.document import Table
+from pyswarm.client.compose.fixed_addresses import fixed_address
 from pyswarm.client.compose.load import Stack
-from pyswarm.client.compose.names import is_external, labelled, object_name, undefined
+from pyswarm.client.compose.names import is_external, labelled, object_name, scoped, undefined
 from pyswarm.client.compose.section import Section
 
 Json = dict[str, Any]
 
 DEFAULT_NETWORK = "default"
 """The network of services without the key `networks`."""
-HOST_MODE = "host"
-"""The only supported value of `network_mode`. Docker's command ignores this key."""
-_NODE_NETWORKS = ("host", "bridge")
-_NO_NETWORK = "none"
-_NETWORK_NEEDED = "a service needs a network: to isolate it, use a network with `internal: true`"
+HOST_MODE, NO_NETWORK = "host", "none"
+MODES = (HOST_MODE, NO_NETWORK)
+"""The supported values of `network_mode`. Docker's command ignores this key."""
+_BRIDGE, _OVERLAY = "bridge", "overlay"
+_NODE_NETWORKS = (HOST_MODE, _BRIDGE)
 
 
 def network_bodies(stack: Stack, name: str) -> tuple[list[Json], list[str]]:
     """Return the bodies for the networks that services use, and the names of networks that must exist already."""
-    used = {key for service in stack.services.values() for key in networks_of(Section(service, ""))}
     bodies, external = [], []
-    for key in sorted(used):
-        place = next(iter(stack.services.values())).place
-        definition = Section(stack.networks.get(key) or Table(place), f"networks.{key}")
+    for key in sorted({key for _, service in _services(stack) for key in networks_of(service)}):
+        definition = definition_of(stack, key)
         if is_external(definition):
             external.append(object_name(name, key, definition))
         else:
-            bodies.append(_network(definition, object_name(name, key, definition), name))
+            bodies.append(network_body(stack, name, key))
+    for key, service in _services(stack):
+        if service.text("network_mode") == NO_NETWORK:
+            isolated = {"Name": _isolated(name, key), "Driver": _OVERLAY, "Internal": True}
+            bodies.append({**isolated, "Labels": labelled(name, {})})
     return bodies, external
 
 
-def _network(definition: Section, full_name: str, stack: str) -> Json:
+def network_body(stack: Stack, name: str, key: str) -> Json:
+    """Return the body for the network `key` of the stack `name`. A bridge network becomes an overlay network."""
+    definition = definition_of(stack, key)
+    driver, attachable = definition.text("driver") or _OVERLAY, definition.flag("attachable")
+    if driver not in (_BRIDGE, _OVERLAY):
+        definition.fail("driver", f"{driver} networks do not span nodes: use overlay, or `network_mode: host`")
     if definition.flag("enable_ipv4") is False:
         definition.fail("enable_ipv4", "cannot be false: the cluster's networks use IPv4")
+    options = {
+        option: value
+        for option, value in definition.mapping("driver_opts").items()
+        if option not in bridge_options(definition)
+    }
     body: Json = {
-        "Name": full_name,
-        "Driver": definition.text("driver") or "overlay",
-        "Labels": labelled(stack, definition.mapping("labels")),
-        "Options": definition.mapping("driver_opts"),
+        "Name": object_name(name, key, definition),
+        "Driver": _OVERLAY,
+        "Labels": labelled(name, definition.mapping("labels")),
+        "Options": options,
         "Internal": bool(definition.flag("internal")),
-        "Attachable": bool(definition.flag("attachable")),
+        "Attachable": driver == _BRIDGE if attachable is None else attachable,  # any container can join a bridge
         "EnableIPv6": bool(definition.flag("enable_ipv6")),
     }
     ipam = definition.section("ipam")
-    configs = [
-        {
-            "Subnet": item.text("subnet"),
-            "IPRange": item.text("ip_range"),
-            "Gateway": item.text("gateway"),
-            "AuxiliaryAddresses": item.mapping("aux_addresses"),
-        }
-        for item in ipam.sections("config")
-    ]
+    configs = [_subnet(item, stack, name, key) for item in ipam.sections("config")]
     if configs or ipam.text("driver"):
-        present = [{key: value for key, value in config.items() if value} for config in configs]
-        body["IPAM"] = {"Driver": ipam.text("driver") or "default", "Config": present}
+        body["IPAM"] = {"Driver": ipam.text("driver") or "default", "Config": configs}
     return body
 
 
+def bridge_options(definition: Section) -> list[str]:
+    """Return the driver options of a bridge network that an overlay network lacks."""
+    options = definition.mapping("driver_opts") if definition.text("driver") == _BRIDGE else {}
+    return [option for option in options if option != MTU]
+
+
+def _subnet(config: Section, stack: Stack, name: str, network: str) -> Json:
+    """Return an item of `ipam.config`. It reserves fixed addresses, which other services could otherwise get first."""
+    reserved = config.mapping("aux_addresses")
+    if ":" not in config.text("subnet"):
+        for key, service in _services(stack):
+            if address := fixed_address(service, network, definition_of(stack, network)):
+                reserved = {**reserved, scoped(name, key): address}
+    return _filled(
+        Subnet=config.text("subnet"),
+        IPRange=config.text("ip_range"),
+        Gateway=config.text("gateway"),
+        AuxiliaryAddresses=reserved,
+    )
+
+
+def definition_of(stack: Stack, key: str) -> Section:
+    """Return the settings of a network. They are empty if the files do not define it."""
+    empty = Table(next(iter(stack.services.values())).place)
+    return Section(stack.networks.get(key) or empty, f"networks.{key}")
+
+
 def networks_of(service: Section) -> list[str]:
-    if service.text("network_mode") == HOST_MODE:
+    if service.text("network_mode") in MODES:
         return []
     return list(service.table.get("networks") or [DEFAULT_NETWORK])
 
 
 def is_on_host_network(service: Section, stack: Stack) -> bool:
     """Return whether the service uses the nodes' own network. Such a service needs no published ports."""
-    definitions = {key: Section(stack.networks[key], "") for key in networks_of(service) if key in stack.networks}
+    definitions = {key: definition_of(stack, key) for key in networks_of(service)}
     external = {object_name("", key, item) for key, item in definitions.items() if is_external(item)}
-    return "host" in external or service.text("network_mode") == HOST_MODE
+    return HOST_MODE in external or service.text("network_mode") == HOST_MODE
 
 
 def attachments(service: Section, stack: Stack, name: str, key: str) -> list[Json]:
     """Return the network attachments of the service `key` of the stack `name`."""
     if service.text("network_mode") == HOST_MODE:
         return [{"Target": HOST_MODE}]
-    if service.text("network_mode") == _NO_NETWORK:
-        service.fail("network_mode", _NETWORK_NEEDED)
+    if service.text("network_mode") == NO_NETWORK:
+        if service.table.get("ports"):
+            service.fail("ports", f"a service with `network_mode: {NO_NETWORK}` has no ports: remove one of the keys")
+        return [{"Target": _isolated(name, key)}]
     found = []
     for network in networks_of(service):
         if network not in stack.networks and network != DEFAULT_NETWORK:
             service.fail("networks", undefined(network, "networks", stack.networks))
-        own = service.section("networks").section(network)
-        definition = Section(stack.networks.get(network) or type(own.table)(own.table.place), f"networks.{network}")
+        own, definition = service.section("networks").section(network), definition_of(stack, network)
         target = object_name(name, network, definition)
-        if target == _NO_NETWORK:
-            service.fail("networks", _NETWORK_NEEDED)
-        aliases = own.texts("aliases") + ([] if target in _NODE_NETWORKS else [key])
-        fields = {"Target": target, "Aliases": aliases, "DriverOpts": own.mapping("driver_opts")}
-        found.append({field: value for field, value in fields.items() if value})
+        if target == NO_NETWORK:
+            service.fail("networks", f"to isolate the service, use `network_mode: {NO_NETWORK}`")
+        aliases = own.texts("aliases")
+        if target not in _NODE_NETWORKS:
+            aliases = [*aliases, key]
+            aliases += [alias for alias in _further_names(stack, key, network) if alias not in aliases]
+        address = fixed_address(service, network, definition)
+        found.append(
+            _filled(Target=target, Aliases=aliases, DriverOpts=own.mapping("driver_opts"), IPv4Address=address)
+        )
     return sorted(found, key=lambda item: str(item["Target"]))
+
+
+def links_of(service: Section) -> Iterator[tuple[str, str]]:
+    """Yield the other service and the alias of each link that has an alias."""
+    for link in service.texts("links"):
+        target, _, alias = link.partition(":")
+        if alias and alias != target:
+            yield target, alias
+
+
+def is_ambiguous(stack: Stack, target: str, alias: str) -> bool:
+    """Return whether `alias` also stands for another service than `target`. All services of a network see an alias."""
+    return any(
+        (key != target and alias in (key, service.text("container_name")))
+        or any(other != target and name == alias for other, name in links_of(service))
+        for key, service in _services(stack)
+    )
+
+
+def _further_names(stack: Stack, key: str, network: str) -> list[str]:
+    """Return the service's `container_name`, and its aliases in the links of the network's services."""
+    names = {
+        alias
+        for _, service in _services(stack)
+        for target, alias in links_of(service)
+        if target == key and network in networks_of(service) and not is_ambiguous(stack, target, alias)
+    }
+    return sorted((names | {stack.services[key].get("container_name", "")}) - {""})
+
+
+def _isolated(name: str, key: str) -> str:
+    """Return the name of the internal network in which a service with `network_mode: none` is alone."""
+    return scoped(name, f"{key}_isolated")
+
+
+def _services(stack: Stack) -> Iterator[tuple[str, Section]]:
+    return ((key, Section(table, f"services.{key}")) for key, table in stack.services.items())
+
+
+def _filled(**values: Any) -> Json:
+    return {key: value for key, value in values.items() if value}

@@ -4,10 +4,19 @@ from collections.abc import Iterator, Sequence
 
 from core.volumes import own_labels
 from pyswarm.client.compose.document import StackError, Table
+from pyswarm.client.compose.fixed_addresses import ignored_addresses
 from pyswarm.client.compose.load import SECTIONS, Stack
 from pyswarm.client.compose.mounts import unknown_options
 from pyswarm.client.compose.names import is_external
-from pyswarm.client.compose.networks import HOST_MODE, is_on_host_network
+from pyswarm.client.compose.networks import (
+    MODES,
+    bridge_options,
+    definition_of,
+    is_ambiguous,
+    is_on_host_network,
+    links_of,
+    networks_of,
+)
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import NO_NEW_PRIVILEGES
 
@@ -15,7 +24,7 @@ _IGNORED_BY_REASON = {
     "pyswarm does not build images": "build develop",
     "`stack deploy` shows no output of containers; use `stack logs`": "attach",
     "a service's spec has no annotations; use `labels`": "annotations",
-    "services find each other by name in their networks": "external_links links",
+    "containers in a shared network are found by their own names, without further aliases": "external_links",
     "a service's only CPU settings are a limit and a reservation": (
         "cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpuset"
     ),
@@ -34,7 +43,7 @@ IGNORED = {key: reason for reason, keys in _IGNORED_BY_REASON.items() for key in
 IGNORED_PATHS = {
     **{
         f"services.*.networks.*.{key}": "the cluster chooses it"
-        for key in ("interface_name", "ipv4_address", "ipv6_address", "link_local_ips", "mac_address")
+        for key in ("interface_name", "link_local_ips", "mac_address")
     },
     "services.*.networks.*.priority": "the cluster chooses the order of a task's networks",
     "services.*.networks.*.gw_priority": "the cluster chooses the network with the default route",
@@ -46,7 +55,6 @@ IGNORED_PATHS = {
 }
 """Nested keys, with the reasons. `*` stands for any name. A key in a list's items follows the list's key."""
 DEPRECATED = {
-    "container_name": "Setting the container name is not supported.",
     "expose": "Exposing ports is unnecessary - services on the same network can access each other's containers on any "
     "port.",
 }
@@ -71,6 +79,10 @@ def check(stack: Stack) -> Iterator[str]:
             if key != "security_opt" or not NO_NEW_PRIVILEGES.issuperset(service[key]):
                 used.setdefault(key, []).append(str(service.places[key]))
         yield from _ignored_values(service, f"services.{name}", stack)
+        yield from _ignored_network_keys(Section(service, f"services.{name}"), stack)
+    for definition in (definition_of(stack, key) for key in stack.networks):
+        for option in bridge_options(definition):
+            yield _ignored(definition.section("driver_opts"), option, "a bridge network becomes an overlay network")
     for section in ("services", *SECTIONS):
         for name, table in getattr(stack, section).items():
             yield from _ignored_in(section, Section(table, f"{section}.{name}"))
@@ -109,6 +121,23 @@ def _ignored(parent: Section, key: str, reason: str) -> str:
     return f"{parent.table.place_of(key)}: {parent.path}.{key}: ignored, because {reason}\n"
 
 
+def _ignored_network_keys(service: Section, stack: Stack) -> Iterator[str]:
+    mode = service.text("network_mode")
+    if mode and mode not in MODES:
+        reason = f"containers of a service are on different nodes; the supported values are {' and '.join(MODES)}"
+        yield _ignored(service, "network_mode", reason)
+    if "ports" in service and is_on_host_network(service, stack):
+        yield _ignored(service, "ports", "the service uses the nodes' own network, on which all its ports are open")
+    if "networks" in service and mode in MODES:
+        yield _ignored(service, "networks", f"the service has `network_mode: {mode}`")
+    for network in networks_of(service):
+        for key, reason in ignored_addresses(service, network, definition_of(stack, network)):
+            yield _ignored(service.section("networks").section(network), key, reason)
+    for target, alias in links_of(service):
+        if is_ambiguous(stack, target, alias):
+            yield _ignored(service, "links", f"{alias} also stands for another service: use the name {target}")
+
+
 def _ignored_values(service: Table, path: str, stack: Stack) -> Iterator[str]:
     for owner in (Section(service, path), Section(service, path).section("deploy")):
         labels = owner.section("labels")
@@ -117,18 +146,6 @@ def _ignored_values(service: Table, path: str, stack: Stack) -> Iterator[str]:
                 f"{labels.table.place_of(key)}: {labels.path}: {key} has no effect here: move it to the labels of the "
                 "volume in the section `volumes`\n"
             )
-    if "network_mode" in service and service["network_mode"] != HOST_MODE:
-        yield (
-            f"{service.places['network_mode']}: {path}.network_mode: ignored, because containers of a service are on "
-            f"different nodes; the only supported value is {HOST_MODE}\n"
-        )
-    if "ports" in service and is_on_host_network(Section(service, path), stack):
-        yield (
-            f"{service.places['ports']}: {path}.ports: ignored, because the service uses the nodes' own network, on "
-            "which all its ports are open\n"
-        )
-    if "networks" in service and service.get("network_mode") == HOST_MODE:
-        yield _ignored(Section(service, path), "networks", f"the service has `network_mode: {HOST_MODE}`")
     for volume in Section(service, path).sections("volumes"):
         bind, settings = volume.section("bind"), volume.section("volume")
         if bind.text("recursive") == "writable":

@@ -19,6 +19,7 @@ from pyswarm.client.deployment.existing_networks import check_networks
 from pyswarm.client.deployment.port_order import port_holders, published_ports
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
+from pyswarm.client.errors import DAEMON_PREFIX, NOT_FOUND, ApiError
 
 NOUNS = ("secret", "config")
 
@@ -48,8 +49,10 @@ def desired_stack(client: Client, stack: Stack, name: str, prune: bool, reporter
     for service in desired.services:
         check_known_fields(client, service)
     _check_external(client, stack, desired)
-    for warning in check_networks(stack, name, client.get("/networks") if stack.networks else ()):
+    known_networks = client.get("/networks") if stack.networks else ()
+    for warning in check_networks(stack, name, known_networks):
         reporter.warn(warning)
+    _check_new_networks(client, stack, desired, known_networks)
     existing = client.get("/services")
     _check_existing(stack, desired, existing)
     _check_ports(stack, name, prune, existing)
@@ -96,6 +99,20 @@ def _check_external(client: Client, stack: Stack, desired: DesiredStack) -> None
                 f"{noun} {min(missing)} is declared as external, but could not be found: "
                 f"create it with `pyswarm {noun} create`",
             )
+
+
+def _check_new_networks(client: Client, stack: Stack, desired: DesiredStack, known: Sequence[Json]) -> None:
+    """Raise StackError for a network that the daemon would refuse to create."""
+    existing = {network["Name"] for network in known if network["Scope"] == "swarm"}
+    new = {body["Name"]: body for body in desired.networks if body["Name"] not in existing}
+    for key, table in stack.networks.items():
+        definition = Section(table, f"networks.{key}")
+        try:
+            if body := new.get(object_name(desired.name, key, definition)):
+                client.post("/pyswarm/networks/check", body)
+        except ApiError as error:
+            if error.status != NOT_FOUND:  # daemons of earlier versions lack the route
+                definition.fail("", error.message.removeprefix(DAEMON_PREFIX))
 
 
 def _external(definitions: Mapping[str, Table], section: str, stack: str) -> dict[str, Section]:

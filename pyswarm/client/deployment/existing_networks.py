@@ -5,6 +5,7 @@ from typing import Any
 
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name
+from pyswarm.client.compose.networks import network_body
 from pyswarm.client.compose.section import Section
 
 Json = Any
@@ -29,15 +30,17 @@ def check_networks(stack: Stack, name: str, existing: Sequence[Json]) -> Iterato
         )
         if definition.flag("internal") and not network["Internal"]:
             definition.fail("internal", f"network {network['Name']} exists and is not internal; {advice}")
-        if not is_external(definition) and (different := ", ".join(_differences(definition, network))):
+        if not is_external(definition) and (
+            different := ", ".join(_differences(network_body(stack, name, key), network))
+        ):
             yield f"{table.place}: {definition.path}: the existing network differs in {different}; {advice}\n"
 
 
-def _differences(definition: Section, network: Json) -> Iterator[str]:
-    yield from (key for key, field in _FLAGS.items() if bool(definition.flag(key)) != network[field])
-    if not definition.mapping("driver_opts").items() <= network["Options"].items():
+def _differences(wanted: Json, network: Json) -> Iterator[str]:
+    yield from (key for key, field in _FLAGS.items() if wanted[field] != network[field])
+    if not wanted["Options"].items() <= network["Options"].items():
         yield "driver_opts"
     subnets = {config.get("Subnet") for config in network["IPAM"]["Config"]}
-    stated = {config.text("subnet").lower() for config in definition.section("ipam").sections("config")}
+    stated = {config.get("Subnet", "").lower() for config in wanted.get("IPAM", {}).get("Config", ())}
     if stated - subnets - {""}:
         yield "ipam"

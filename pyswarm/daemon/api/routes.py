@@ -78,6 +78,7 @@ ROUTES: tuple[Route, ...] = (
     ("GET", "/pyswarm/services/{ref}/explain", explanations.explain_service),
     ("GET", "/pyswarm/services/{ref}/findings", explanations.service_findings),
     ("POST", "/pyswarm/services/check", services.check),
+    ("POST", "/pyswarm/networks/check", networks.check),
     ("POST", "/pyswarm/services/dry-run", services.dry_run),
     ("POST", "/pyswarm/services/{ref}/rebalance", services.rebalance),
     ("GET", "/pyswarm/services/{ref}/history", history.service_history),

@@ -28,10 +28,11 @@ def read_networks(fields: list[Fields]) -> tuple[tuple[str, ...], tuple[NetworkR
         target = network.text("Target")
         name = next((name for name in NODE_NETWORKS if target in (name, network_id(name))), "")
         if name:
-            network.refuse("Aliases", "DriverOpts")
+            network.refuse("Aliases", "DriverOpts", "IPv4Address")
             node_networks.append(name)
         else:
-            references.append(NetworkReference(target, network.texts("Aliases"), network.labels("DriverOpts")))
+            aliases, options = network.texts("Aliases"), network.labels("DriverOpts")
+            references.append(NetworkReference(target, aliases, options, network.text("IPv4Address")))
     return tuple(node_networks), tuple(references)
 
 
@@ -42,6 +43,7 @@ def show_networks(spec: TaskSpec) -> list[Json]:
             Target=reference.network_id,
             Aliases=list(reference.aliases),
             DriverOpts=sorted_by_key(reference.driver_options),
+            IPv4Address=reference.address,
         )
         for reference in spec.networks
     ]

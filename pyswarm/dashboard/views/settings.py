@@ -37,7 +37,7 @@ _SECTIONS = {
     "": "",
 }
 """Other sections, and their names in the table. The first section that contains a setting applies."""
-_SUBFIELD = re.compile(r"\.(Aliases$|Removed$|DriverOpts(?=\.)|Labels(?=\.))\.?")
+_SUBFIELD = re.compile(r"\.(Aliases$|IPv4Address$|Removed$|DriverOpts(?=\.)|Labels(?=\.))\.?")
 """Matches the field after a user-defined key in a path, such as `Aliases` in `Networks.backend.Aliases`."""
 _SHOWN_SEPARATELY = (f"{_CONTAINER}Configs.", f"{_CONTAINER}Secrets.", "DependsOn", "EndpointSpec.Ports")
 """Fields that `_readable` replaces."""

@@ -12,7 +12,8 @@ from core.model import AttachedContainer, Network
 from manager.attachments.changes import not_attachable
 from manager.control.filters import filter_networks
 from manager.control.lookup import find_network_in
-from manager.control.networks import uses
+from manager.control.networks import check_new_network, uses
+from manager.control.validation import validate_network_spec
 from pyswarm.common.http import json_response, parse_json, read_body
 from pyswarm.daemon.api.prune_filter import PruneFilter
 from pyswarm.daemon.http.errors import ApiError, rpc
@@ -85,6 +86,17 @@ async def create(request: web.Request) -> web.StreamResponse:
         raise _name_in_use(name)
     network = await rpc(cluster.create_network(spec, new_request_id()))
     return json_response({"Id": network.id, "Warning": ""}, status=201)
+
+
+async def check(request: web.Request) -> web.Response:
+    """Check the spec of a network of the cluster, without creating it. The body and the errors are those of
+    `/networks/create`."""
+    cluster, spec = control(request), read_network_spec(await read_body(request))
+    validate_network_spec(spec)
+    if await _is_local(request, spec.name):
+        raise _name_in_use(spec.name)
+    check_new_network((await cluster.read_state())[0], spec)
+    return done(204)
 
 
 async def remove(request: web.Request) -> web.StreamResponse:

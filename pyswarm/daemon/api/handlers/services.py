@@ -12,6 +12,7 @@ from core.model import MountType, Service, ServiceSpec
 from core.socket_mounts import service_notes
 from manager.control import TaskCounts, ambiguous_names
 from manager.control.address_warnings import address_warnings
+from manager.control.fixed_addresses import check_fixed_addresses
 from manager.control.validation import validate_service_spec
 from manager.scheduler.unknown_keys import warnings_on
 from manager.volumes import problems
@@ -158,6 +159,8 @@ async def check(request: web.Request) -> web.Response:
         except InvalidArgument as error:
             raise InvalidArgument(f"service {spec.name}: {error.message}") from None
     view, _ = await cluster.read_state()
+    for spec in specs:
+        check_fixed_addresses(view, spec)
     return json_response({"Warnings": ambiguous_names.of_specs(view, specs)})
 
 

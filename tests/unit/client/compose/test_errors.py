@@ -30,7 +30,6 @@ def error_of(text: str) -> str:
     [
         ("enviroment: {A: b}", "web.enviroment: unknown key; did you mean environment?"),
         ("colour: red", "web.colour: unknown key"),
-        ("network_mode: none", "web.network_mode: a service needs a network: to isolate it, use a network"),
         ("ports: 80", "web.ports: must be a list, not 80"),
         ("ports: ['80:80', '80:http']", "web.ports[1]: invalid port 'http': write it like 8080:80"),
         ("ports: ['1.2.3:80:80']", "web.ports[0]: invalid host address '1.2.3': write an IP address"),
@@ -70,6 +69,7 @@ def test_error_in_a_service_names_the_key_and_the_remedy(service, message):
     [
         ("version: '3'\nservice: {}", "standard input:2: service: unknown key; did you mean services?"),
         ("web: {image: x}", "standard input:1: web: unknown key; a service belongs below `services:`"),
+        ("services: {web: {image: x, network_mode: none, ports: [80]}}", "web.ports: a service with `network_mode"),
         ("services: [web]", "standard input:1: services: must be a mapping, not a list"),
         ("services: {web: }", "standard input:1: services.web: must be a mapping, not empty"),
         ("services: {'a b': {image: x}}", "services.a b: the name may only have letters, digits, `.`, `_` and `-`"),
@@ -80,7 +80,7 @@ def test_error_in_a_service_names_the_key_and_the_remedy(service, message):
         ),
         (
             "services: {web: {image: x, networks: [n]}}\nnetworks: {n: {external: true, name: none}}",
-            "services.web.networks: a service needs a network: to isolate it, use a network with `internal: true`",
+            "services.web.networks: to isolate the service, use `network_mode: none`",
         ),
         ("configs:\n  a:\n    name: b", "standard input:3: configs.a: the data is missing: add `file:`"),
     ],

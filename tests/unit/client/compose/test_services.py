@@ -85,7 +85,6 @@ def test_ports_are_ignored_on_an_external_network_named_host():
         ("annotations: {a: b}", "", "Ignoring unsupported options: annotations (standard input:1)"),
         ("networks: {default: {priority: 5}}", "", ":1: services.web.networks.default.priority: ignored, because"),
         ("networks: {default: {gw_priority: 5}}", "", "services.web.networks.default.gw_priority: ignored"),
-        ("networks: {default: {ipv4_address: 10.0.0.9}}", "", "ipv4_address: ignored, because the cluster chooses it"),
         ("networks: [default], network_mode: host", "", "services.web.networks: ignored"),
         ("ports: [81, {target: 80, app_protocol: http}]", "", "services.web.ports[1].app_protocol: ignored"),
         ("volumes: ['/a:/a', '/b:/b:ro,Z']", "", ":1: services.web.volumes[1]: the option Z is ignored, because"),

@@ -12,6 +12,7 @@ from core.model import (
     NetworkSpec,
     Node,
     NodeDescription,
+    NodeState,
     NodeStatus,
     PortConfig,
     Service,
@@ -367,3 +368,51 @@ def test_task_starts_without_an_address_in_a_full_ingress_network():
     put(stage, ingress, web, *tasks(web, *"abcde"))
     assert {task.status.state for task in stage.tx.tasks()} == {TaskState.PENDING}
     assert [len(addresses(stage, task_id)) for task_id in "abcde"] == [1, 1, 1, 1, 0]
+
+
+def with_fixed_address(service_id: str, address: str) -> Service:
+    task = TaskSpec(networks=(NetworkReference("a", address=address),))
+    return Service(id=service_id, spec=ServiceSpec(name=service_id, task=task))
+
+
+def test_fixed_address_goes_to_no_virtual_ip_and_no_other_task():
+    stage, dns, web = Stage(Allocator()), with_fixed_address("dns", "192.168.7.2"), service("web", "a")
+    put(stage, network("a", SMALL), dns, *tasks(dns, "d1"))
+    assert (addresses(stage, "d1"), virtual_ips(stage, "dns")) == (["192.168.7.2/29"], {"a": "192.168.7.3/29"})
+    end(stage, "d1")
+    stage = change_leader(stage)
+    put(stage, web, *tasks(web, "w1", "w2", "w3"))
+    assert "no free address" in stage.task("w3").status.err
+    put(stage, *tasks(dns, "d2"))
+    assert addresses(stage, "d2") == ["192.168.7.2/29"]
+
+
+def test_fixed_address_may_be_an_auxiliary_address():
+    stage, dns = Stage(Allocator()), with_fixed_address("dns", "192.168.7.2")
+    put(stage, network("a", replace(SMALL, reserved={"dns": "192.168.7.2"})), service("web", "a"))
+    put(stage, dns, *tasks(dns, "d1"))
+    assert addresses(stage, "d1") == ["192.168.7.2/29"]
+
+
+def replacement_waits() -> Stage:
+    """Return a stage on which the task d2 waits for the address of d1, which is stopping on the node n."""
+    stage, dns = Stage(Allocator()), with_fixed_address("dns", "192.168.7.5")
+    put(stage, Node(id="n", status=NodeStatus(state=NodeState.READY)), network("a", SMALL), dns, *tasks(dns, "d1"))
+    running = TaskStatus(state=TaskState.RUNNING)
+    stage.tx.update(replace(stage.task("d1"), node_id="n", status=running, desired_state=TaskState.SHUTDOWN))
+    put(stage, *tasks(dns, "d2"))
+    assert addresses(stage, "d2") == []
+    assert "waiting for the address 192.168.7.5" in stage.task("d2").status.err
+    return stage
+
+
+def test_fixed_address_passes_on_when_the_old_task_has_ended():
+    stage = replacement_waits()
+    end(stage, "d1")
+    assert addresses(stage, "d2") == ["192.168.7.5/29"]
+
+
+def test_fixed_address_passes_on_when_the_node_of_the_old_task_is_down():
+    stage = replacement_waits()
+    put(stage, replace(stage.tx.node("n"), status=NodeStatus(state=NodeState.DOWN)))
+    assert (addresses(stage, "d1"), addresses(stage, "d2")) == ([], ["192.168.7.5/29"])

@@ -13,9 +13,8 @@ from core.images import (
     is_cluster_image,
     reference_of,
     split_reference,
-    without_tag,
 )
-from core.model import Image, ImageHolder, ImageSpec, Platform, ServiceSpec, TaskSpec
+from core.model import Image, ImageHolder, ImageSpec, ServiceSpec
 from core.words import shortened
 from manager.images.holders import copies_of
 from manager.images.usage import unused_images, users_by_image
@@ -51,13 +50,6 @@ def source_of(view: View, digest: str) -> Image | None:
     """Return the image from whose holders a node can best fetch the blob; None if no complete copy is reachable."""
     best = max(view.find(Image, "blob", digest), key=lambda image: len(copies_of(view, image)), default=None)
     return best if best is not None and copies_of(view, best) else None
-
-
-def platforms_of(view: View, spec: TaskSpec) -> tuple[Platform, ...]:
-    """Return the platforms of the task's image; none if the cluster does not store that image."""
-    name = spec.container.image
-    image = view.named(Image, without_tag(name)) if is_cluster_image(name) else None
-    return image.spec.platforms if image is not None else ()
 
 
 def with_pinned_image(view: View, spec: ServiceSpec) -> ServiceSpec:

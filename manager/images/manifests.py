@@ -4,14 +4,14 @@ import json
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from core import oci
 from core.errors import InvalidArgument, ResourceExhausted
 from core.images import MAX_BLOB, MAX_BLOBS, is_digest
 from core.model import Blob, ImageSpec, Platform
 from core.units import format_size
 
-_OCI_MANIFEST, _OCI_INDEX = "application/vnd.oci.image.manifest.v1+json", "application/vnd.oci.image.index.v1+json"
-_MANIFESTS = (_OCI_MANIFEST, "application/vnd.docker.distribution.manifest.v2+json")
-_INDEXES = (_OCI_INDEX, "application/vnd.docker.distribution.manifest.list.v2+json")
+_MANIFESTS = (oci.MANIFEST, "application/vnd.docker.distribution.manifest.v2+json")
+_INDEXES = (oci.INDEX, "application/vnd.docker.distribution.manifest.list.v2+json")
 _MAX_MANIFESTS = 32
 _MAX_WORD = 64
 _ATTESTATION = Platform("unknown", "unknown")
@@ -48,7 +48,7 @@ async def read_image(name: str, digest: str, read: Read) -> ImageSpec:
 async def _read_manifest(digest: str, read: Read) -> tuple[Blob, dict[str, Any]]:
     data = await read(digest)
     document = _json_object(data, f"manifest {digest}")
-    media_type = document.get("mediaType", _OCI_INDEX if "manifests" in document else _OCI_MANIFEST)
+    media_type = document.get("mediaType", oci.INDEX if "manifests" in document else oci.MANIFEST)
     if document.get("schemaVersion") != 2 or media_type not in (*_MANIFESTS, *_INDEXES):
         raise InvalidArgument(f"blob {digest} is not an OCI or Docker manifest or index with schemaVersion 2")
     return Blob(digest, len(data), media_type), document

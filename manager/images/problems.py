@@ -41,6 +41,12 @@ def problem_of(view: View, image: Image) -> str:
     return f"{count}: {'; '.join(causes(view, image)) or _without_cause(wanted - copies - expected, copies)}"
 
 
+def remedy_for(view: View, image: Image) -> str:
+    if copies_of(view, image):
+        return "start the nodes that are down, free their disks, or add a node; the leader then adds the copies"
+    return "start a node that has the image, or push it again with `pyswarm stack deploy` or `pyswarm image push`"
+
+
 def causes(view: View, image: Image) -> Iterator[str]:
     """Yield what is wrong with each holder that is down or has failed."""
     for holder in image.holders:

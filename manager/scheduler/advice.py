@@ -59,8 +59,8 @@ def on_constraints(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
             yield _unmet(constraint, node)
 
 
-def on_platform(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
-    platforms = " or ".join(_platform(platform) for platform in wanted.platforms)
+def on_platform(wanted: Iterable[Platform], node: NodeInfo) -> Iterator[str]:
+    platforms = " or ".join(_platform(platform) for platform in wanted)
     yield f"runs {_platform(node.platform)}, the image is for {platforms}: use an image for both platforms"
 
 

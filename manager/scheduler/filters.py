@@ -71,8 +71,8 @@ def _has_plugin(node: NodeInfo, wanted: Plugin) -> bool:
     return wanted.name in names or wanted.name + _NEWEST in names
 
 
-def _runs_platform(wanted: Requirements, node: NodeInfo) -> bool:
-    return any(_covers(platform, node.platform) for platform in wanted.platforms)
+def _runs(platforms: Sequence[Platform], node: NodeInfo) -> bool:
+    return not platforms or any(_covers(platform, node.platform) for platform in platforms)
 
 
 def _covers(wanted: Platform, found: Platform) -> bool:
@@ -115,10 +115,12 @@ FILTERS = (
     ),
     Filter(
         name="platform",
-        concerns=lambda wanted: bool(wanted.platforms),
-        accepts=_runs_platform,
+        concerns=lambda wanted: bool(wanted.platforms or wanted.image_platforms),
+        accepts=lambda wanted, node: _runs(wanted.platforms, node) and _runs(wanted.image_platforms, node),
         objection="unsupported platform on {nodes}",
-        advise=advice.on_platform,
+        advise=lambda wanted, node: advice.on_platform(
+            wanted.platforms if _runs(wanted.image_platforms, node) else wanted.image_platforms, node
+        ),
     ),
     Filter(
         name="version",

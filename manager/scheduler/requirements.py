@@ -5,10 +5,13 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
+from core.images import SINCE as IMAGES_SINCE
+from core.images import images_of, is_cluster_image, without_tag
 from core.levels import FIRST
 from core.model import (
     Binding,
     GenericResource,
+    Image,
     Mount,
     MountType,
     NetworkSpec,
@@ -33,6 +36,8 @@ FeaturesByNetwork = Mapping[str, tuple[str, ...]]
 """Maps network ids to the features that a network needs besides `overlay`."""
 _NO_FEATURES: FeaturesByNetwork = {}
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+_MACHINES = {"arm": ("armv6l", "armv7l", "armv8l"), "386": ("i386", "i686")}
+"""The architectures that nodes report for those of images."""
 _LOCAL_DRIVERS = ("", "local")
 _NO_LOGS = ("", "none")
 _NOTHING = Resources()
@@ -50,6 +55,8 @@ class Requirements(NamedTuple):
     constraints: tuple[Constraint, ...] = ()
     platforms: tuple[Platform, ...] = ()
     """The node must match one of these platforms. If empty, any platform matches."""
+    image_platforms: tuple[Platform, ...] = ()
+    """The same for the platforms of an image that the cluster stores."""
     host_ports: tuple[Binding, ...] = ()
     max_replicas: int = 0
     """The maximum number of tasks of `service_id` on a node; 0 for no limit."""
@@ -84,6 +91,20 @@ def features_of(spec: NetworkSpec) -> tuple[str, ...]:
     """Return the features besides `overlay` that a network needs."""
     wanted = {ENCRYPTED: is_encrypted(spec.options), IPV6: spec.ipv6}
     return tuple(feature for feature, is_needed in wanted.items() if is_needed)
+
+
+def with_images(wanted: Requirements, task: Task, view: View) -> Requirements:
+    """Add the requirements of the cluster's images that the task uses."""
+    if not images_of(task.spec):
+        return wanted
+    name = task.spec.container.image
+    image = view.named(Image, without_tag(name)) if is_cluster_image(name) else None
+    platforms = tuple(
+        normal_platform(Platform(machine, platform.os))
+        for platform in (image.spec.platforms if image is not None else ())
+        for machine in _MACHINES.get(platform.architecture, (platform.architecture,))
+    )
+    return wanted._replace(level=max(wanted.level, IMAGES_SINCE), image_platforms=platforms)
 
 
 def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> Requirements:
@@ -158,8 +179,12 @@ class RequirementsCache:
     Tasks of one spec version can have different ports, so the cache's key includes the ports.
     """
 
-    def __init__(self, features: FeaturesByNetwork = _NO_FEATURES) -> None:
-        """Create a cache. `features` has the networks' features. The caller keeps `features` up to date."""
+    def __init__(self, features: FeaturesByNetwork = _NO_FEATURES, view: View | None = None) -> None:
+        """Create a cache. `features` has the networks' features. The caller keeps `features` up to date.
+
+        `view` has the images, whose platforms never change.
+        """
+        self._view = view
         self._features = features
         self._known: dict[tuple[str, int, tuple[PortConfig, ...]], Requirements] = {}
         self._distinct: dict[Requirements, Requirements] = {}
@@ -172,5 +197,7 @@ class RequirementsCache:
                 if len(cached) >= _MAX_CACHED:
                     cached.clear()
             found = requirements_of(task, self._features)
+            if self._view is not None:
+                found = with_images(found, task, self._view)
             known = self._known[key] = self._distinct.setdefault(found, found)
         return known

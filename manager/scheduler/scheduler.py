@@ -16,7 +16,7 @@ from manager.scheduler.pool import Pool
 from manager.scheduler.queue import Group, Queue, key_of
 from manager.scheduler.requirements import RequirementsCache, features_of, special_features
 from manager.scheduler.spread import spread, spread_by_labels, stay
-from manager.store import Event, EventKind, Transaction
+from manager.store import Event, EventKind, Transaction, View
 
 MAX_TASKS = 200
 """The maximum number of tasks that one step changes or checks."""
@@ -45,7 +45,7 @@ class Scheduler:
 
     def start(self, tx: Transaction, now: int) -> int | None:
         """Read all nodes. The next steps read the tasks."""
-        self._reset()
+        self._reset(tx)
         self._features.update(special_features(tx))
         for node in tx.nodes():
             self._nodes.put(node)
@@ -73,10 +73,10 @@ class Scheduler:
                 return now
         return self._next_wake_up(now)
 
-    def _reset(self) -> None:
+    def _reset(self, view: View | None = None) -> None:
         self._features: dict[str, tuple[str, ...]] = {}
         """Maps network ids to the features that the network needs besides `overlay`."""
-        cache = RequirementsCache(self._features)
+        cache = RequirementsCache(self._features, view)
         self._nodes = Nodes(cache, self._is_suspect)
         self._queue = Queue(cache)
         self._bound = BoundTasks()

@@ -8,11 +8,11 @@ from manager.scheduler.filters import filters_for
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.nodes import Nodes
 from manager.scheduler.requirements import (
-    FeaturesByNetwork,
     Requirements,
     RequirementsCache,
     requirements_of,
     special_features,
+    with_images,
 )
 from manager.store import View
 
@@ -22,11 +22,11 @@ def verdicts(view: View, wanted: Task, suspects: Collection[str]) -> tuple[NodeV
 
     `suspects` are the ids of nodes whose connection is broken.
     """
-    return _verdicts(view.nodes(), view.tasks(), suspects, wanted, special_features(view))
+    return _verdicts(view.nodes(), view.tasks(), suspects, wanted, view)
 
 
 def _verdicts(
-    nodes: Iterable[Node], tasks: Iterable[Task], suspects: Collection[str], wanted: Task, features: FeaturesByNetwork
+    nodes: Iterable[Node], tasks: Iterable[Task], suspects: Collection[str], wanted: Task, view: View
 ) -> tuple[NodeVerdict, ...]:
     cache = RequirementsCache()
     mirror = Nodes(cache, suspects.__contains__)
@@ -34,7 +34,7 @@ def _verdicts(
         mirror.update_suspect(mirror.put(node))
     for task in tasks:
         mirror.observe(task)
-    requirements = requirements_of(wanted, features)
+    requirements = with_images(requirements_of(wanted, special_features(view)), wanted, view)
     return tuple(_verdict(info, wanted.service_id, requirements) for info in sorted(mirror, key=name_of))
 
 
@@ -44,13 +44,13 @@ def could_replace(view: View, task: Task, other: Task, suspects: Collection[str]
     if node is None or task.node_id not in ("", node.id):
         return False
     left = (held for held in view.tasks_of_node(node.id) if held.id != other.id)
-    (verdict,) = _verdicts([node], left, suspects, task, special_features(view))
+    (verdict,) = _verdicts([node], left, suspects, task, view)
     return not verdict.objections
 
 
 def objections_on(view: View, task: Task, node: Node) -> tuple[Objection, ...]:
     """Return why the node cannot run `task` beside its present tasks."""
-    (verdict,) = _verdicts([node], view.tasks_of_node(node.id), (), task, special_features(view))
+    (verdict,) = _verdicts([node], view.tasks_of_node(node.id), (), task, view)
     return verdict.objections
 
 

@@ -10,8 +10,8 @@ from scripts.reference import compose
 from scripts.reference.__main__ import FOLDER, PAGES, page
 
 ROOT = FOLDER.parents[1]
-NO_LABELS = {"pyswarm.internal", "pyswarm.service"}
-"""Constants that look like labels: a DNS domain and a systemd unit."""
+NO_LABELS = {"pyswarm.internal", "pyswarm.invalid", "pyswarm.service"}
+"""Constants that look like labels: two DNS domains and a systemd unit."""
 
 
 @pytest.mark.parametrize("name", PAGES)

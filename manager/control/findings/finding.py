@@ -46,6 +46,7 @@ class Kind(StrEnum):
     UPDATE = "update"
     ROLLED_BACK = "rolled-back"
     REPLICAS = "replicas"
+    IMAGE = "image"
     VOLUME = "volume"
     VOLUME_TRANSFER = "volume-transfer"
 

@@ -9,6 +9,7 @@ from core.words import pluralize
 from manager.control import ambiguous_names
 from manager.control.findings.failures import failures, not_restarted
 from manager.control.findings.finding import Finding, Kind, Severity, in_order, whole_seconds
+from manager.control.findings.images import missing_copies
 from manager.control.findings.nodes import on_nodes
 from manager.control.findings.placement import lost_nodes, unplaced
 from manager.control.findings.tasks import assigned
@@ -28,6 +29,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         *_update(view, service, now),
         *unplaced(view, service, live, now),
         *lost_nodes(view, service, live),
+        *missing_copies(view, service, live),
         *_failing_dependencies(view, service, now),
         *failures(view, service, now),
         *not_restarted(view, service, now),

@@ -1,0 +1,20 @@
+"""Findings about the cluster's images that a service uses."""
+
+from collections.abc import Iterator, Sequence
+
+from core.images import engine_name, images_of
+from core.model import Image, Service, Task, TaskState
+from manager.control.findings.finding import Finding, Kind, Severity
+from manager.images.holders import copies_of
+from manager.images.problems import problem_of, remedy_for
+from manager.store import View
+
+
+def missing_copies(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:
+    """Yield a finding for each image that lacks copies. Tasks that run already do not need a copy."""
+    for reference in dict.fromkeys(images_of(service.spec.task)):
+        image = view.named(Image, reference)
+        if image is not None and (problem := problem_of(view, image)):
+            is_blocking = not copies_of(view, image) and any(task.status.state < TaskState.READY for task in live)
+            severity = Severity.ERROR if is_blocking else Severity.WARNING
+            yield Finding(Kind.IMAGE, severity, f"image {engine_name(reference)} {problem}", remedy_for(view, image))

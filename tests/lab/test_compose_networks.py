@@ -28,7 +28,7 @@ networks:
 
 def reaches_db(cluster: Cluster, name: str) -> bool:
     return "10.77.0.2/24" in cluster.pyswarm(
-        "m1", "exec", "old_app", "wget", "-T1", "-qO-", f"{name}/addresses", check=False
+        "m1", "exec", "old_app", "timeout", "2", "wget", "-qO-", f"{name}/addresses", check=False
     )
 
 

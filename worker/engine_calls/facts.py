@@ -9,6 +9,7 @@ from urllib.parse import quote
 
 from core.clock import SECOND
 from core.errors import NotFound, Unavailable
+from core.images import engine_name
 from core.model import Protocol, Task
 from core.streams import Stream
 from proto.streams_pb2 import ContainerFacts, FactsRequest, HealthResult, ListeningSocket, StreamFrame
@@ -38,7 +39,8 @@ async def serve_facts(
 async def _facts(engine: LocalEngine, task: Task) -> ContainerFacts:
     container = await _inspect(engine, f"/containers/{quote(task.name)}/json")
     if container is None:
-        image = await _inspect(engine, f"/images/{quote(task.spec.container.image, safe='/:@')}/json")
+        name = quote(engine_name(task.spec.container.image), safe="/:@")
+        image = await _inspect(engine, f"/images/{name}/json")
         return ContainerFacts(lacks_image=image is None)
     state, check = container["State"], container["Config"].get("Healthcheck") or {}
     test, last = check.get("Test") or [], decisive_check(state, check)

@@ -7,10 +7,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from core.images import engine_name
 from core.model import VolumeImage
 from core.volumes import options_digest
 from worker.engine.calls import Engine, EngineError, container_root
 from worker.executor.docker.containers import OVERLAP, task_of
+from worker.images import Puller
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.engine import VOLUME_LABEL, EngineUnavailable, EngineVolume, VolumeContainer, VolumesFolder
 from worker.volumes.interfaces import VolumeError
@@ -23,8 +25,9 @@ _NOT_FOUND = 404
 class DockerVolumes:
     """Create this on the event loop."""
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, puller: Puller | None = None) -> None:
         self._engine = Engine(url)
+        self._puller = puller or self._engine
         self._folder: VolumesFolder | None = None
 
     async def close(self) -> None:
@@ -77,9 +80,9 @@ class DockerVolumes:
     async def pull(self, image: VolumeImage) -> None:
         with _volume_errors(f"image {image.image} is not on this node and cannot be pulled"):
             with _unless_missing():
-                await self._engine.inspect_image(image.image)
+                await self._engine.inspect_image(engine_name(image.image))
                 return
-            await self._engine.pull(image.image, image.registry_auth)
+            await self._puller.pull(image.image, image.registry_auth)
 
 
 def _volume(entry: Mapping[str, Any]) -> EngineVolume:

@@ -37,6 +37,7 @@ from pyswarm.daemon.node.volumes import VolumeServices
 from pyswarm.daemon.node_api import ManagerPeer
 from pyswarm.daemon.versions import PYSWARM_VERSION
 from worker.agent import Agent
+from worker.bulk.port import BulkPort
 from worker.connections import Connections
 from worker.database import SqliteDatabase
 from worker.engine_calls.cleanup import Cleanup
@@ -46,6 +47,7 @@ from worker.engine_calls.serving import EngineCalls
 from worker.executor.docker import DockerExecutor
 from worker.executor.docker.files import TaskFiles
 from worker.executor.docker.sockets import Kind, SocketMounts
+from worker.images.service import ImageService
 from worker.network.node import open_networks
 from worker.network.state import KnownNetwork, attached_to
 from worker.secrets_and_configs import SecretsAndConfigs
@@ -107,7 +109,7 @@ class Member:
             on_ingress=self._ports.use_network,
         )
         self.repairs = HostRepairs((self._networks.repair, self._ports.kernel.repair))
-        self.volumes = self._new_volumes()
+        self.images, self.volumes = self._new_images_and_volumes()
         self._sockets = SocketMounts(_host_sockets(config), state.sockets)
         self._executor = self._new_executor(secrets_and_configs)
         engine = LocalEngine(config.engine)
@@ -132,6 +134,7 @@ class Member:
             errors=lambda: (*self._problems, *self._faults.messages),
             streams=self._stream_server(engine),
             volumes=self.volumes,
+            images=self.images,
             version=PYSWARM_VERSION,
             timeout_factor=credentials.timeout_factor,
         )
@@ -149,12 +152,14 @@ class Member:
             networks=self._networks,
             volume_guard=self.volumes.volume_guard,
             sockets=self._sockets,
+            puller=self.images,
         )
 
-    def _new_volumes(self) -> VolumeServices:
-        return VolumeServices(
-            self._config.engine, self._state, self._credentials, lambda task_id: self._agent.find_task(task_id)
-        )
+    def _new_images_and_volumes(self) -> tuple[ImageService, VolumeServices]:
+        engine, state = self._config.engine, self._state
+        port = BulkPort(self._credentials, state.relay_socket)
+        images = ImageService(state.blobs, engine, self._credentials, port, lambda: self._agent.connected)
+        return images, VolumeServices(engine, state, port, images, lambda task_id: self._agent.find_task(task_id))
 
     def _new_attachments(self, engine: LocalEngine) -> NodeAttachments:
         return NodeAttachments(
@@ -276,6 +281,7 @@ class Member:
         if self._networks.features:
             self._spawn(keep_running("the repair of firewall rules and routes", self.repairs.run))
         self._spawn(self.volumes.run())  # not restarted after an exception, because its jobs are closed then
+        self._spawn(self.images.run())
         self._spawn(keep_running("the report of attached containers", self.attachments.run))
         self._spawn(keep_running("the renewal of the certificate", self._renewer.run))
         self._spawn(self._follow_certificate())
@@ -308,6 +314,7 @@ class Member:
         await self._cleanup.close()
         await self._networks.close()
         await self.volumes.close()
+        await self.images.close()
         # The agent also closes the executor and the database, but only if it has run.
         await self._executor.close()
         await self._database.close()

@@ -8,6 +8,7 @@ worker.db        the tasks assigned to this node
 mounts/          the tasks' secrets and configs, in memory file systems
 files/           the tasks' files of projects, unpacked
 subpaths/        parts of volumes, mounted for tasks
+blobs/           the blobs of the cluster's images
 execs/           the ids of commands that users of other nodes run in containers here
 paused/          the ids of containers that are paused for a backup
 restic-cache/    restic's cache of backup repositories
@@ -46,6 +47,7 @@ _OURS = (
     "mounts",
     "files",
     _SUBPATHS,
+    "blobs",
     "execs",
     "paused",
     "restic-cache",
@@ -95,6 +97,7 @@ class StateDir:
         self.mounts = path / "mounts"
         self.project_files = path / "files"
         self.subpaths = path / _SUBPATHS
+        self.blobs = path / "blobs"
         self.execs = path / "execs"
         self.paused = path / "paused"
         self.restic_cache = path / "restic-cache"

@@ -8,10 +8,10 @@ from contextlib import AbstractAsyncContextManager
 from core.clock import WallClock
 from core.model import Task, VolumeJobKind, VolumeOrders
 from core.volumes import HOMES, RESTIC, RSYNC
-from identity.credentials import Credentials
 from pyswarm.daemon.node.state import StateDir
 from worker.bulk.port import BulkPort
 from worker.executor.docker.pauses import PausingEngine
+from worker.images import Puller
 from worker.volumes.backups import Backups
 from worker.volumes.claim_guard import ClaimGuard
 from worker.volumes.docker import DockerVolumes
@@ -27,14 +27,14 @@ class VolumeServices:
     """Implements `worker.volumes.Volumes`. `find_task` returns the node's task with the given id, or None."""
 
     def __init__(
-        self, engine_url: str, state: StateDir, credentials: Credentials, find_task: Callable[[str], Task | None]
+        self, engine_url: str, state: StateDir, port: BulkPort, puller: Puller, find_task: Callable[[str], Task | None]
     ) -> None:
         clock = WallClock()
-        self.storage = LocalStorage(DockerVolumes(engine_url), clock)
+        self.storage = LocalStorage(DockerVolumes(engine_url, puller), clock)
         self._engine = PausingEngine(engine_url, state.paused)
         mirrors = Mirrors(self.storage, self._engine)
         backups = Backups(self.storage, self._engine, mirrors, state.restic_cache)
-        transfers = Transfers(self.storage, BulkPort(credentials, state.relay_socket), mirrors.paused)
+        transfers = Transfers(self.storage, port, mirrors.paused)
         jobs: dict[VolumeJobKind, RunJob] = {
             **transfers.jobs,
             VolumeJobKind.BACKUP: backups.back_up,

@@ -14,6 +14,7 @@ from worker.executor.docker.describe import description
 from worker.executor.docker.files import TaskFiles
 from worker.executor.docker.images import Images
 from worker.executor.docker.sockets import SocketMounts
+from worker.images import Puller
 from worker.network import Networks, NoNetworks
 from worker.task_errors import TaskError, TemporaryError
 
@@ -41,6 +42,7 @@ class DockerExecutor:
         volume_guard: VolumeGuard | None = None,
         sockets: SocketMounts | None = None,
         project: ProjectMounts | None = None,
+        puller: Puller | None = None,
     ) -> None:
         self._engine = Engine(url)
         self._generic_resources = generic_resources
@@ -48,7 +50,7 @@ class DockerExecutor:
         self._shared = Shared(
             engine=self._engine,
             containers=self._containers,
-            images=Images(self._engine),
+            images=Images(puller or self._engine),
             files=files,
             networks=networks or NoNetworks(),
             slots=asyncio.Semaphore(concurrency or CONCURRENCY_PER_CPU * (os.cpu_count() or 1)),

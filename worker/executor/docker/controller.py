@@ -8,6 +8,7 @@ from contextlib import AbstractContextManager, aclosing, asynccontextmanager, nu
 from typing import Any
 
 from core.errors import FailedPrecondition
+from core.images import engine_name
 from core.logs import logger
 from core.model import ContainerStatus, LogLine, LogOptions, Task
 from worker.engine.calls import Engine, EngineError
@@ -66,6 +67,7 @@ class DockerController:
         self._shared = shared
         self._task = task
         self._templates = Templates(shared.engine, task)
+        self._image = engine_name(task.spec.container.image)
         self._attachments: tuple[Attachment, ...] = ()
         self._observed = Observed()
         self._change: asyncio.Task[None] | None = None
@@ -85,7 +87,7 @@ class DockerController:
                 await self._create_on_volumes()
             except _NoImage:
                 spec = self._task.spec.container
-                await self._shared.images.pull(spec.image, spec.registry_auth)
+                self._image = await self._shared.images.pull(spec.image, spec.registry_auth)
                 await self._create_on_volumes()
 
     async def start(self) -> None:
@@ -231,6 +233,7 @@ class DockerController:
         if shared.sockets is not None:
             task = await shared.sockets.replace(task)
         config = container_config(task, shared.cluster_id, shared.node_id, version, self._attachments)
+        config["Image"] = self._image
         config["HostConfig"]["Mounts"] = [*config["HostConfig"].get("Mounts", ()), *shared.files.binds(task)]
         try:
             container_id, warnings = await engine.create(task.name, config)

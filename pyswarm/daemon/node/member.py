@@ -50,6 +50,7 @@ from worker.executor.docker.sockets import Kind, SocketMounts
 from worker.images.service import ImageService
 from worker.network.node import open_networks
 from worker.network.state import KnownNetwork, attached_to
+from worker.project_files.mounts import ProjectFiles
 from worker.secrets_and_configs import SecretsAndConfigs
 from worker.streams import Serve, StreamServer, connect_port
 from worker.usage.meter import Meter
@@ -152,6 +153,9 @@ class Member:
             networks=self._networks,
             volume_guard=self.volumes.volume_guard,
             sockets=self._sockets,
+            project=ProjectFiles(
+                self._state.project_files, self._state.subpaths, self.images.local, self.volumes.storage
+            ),
             puller=self.images,
         )
 

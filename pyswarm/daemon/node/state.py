@@ -9,6 +9,7 @@ mounts/          the tasks' secrets and configs, in memory file systems
 files/           the tasks' files of projects, unpacked
 subpaths/        parts of volumes, mounted for tasks
 blobs/           the blobs of the cluster's images
+builds/          the pieces of build contexts, and the folder of the running build
 execs/           the ids of commands that users of other nodes run in containers here
 paused/          the ids of containers that are paused for a backup
 restic-cache/    restic's cache of backup repositories
@@ -48,6 +49,7 @@ _OURS = (
     "files",
     _SUBPATHS,
     "blobs",
+    "builds",
     "execs",
     "paused",
     "restic-cache",
@@ -98,6 +100,7 @@ class StateDir:
         self.project_files = path / "files"
         self.subpaths = path / _SUBPATHS
         self.blobs = path / "blobs"
+        self.builds = path / "builds"
         self.execs = path / "execs"
         self.paused = path / "paused"
         self.restic_cache = path / "restic-cache"

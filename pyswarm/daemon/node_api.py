@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from core.errors import AlreadyExists, Unavailable
-from core.model import Availability, ClusterSpec, DNSConfig, Network, NetworkAddress, NetworkReference
+from core.model import Availability, ClusterSpec, DNSConfig, ImageOrder, Network, NetworkAddress, NetworkReference
+from worker.images.store import BlobStore
 from worker.network import Attachment
 from worker.network.state import KnownNetwork
 
@@ -26,6 +27,7 @@ __all__ = [
     "Attachments",
     "InitRequest",
     "JoinRequest",
+    "LocalImages",
     "LocalNode",
     "LocalState",
     "ManagerPeer",
@@ -145,6 +147,14 @@ class Attachments(Protocol):
         ...
 
 
+class LocalImages(Protocol):
+    store: BlobStore
+
+    async def fetch(self, order: ImageOrder) -> None:
+        """Bring the order's blobs into `store`. Raises Unavailable and ResourceExhausted."""
+        ...
+
+
 class NodeApi(Protocol):
     """Every method may raise any PyswarmError. The user sees the error's message."""
 
@@ -208,6 +218,10 @@ class NodeApi(Protocol):
 
     def streams(self) -> Streams:
         """Return the manager's streams to nodes. Raises NotManager if this node is not a manager."""
+        ...
+
+    def images(self) -> LocalImages:
+        """Return this node's blobs. Raises NotManager outside a cluster."""
         ...
 
     def attachments(self) -> Attachments | None:

@@ -9,7 +9,7 @@ from pyswarm.daemon.node_api import InitRequest
 from tests.support.api_server import serve
 from tests.support.docker_cli import DockerCli
 from tests.support.fake_engine import FakeEngine
-from tests.support.fake_node import FakeNode
+from tests.support.fake_node import FakeNode, FolderImages
 from tests.support.memory_cluster import START, MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli
 
@@ -21,9 +21,10 @@ async def engine(tmp_path: Path) -> AsyncIterator[FakeEngine]:
 
 
 @pytest.fixture
-def node(engine: FakeEngine) -> FakeNode:
+def node(engine: FakeEngine, tmp_path: Path) -> FakeNode:
     node = FakeNode()
     node.engine_url = engine.url
+    node.local_images = FolderImages(tmp_path / "blobs")
     return node
 
 

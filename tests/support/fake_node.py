@@ -4,10 +4,12 @@ from collections.abc import AsyncIterable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from io import BytesIO
+from pathlib import Path
 from typing import Any
 
 from core.errors import FailedPrecondition, InvalidArgument, Unavailable
 from core.ids import new_id
+from core.model import ImageOrder
 from identity.unlock import parse_unlock_key
 from manager.backup import read_copy, write_copy
 from manager.ca import new_cluster
@@ -29,9 +31,28 @@ from pyswarm.daemon.node_api import (
 )
 from tests.support.attaching import DirectAttachments
 from tests.support.memory_cluster import START, MemoryCluster
+from worker.images.store import BlobStore
 from worker.network.state import KnownNetwork
 
 ENGINE_INFO = {"ID": "ENGINE", "Name": "vm", "ServerVersion": "20.10.24", "OSType": "linux", "NCPU": 2}
+
+
+class FolderImages:
+    """Blobs in `folder`. Each other node has a folder beside it, which is named after the node's id."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self.store = BlobStore(folder)
+
+    def of_node(self, node_id: str) -> BlobStore:
+        return BlobStore(self._folder.with_name(node_id))
+
+    async def fetch(self, order: ImageOrder) -> None:
+        source = self.of_node(order.sources[0].node_id)
+        for blob in order.blobs:
+            with self.store.writer(blob.digest, blob.size) as writer:
+                writer.write(source.read(blob.digest, blob.size))
+                writer.commit()
 
 
 class FakeNode:
@@ -44,6 +65,8 @@ class FakeNode:
         self.known_networks: tuple[KnownNetwork, ...] = ()
         self.engine_url = "unix:///run/no-engine-here.sock"
         self.asked: list[object] = []
+        self.local_images = FolderImages(Path("/dev/null/blobs"))
+        """Tests that store blobs replace it."""
         self._locked: tuple[LocalNode, MemoryCluster] | None = None
 
     async def init(self, request: InitRequest) -> str:
@@ -138,6 +161,9 @@ class FakeNode:
         """Return streams that fail at once, because no node accepts invitations."""
         invite = self.control().invite_node
         return Streams(self.cluster.store, invite, "", open_seconds=0)
+
+    def images(self) -> FolderImages:
+        return self.local_images
 
     def attachments(self) -> Attachments | None:
         if self.cluster is None:

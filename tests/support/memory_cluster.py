@@ -14,6 +14,8 @@ from core.model import (
     Cluster,
     ContainerSpec,
     ContainerStatus,
+    Image,
+    ImageStatus,
     LogLine,
     LogOptions,
     Node,
@@ -37,6 +39,9 @@ from manager.ca import signing
 from manager.control import Control
 from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
+from manager.images.holders import copying
+from manager.images.keeper import ImageKeeper
+from manager.images.orders import record_status
 from manager.ingress_network import create_ingress_network
 from manager.replicator import Replicator
 from manager.store import Commit, Event, Store, Transaction, encode_entry
@@ -160,13 +165,22 @@ class MemoryCluster:
             raise self.error
 
 
+class _ImageKeeperWithoutTimer(ImageKeeper):
+    """Does not advance the clock to the next clean-up, so that new images stay new."""
+
+    def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        wake_up = super().step(tx, events, now)
+        return wake_up if wake_up is not None and wake_up < now + SECOND else None
+
+
 class _Settling(LoneConsensus):
     """Commits a change, then runs the controllers until no work is left. Advances the clock to each wake-up time."""
 
     def __init__(self, store: Store, clock: ManualClock, agents: "InstantAgents") -> None:
         super().__init__(store)
         self._clock = clock
-        self._runner = ControllerRunner([*new_controllers(new_id, lambda node_id: False), agents])
+        controllers = (item for item in new_controllers(new_id, lambda _: False) if not isinstance(item, ImageKeeper))
+        self._runner = ControllerRunner([*controllers, _ImageKeeperWithoutTimer(), agents])
         self._wake_up: int | None = None
         self._events: list[Event] = []
         store.watch(self._take)
@@ -200,6 +214,8 @@ class InstantAgents:
         self.away: set[str] = set()
         """IDs of nodes whose agents do not renew their certificates."""
         self.stops_tasks = True
+        self.image_errors: dict[str, str] = {}
+        """By node id: why the node cannot store images."""
 
     def start(self, tx: Transaction, now: int) -> int | None:
         return self.step(tx, (), now)
@@ -215,6 +231,10 @@ class InstantAgents:
             state = min(task.desired_state, TaskState.SHUTDOWN)
             if TaskState.ASSIGNED <= task.status.state < min(state, TaskState.COMPLETE):
                 self._report(tx, task, state, now)
+        for image in tx.all(Image):
+            for holder in copying(tx, image):
+                error = self.image_errors.get(holder.node_id, "")
+                record_status(tx, holder.node_id, ImageStatus(image.id, holder.since, not error, error))
         return None
 
     def _report(self, tx: Transaction, task: Task, state: TaskState, now: int) -> None:

@@ -33,6 +33,7 @@ from pyswarm.daemon.node_api import (
     AlreadyInSwarm,
     InitRequest,
     JoinRequest,
+    LocalImages,
     LocalNode,
     LocalState,
     NotInSwarm,
@@ -269,6 +270,11 @@ class LocalNodeApi:
 
     def streams(self) -> Streams:
         return self._running_manager().streams
+
+    def images(self) -> LocalImages:
+        if self._member is None:
+            raise NotManager(in_swarm=False)
+        return self._member.images
 
     def attachments(self) -> NodeAttachments | None:
         return self._member.attachments if self._member is not None else None

@@ -1,0 +1,102 @@
+"""Uploads of the blobs of images. They stay on this manager until an image names them, or for an hour."""
+
+import asyncio
+import zlib
+from collections.abc import AsyncIterator, Iterable
+
+from aiohttp import web
+
+from core.errors import InvalidArgument, ResourceExhausted, Unavailable
+from core.images import MAX_BLOB
+from core.model import Image
+from core.units import format_size
+from manager.images.catalog import source_of
+from manager.store import View
+from pyswarm.common.http import json_response, read_body
+from pyswarm.daemon.http.request import NODE, control
+from pyswarm.daemon.http.response import done
+from pyswarm.daemon.wire.fields import Fields
+from worker.images.store import CHUNK, BlobStore
+
+_GZIP = 16 + zlib.MAX_WBITS
+_MAX_DIGITS = 20
+
+
+async def missing(request: web.Request) -> web.Response:
+    """Return in `Missing` those of `Digests` that neither this manager nor a reachable holder has.
+
+    `Sizes` has the size of each other blob.
+    """
+    cluster, digests = control(request), read_digests(await read_body(request))
+    await cluster.check_kind(Image)
+    view, _ = await cluster.read_state()
+    sizes = await present_blobs(view, request.app[NODE].images().store, digests)
+    return json_response({"Missing": [digest for digest in digests if digest not in sizes], "Sizes": sizes})
+
+
+async def upload(request: web.Request) -> web.Response:
+    """Store the body as the blob with this digest, if it has that digest. `Content-Encoding: gzip` is accepted.
+
+    With the parameter `size`, a blob that does not fit is refused at once.
+    """
+    await control(request).check_kind(Image)
+    await receive_blob(request, request.app[NODE].images().store)
+    return done(201)
+
+
+def read_digests(body: object) -> list[str]:
+    fields = Fields(body)
+    digests = list(dict.fromkeys(fields.texts("Digests")))
+    fields.refuse_others()
+    return digests
+
+
+async def present_blobs(view: View, store: BlobStore, digests: Iterable[str]) -> dict[str, int]:
+    """Return the sizes of the blobs that need no upload. Those in `store` are kept as long as new uploads."""
+    local = await asyncio.to_thread(lambda: {key: store.size(key) if store.touch(key) else None for key in digests})
+    sizes = {}
+    for digest, size in local.items():
+        if size is not None:
+            sizes[digest] = size
+        elif (image := source_of(view, digest)) is not None:
+            sizes[digest] = next(blob.size for blob in image.spec.blobs if blob.digest == digest)
+    return sizes
+
+
+async def receive_blob(request: web.Request, store: BlobStore, limit: int = MAX_BLOB) -> None:
+    """Write the request's body to `store`, as the blob that the path's `digest` names."""
+    digest, encoding = request.match_info["digest"], request.headers.get("Content-Encoding", "identity").lower()
+    if encoding not in ("identity", "gzip"):
+        raise InvalidArgument(f"Content-Encoding {encoding[:50]!r} is not supported: use gzip, or no compression")
+    size = request.query.get("size", str(request.content_length or 0))
+    if not (size.isascii() and size.isdigit() and len(size) <= _MAX_DIGITS):
+        raise InvalidArgument("the parameter `size` must be a number of bytes")
+    if int(size) > limit:
+        raise ResourceExhausted(f"blob {digest} has {format_size(int(size))}, and the limit is {format_size(limit)}")
+    if int(size) > CHUNK:
+        with await asyncio.to_thread(store.writer, digest, limit) as probe:
+            probe.check_space(int(size))
+    await store.write(digest, _decompressed(body_of(request)) if encoding == "gzip" else body_of(request), limit)
+
+
+async def body_of(request: web.Request) -> AsyncIterator[bytes]:
+    try:
+        async for piece in request.content.iter_chunked(CHUNK):
+            yield piece
+    except (ConnectionError, web.RequestPayloadError):
+        raise Unavailable("the client closed its connection before the end of the upload") from None
+
+
+async def _decompressed(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    stream = zlib.decompressobj(_GZIP)
+    try:
+        async for piece in pieces:
+            data = piece
+            while data:
+                if stream.eof:  # the parts of a gzip file follow each other
+                    stream = zlib.decompressobj(_GZIP)
+                yield stream.decompress(data, CHUNK)
+                data = stream.unused_data if stream.eof else stream.unconsumed_tail
+        yield stream.flush()
+    except zlib.error as error:
+        raise InvalidArgument(f"the body is not valid gzip data: {error}") from None

@@ -1,0 +1,89 @@
+"""The images that the cluster stores. Docker's calls for images go to the node's engine instead."""
+
+from aiohttp import web
+
+from core.images import KEPT_BUILDS, MIN_AGE, reference_of
+from core.model import Image
+from manager.control.filters import filter_objects
+from manager.images.catalog import find_image, stored_size
+from manager.images.usage import unused_images, users_by_image
+from pyswarm.common.http import json_response, read_body
+from pyswarm.daemon.api.image_push import push
+from pyswarm.daemon.http.request import NODE, control, filters
+from pyswarm.daemon.http.response import done, list_response
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.images import show_distribution, show_image
+
+
+async def list_images(request: web.Request) -> web.StreamResponse:
+    """Return the images that match `filters` (`id`, `name`, `label`), the newest push first."""
+    view, _ = await control(request).read_state()
+    candidates, matches = filter_objects(view, Image, filters(request))
+    images = sorted(filter(matches, candidates), key=lambda image: (-image.pushed_at, image.id))
+    users = users_by_image(view) if images else {}
+    return await list_response(request, images, lambda image: show_image(view, image, users))
+
+
+async def inspect(request: web.Request) -> web.Response:
+    """Return the image with this id, `NAME[:TAG]` or `NAME@DIGEST`.
+
+    It has the `Reference` for specs, a `Size` in bytes, `Platforms`, its `Copies` and `Holders`, `UsedBy`, and a
+    `Problem` if copies are missing.
+    """
+    return await _respond_image(request, request.match_info["ref"])
+
+
+async def create(request: web.Request) -> web.Response:
+    """Store the image whose blobs were uploaded to this manager, and return it once it has two copies.
+
+    The body has the `Name`, the digest of the `Manifest` or index, and optionally a `Tag` and `Labels`. A cluster with
+    one node needs one copy. The status 409 means that blobs are missing.
+    """
+    fields = Fields(await read_body(request))
+    wanted = fields.text("Name"), fields.text("Tag"), fields.text("Manifest"), fields.labels("Labels")
+    fields.refuse_others()
+    return await _respond_image(request, await push(request.app[NODE], *wanted))
+
+
+async def remove(request: web.Request) -> web.Response:
+    """Remove an image with all its tags, unless it is in use."""
+    cluster = control(request)
+    await cluster.check_kind(Image)
+    await cluster.remove_image(request.match_info["ref"])
+    return done(204)
+
+
+async def prune(request: web.Request) -> web.Response:
+    """Run the clean-up now, and return `ImagesDeleted` and the `SpaceReclaimed` in one copy.
+
+    The body may set `MinAge` (nanoseconds; default one hour), the number of builds to `Keep` of each name (default 5),
+    and `DryRun`.
+    """
+    cluster, fields = control(request), Fields(await read_body(request) if request.body_exists else {})
+    min_age, keep, is_dry_run = fields.maybe_integer("MinAge"), fields.maybe_integer("Keep"), fields.flag("DryRun")
+    fields.refuse_others()
+    limits = MIN_AGE if min_age is None else min_age, KEPT_BUILDS if keep is None else keep
+    await cluster.check_kind(Image)
+    pruned = [] if is_dry_run else await cluster.prune_images(*limits)
+    view, now = await cluster.read_state()
+    if is_dry_run:
+        pruned = unused_images(view, now, *limits)
+    gone = {image.id for image in pruned}
+    kept = [image for image in view.all(Image) if image.id not in gone]
+    return json_response(
+        {
+            "ImagesDeleted": [reference_of(image.spec) for image in pruned],
+            "SpaceReclaimed": stored_size([*pruned, *kept]) - stored_size(kept),
+        }
+    )
+
+
+async def distribution(request: web.Request) -> web.Response:
+    """Return the digest and the platforms of an image of the cluster, as the engine does for a registry's image."""
+    view, _ = await control(request).read_state()
+    return json_response(show_distribution(find_image(view, request.match_info["ref"])))
+
+
+async def _respond_image(request: web.Request, ref: str) -> web.Response:
+    view, _ = await control(request).read_state()
+    return json_response(show_image(view, find_image(view, ref), users_by_image(view)))

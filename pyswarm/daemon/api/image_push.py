@@ -1,0 +1,110 @@
+"""Turns uploaded blobs into an image of the cluster, and waits for its first copies."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
+
+from core.errors import AlreadyExists, InvalidArgument, NotFound, Unavailable
+from core.images import MAX_MANIFEST, check_name, cluster_reference
+from core.model import Blob, Image, ImageSpec
+from core.words import shortened
+from manager.images import holders, problems
+from manager.images.catalog import check_labels, source_of
+from manager.images.manifests import read_image
+from manager.images.orders import order_for
+from manager.store import View
+from pyswarm.daemon.node_api import NodeApi
+
+_POLL = 0.02
+_STUCK = 5.0
+"""A push fails after this many seconds in which no holder is expected to complete its copy."""
+_LEAST_TIMEOUT = 120.0
+_SLOWEST_RATE = 1e6
+"""In bytes per second. It extends the timeout of large images."""
+_LONGEST_LIST = 800
+
+
+class BlobsMissing(AlreadyExists):
+    """Reported as a conflict (409), after which the client uploads the blobs again."""
+
+    def __init__(self, digests: Iterable[str]) -> None:
+        super().__init__(f"the cluster lacks these blobs: {shortened(', '.join(digests), _LONGEST_LIST)}. Push again")
+
+
+async def push(node: NodeApi, name: str, tag: str, digest: str, labels: Mapping[str, str]) -> str:
+    """Store the image with the manifest or index `digest`, and return its id once it has its first copies.
+
+    After an error, `tag` stays with its former image, and the uploaded blobs stay for another attempt.
+    """
+    cluster = node.control()
+    check_name(name, tag)
+    check_labels(labels)
+    await cluster.check_kind(Image)
+    view, _ = await cluster.read_state()
+    known = view.named(Image, cluster_reference(name, digest))
+    is_stored = known is not None and bool(holders.copies_of(view, known))
+    spec = known.spec if known is not None and is_stored else await _collect(node, view, name, digest)
+    image_id = await cluster.add_image(replace(spec, labels=labels), node.status().node_id)
+    await _wait_for_copies(node, image_id, _LEAST_TIMEOUT + spec.size / _SLOWEST_RATE)
+    await cluster.tag_image(image_id, tag, labels)
+    return image_id
+
+
+async def make_local(node: NodeApi, view: View, digests: Collection[str]) -> None:
+    """Fetch the blobs that this node lacks from the holders of any image. Raises BlobsMissing and Unavailable."""
+    images, node_id = node.images(), node.status().node_id
+    sources = {digest: source_of(view, digest) for digest in digests if not images.store.touch(digest)}
+    if lost := [digest for digest, image in sources.items() if image is None]:
+        raise BlobsMissing(lost)
+    wanted: dict[str, list[Blob]] = defaultdict(list)
+    orders = {}
+    for digest, image in sources.items():
+        assert image is not None
+        orders[image.id] = order_for(view, image, node_id)
+        wanted[image.id] += (blob for blob in image.spec.blobs if blob.digest == digest)
+    for image_id, order in orders.items():
+        await images.fetch(replace(order, blobs=tuple(wanted[image_id])))
+
+
+async def _collect(node: NodeApi, view: View, name: str, digest: str) -> ImageSpec:
+    """Check the image, and bring all its blobs to this node, which becomes its first holder."""
+    store = node.images().store
+
+    async def read(document: str) -> bytes:
+        await make_local(node, view, [document])
+        try:
+            return await asyncio.to_thread(store.read, document, MAX_MANIFEST)
+        except NotFound:
+            raise BlobsMissing([document]) from None
+
+    spec = await read_image(name, digest, read)
+    await make_local(node, view, [blob.digest for blob in spec.blobs])
+    for blob in spec.blobs:
+        if (size := store.size(blob.digest)) is None:
+            raise BlobsMissing([blob.digest])
+        if size != blob.size:
+            raise InvalidArgument(f"blob {blob.digest} has {size} bytes, but the manifest says {blob.size}")
+    return spec
+
+
+async def _wait_for_copies(node: NodeApi, image_id: str, seconds: float) -> None:
+    clock = asyncio.get_running_loop().time
+    deadline, progress_at = clock() + seconds, clock()
+    while True:
+        view, _ = await node.control().read_state()
+        image = view.get(Image, image_id)
+        if image is None:
+            raise NotFound("the image was removed during the push: push it again")
+        copies, needed = len(holders.copies_of(view, image)), holders.first_copies(view)
+        if copies >= needed:
+            return
+        if holders.copying(view, image):
+            progress_at = clock()
+        if clock() > min(deadline, progress_at + _STUCK):
+            causes = "; ".join(problems.causes(view, image)) or "no other node has completed its copy in time"
+            raise Unavailable(
+                f"image {image.spec.name} has {copies} of the {needed} copies that a push needs: {causes}. "
+                "Fix this, and push again"
+            )
+        await asyncio.sleep(_POLL)

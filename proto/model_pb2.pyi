@@ -542,6 +542,177 @@ class Privileges(_message.Message):
 Global___Privileges: _TypeAlias = Privileges  # noqa: Y015
 
 @_typing.final
+class Hook(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    COMMAND_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    DIR_FIELD_NUMBER: _builtins.int
+    ENV_FIELD_NUMBER: _builtins.int
+    PRIVILEGED_FIELD_NUMBER: _builtins.int
+    user: _builtins.str
+    dir: _builtins.str
+    privileged: _builtins.bool
+    @_builtins.property
+    def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def env(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        command: _abc.Iterable[_builtins.str] | None = ...,
+        user: _builtins.str = ...,
+        dir: _builtins.str = ...,
+        env: _abc.Iterable[_builtins.str] | None = ...,
+        privileged: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "dir", b"dir", "env", b"env", "privileged", b"privileged", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Hook: _TypeAlias = Hook  # noqa: Y015
+
+@_typing.final
+class RunOptions(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PRIVILEGED_FIELD_NUMBER: _builtins.int
+    DEVICES_FIELD_NUMBER: _builtins.int
+    DEVICE_CGROUP_RULES_FIELD_NUMBER: _builtins.int
+    GPUS_FIELD_NUMBER: _builtins.int
+    SECURITY_OPT_FIELD_NUMBER: _builtins.int
+    PID_FIELD_NUMBER: _builtins.int
+    IPC_FIELD_NUMBER: _builtins.int
+    UTS_FIELD_NUMBER: _builtins.int
+    USERNS_MODE_FIELD_NUMBER: _builtins.int
+    CGROUP_FIELD_NUMBER: _builtins.int
+    CGROUP_PARENT_FIELD_NUMBER: _builtins.int
+    RUNTIME_FIELD_NUMBER: _builtins.int
+    PLATFORM_FIELD_NUMBER: _builtins.int
+    PULL_POLICY_FIELD_NUMBER: _builtins.int
+    DOMAINNAME_FIELD_NUMBER: _builtins.int
+    ANNOTATIONS_FIELD_NUMBER: _builtins.int
+    STORAGE_OPT_FIELD_NUMBER: _builtins.int
+    TMPFS_FIELD_NUMBER: _builtins.int
+    SHM_SIZE_FIELD_NUMBER: _builtins.int
+    MEMSWAP_LIMIT_FIELD_NUMBER: _builtins.int
+    MEM_SWAPPINESS_FIELD_NUMBER: _builtins.int
+    OOM_KILL_DISABLE_FIELD_NUMBER: _builtins.int
+    CPUSET_FIELD_NUMBER: _builtins.int
+    CPU_SHARES_FIELD_NUMBER: _builtins.int
+    CPU_PERIOD_FIELD_NUMBER: _builtins.int
+    CPU_QUOTA_FIELD_NUMBER: _builtins.int
+    CPU_RT_PERIOD_FIELD_NUMBER: _builtins.int
+    CPU_RT_RUNTIME_FIELD_NUMBER: _builtins.int
+    BLKIO_WEIGHT_FIELD_NUMBER: _builtins.int
+    BLKIO_WEIGHT_DEVICE_FIELD_NUMBER: _builtins.int
+    DEVICE_READ_BPS_FIELD_NUMBER: _builtins.int
+    DEVICE_WRITE_BPS_FIELD_NUMBER: _builtins.int
+    DEVICE_READ_IOPS_FIELD_NUMBER: _builtins.int
+    DEVICE_WRITE_IOPS_FIELD_NUMBER: _builtins.int
+    POST_START_FIELD_NUMBER: _builtins.int
+    PRE_STOP_FIELD_NUMBER: _builtins.int
+    privileged: _builtins.bool
+    pid: _builtins.str
+    ipc: _builtins.str
+    uts: _builtins.str
+    userns_mode: _builtins.str
+    cgroup: _builtins.str
+    cgroup_parent: _builtins.str
+    runtime: _builtins.str
+    platform: _builtins.str
+    pull_policy: _builtins.str
+    domainname: _builtins.str
+    shm_size: _builtins.int
+    memswap_limit: _builtins.int
+    mem_swappiness: _builtins.int
+    oom_kill_disable: _builtins.bool
+    cpuset: _builtins.str
+    cpu_shares: _builtins.int
+    cpu_period: _builtins.int
+    cpu_quota: _builtins.int
+    cpu_rt_period: _builtins.int
+    cpu_rt_runtime: _builtins.int
+    blkio_weight: _builtins.int
+    @_builtins.property
+    def devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def device_cgroup_rules(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def gpus(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def security_opt(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def annotations(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def storage_opt(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def tmpfs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def blkio_weight_device(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def device_read_bps(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def device_write_bps(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def device_read_iops(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def device_write_iops(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def post_start(self) -> _containers.RepeatedCompositeFieldContainer[Global___Hook]: ...
+    @_builtins.property
+    def pre_stop(self) -> _containers.RepeatedCompositeFieldContainer[Global___Hook]: ...
+    def __init__(
+        self,
+        *,
+        privileged: _builtins.bool = ...,
+        devices: _abc.Iterable[_builtins.str] | None = ...,
+        device_cgroup_rules: _abc.Iterable[_builtins.str] | None = ...,
+        gpus: _abc.Iterable[_builtins.str] | None = ...,
+        security_opt: _abc.Iterable[_builtins.str] | None = ...,
+        pid: _builtins.str = ...,
+        ipc: _builtins.str = ...,
+        uts: _builtins.str = ...,
+        userns_mode: _builtins.str = ...,
+        cgroup: _builtins.str = ...,
+        cgroup_parent: _builtins.str = ...,
+        runtime: _builtins.str = ...,
+        platform: _builtins.str = ...,
+        pull_policy: _builtins.str = ...,
+        domainname: _builtins.str = ...,
+        annotations: _abc.Iterable[_builtins.str] | None = ...,
+        storage_opt: _abc.Iterable[_builtins.str] | None = ...,
+        tmpfs: _abc.Iterable[_builtins.str] | None = ...,
+        shm_size: _builtins.int = ...,
+        memswap_limit: _builtins.int = ...,
+        mem_swappiness: _builtins.int = ...,
+        oom_kill_disable: _builtins.bool = ...,
+        cpuset: _builtins.str = ...,
+        cpu_shares: _builtins.int = ...,
+        cpu_period: _builtins.int = ...,
+        cpu_quota: _builtins.int = ...,
+        cpu_rt_period: _builtins.int = ...,
+        cpu_rt_runtime: _builtins.int = ...,
+        blkio_weight: _builtins.int = ...,
+        blkio_weight_device: _abc.Iterable[_builtins.str] | None = ...,
+        device_read_bps: _abc.Iterable[_builtins.str] | None = ...,
+        device_write_bps: _abc.Iterable[_builtins.str] | None = ...,
+        device_read_iops: _abc.Iterable[_builtins.str] | None = ...,
+        device_write_iops: _abc.Iterable[_builtins.str] | None = ...,
+        post_start: _abc.Iterable[Global___Hook] | None = ...,
+        pre_stop: _abc.Iterable[Global___Hook] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "blkio_weight", b"blkio_weight", "blkio_weight_device", b"blkio_weight_device", "cgroup", b"cgroup", "cgroup_parent", b"cgroup_parent", "cpu_period", b"cpu_period", "cpu_quota", b"cpu_quota", "cpu_rt_period", b"cpu_rt_period", "cpu_rt_runtime", b"cpu_rt_runtime", "cpu_shares", b"cpu_shares", "cpuset", b"cpuset", "device_cgroup_rules", b"device_cgroup_rules", "device_read_bps", b"device_read_bps", "device_read_iops", b"device_read_iops", "device_write_bps", b"device_write_bps", "device_write_iops", b"device_write_iops", "devices", b"devices", "domainname", b"domainname", "gpus", b"gpus", "ipc", b"ipc", "mem_swappiness", b"mem_swappiness", "memswap_limit", b"memswap_limit", "oom_kill_disable", b"oom_kill_disable", "pid", b"pid", "platform", b"platform", "post_start", b"post_start", "pre_stop", b"pre_stop", "privileged", b"privileged", "pull_policy", b"pull_policy", "runtime", b"runtime", "security_opt", b"security_opt", "shm_size", b"shm_size", "storage_opt", b"storage_opt", "tmpfs", b"tmpfs", "userns_mode", b"userns_mode", "uts", b"uts"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RunOptions: _TypeAlias = RunOptions  # noqa: Y015
+
+@_typing.final
 class ContainerSpec(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -614,6 +785,7 @@ class ContainerSpec(_message.Message):
     OOM_SCORE_ADJ_FIELD_NUMBER: _builtins.int
     REGISTRY_AUTH_FIELD_NUMBER: _builtins.int
     PRIVILEGES_FIELD_NUMBER: _builtins.int
+    RUN_OPTIONS_FIELD_NUMBER: _builtins.int
     image: _builtins.str
     hostname: _builtins.str
     dir: _builtins.str
@@ -659,6 +831,8 @@ class ContainerSpec(_message.Message):
     def ulimits(self) -> _containers.RepeatedCompositeFieldContainer[Global___Ulimit]: ...
     @_builtins.property
     def privileges(self) -> Global___Privileges: ...
+    @_builtins.property
+    def run_options(self) -> Global___RunOptions: ...
     def __init__(
         self,
         *,
@@ -691,10 +865,11 @@ class ContainerSpec(_message.Message):
         oom_score_adj: _builtins.int = ...,
         registry_auth: _builtins.str = ...,
         privileges: Global___Privileges | None = ...,
+        run_options: Global___RunOptions | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_init", b"_init", "_stop_grace_period", b"_stop_grace_period", "dns", b"dns", "health_check", b"health_check", "init", b"init", "privileges", b"privileges", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_init", b"_init", "_stop_grace_period", b"_stop_grace_period", "dns", b"dns", "health_check", b"health_check", "init", b"init", "privileges", b"privileges", "run_options", b"run_options", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_init", b"_init", "_stop_grace_period", b"_stop_grace_period", "args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "dir", b"dir", "dns", b"dns", "env", b"env", "groups", b"groups", "health_check", b"health_check", "hostname", b"hostname", "hosts", b"hosts", "image", b"image", "init", b"init", "isolation", b"isolation", "labels", b"labels", "mounts", b"mounts", "oom_score_adj", b"oom_score_adj", "open_stdin", b"open_stdin", "privileges", b"privileges", "read_only", b"read_only", "registry_auth", b"registry_auth", "secrets", b"secrets", "stop_grace_period", b"stop_grace_period", "stop_signal", b"stop_signal", "sysctls", b"sysctls", "tty", b"tty", "ulimits", b"ulimits", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_init", b"_init", "_stop_grace_period", b"_stop_grace_period", "args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "dir", b"dir", "dns", b"dns", "env", b"env", "groups", b"groups", "health_check", b"health_check", "hostname", b"hostname", "hosts", b"hosts", "image", b"image", "init", b"init", "isolation", b"isolation", "labels", b"labels", "mounts", b"mounts", "oom_score_adj", b"oom_score_adj", "open_stdin", b"open_stdin", "privileges", b"privileges", "read_only", b"read_only", "registry_auth", b"registry_auth", "run_options", b"run_options", "secrets", b"secrets", "stop_grace_period", b"stop_grace_period", "stop_signal", b"stop_signal", "sysctls", b"sysctls", "tty", b"tty", "ulimits", b"ulimits", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__init: _TypeAlias = _typing.Literal["init"]  # noqa: Y015
     _WhichOneofArgType__init: _TypeAlias = _typing.Literal["_init", b"_init"]  # noqa: Y015
@@ -1625,6 +1800,7 @@ class NodeDescription(_message.Message):
     VOLUME_FEATURES_FIELD_NUMBER: _builtins.int
     HOST_ROUTES_FIELD_NUMBER: _builtins.int
     DAEMON_ERRORS_FIELD_NUMBER: _builtins.int
+    ENGINE_FEATURES_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_version: _builtins.str
     engine_error: _builtins.str
@@ -1654,6 +1830,8 @@ class NodeDescription(_message.Message):
     def host_routes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def daemon_errors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def engine_features(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -1675,10 +1853,11 @@ class NodeDescription(_message.Message):
         volume_features: _abc.Iterable[_builtins.str] | None = ...,
         host_routes: _abc.Iterable[_builtins.str] | None = ...,
         daemon_errors: _abc.Iterable[_builtins.str] | None = ...,
+        engine_features: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "engine_error", b"engine_error", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "platform", b"platform", "plugins", b"plugins", "resources", b"resources", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "platform", b"platform", "plugins", b"plugins", "resources", b"resources", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from core.model.run_options import RunOptions
 from core.model.states import MountType
 
 
@@ -128,7 +129,7 @@ class ContainerSpec:
     image: str = ""
     labels: Mapping[str, str] = field(default_factory=dict)
     command: tuple[str, ...] = ()
-    """Replaces the image's entry point."""
+    """Replaces the image's entry point. `("",)` only removes it."""
     args: tuple[str, ...] = ()
     """Replaces the image's command."""
     hostname: str = ""
@@ -156,6 +157,7 @@ class ContainerSpec:
     ulimits: tuple[Ulimit, ...] = ()
     oom_score_adj: int = 0
     privileges: Privileges | None = None
+    run_options: RunOptions | None = field(default=None, metadata={"pyswarm_only": True})
     registry_auth: str = field(default="", repr=False)
     """Docker's X-Registry-Auth header for pulling the image. API responses never contain it. Only nodes that run a task
     of the service receive it."""

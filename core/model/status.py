@@ -49,6 +49,8 @@ class NodeDescription:
     """Other subnets to which the node's host has routes. The cluster's networks avoid them if they can."""
     daemon_errors: tuple[str, ...] = ()
     """Failures of the daemon's background work."""
+    engine_features: tuple[str, ...] = ()
+    """The runtimes and the kinds of devices that the node's engine offers (see core.run_options)."""
 
 
 @dataclass(frozen=True, slots=True)

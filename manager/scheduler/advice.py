@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from core.model import Availability, NodeState, Platform, Plugin, Role
+from core.run_options import CDI, GPU
 from core.units import format_size
 from core.words import pluralize
 from manager.scheduler import unknown_keys
@@ -66,6 +67,16 @@ def on_platform(wanted: Iterable[Platform], node: NodeInfo) -> Iterator[str]:
 
 def on_version(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
     yield "its version of pyswarm does not support an option of the service: update pyswarm on that node"
+
+
+def on_engine_features(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
+    for feature in sorted(set(wanted.engine_features) - node.engine_features):
+        if feature == GPU:
+            yield "its engine offers no GPUs: install the GPU's container toolkit on that node, and restart the engine"
+        elif feature == CDI:
+            yield "its engine offers no CDI devices: update it to 28.2, or enable the feature cdi in its daemon.json"
+        else:
+            yield f"its engine has no {feature}: add it to `runtimes` in the engine's daemon.json"
 
 
 def on_networks(wanted: Requirements, node: NodeInfo) -> Iterator[str]:

@@ -130,6 +130,13 @@ FILTERS = (
         advise=advice.on_version,
     ),
     Filter(
+        name="engine features",
+        concerns=lambda wanted: bool(wanted.engine_features),
+        accepts=lambda wanted, node: node.engine_features.issuperset(wanted.engine_features),
+        objection="missing runtime or GPU on {nodes}",
+        advise=advice.on_engine_features,
+    ),
+    Filter(
         name="networks",
         concerns=lambda wanted: bool(wanted.network_features),
         accepts=lambda wanted, node: node.network_features.issuperset(wanted.network_features),

@@ -35,6 +35,7 @@ class NodeInfo:
 
     __slots__ = (
         "claims",
+        "engine_features",
         "generic",
         "host_ports",
         "id",
@@ -76,6 +77,7 @@ class NodeInfo:
         self.usable = node.status.state is NodeState.READY and node.spec.availability is Availability.ACTIVE
         description = node.description or _UNDESCRIBED
         self.level = max(FIRST, description.level)
+        self.engine_features = frozenset(description.engine_features)
         self.network_features = frozenset(description.network_features)
         self.platform = normal_platform(description.platform) if node.description else Platform()
         self.plugins: dict[str, set[str]] = {}

@@ -27,6 +27,7 @@ from core.model import (
 )
 from core.model.network import is_encrypted
 from core.newer_values import level_needed
+from core.run_options import needed_features, node_platform
 from manager.scheduler.constraint import Constraint, parse_constraints
 from manager.store import View
 
@@ -65,6 +66,7 @@ class Requirements(NamedTuple):
     """`service_id` and `service_name` are empty if `max_replicas` is 0."""
     level: int = FIRST
     """The feature level that the node's agent needs. An agent with a lower level would ignore part of the task."""
+    engine_features: tuple[str, ...] = ()
     network_features: tuple[str, ...] = ()
 
 
@@ -111,24 +113,27 @@ def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> R
     """Raises InvalidArgument for an invalid constraint. Stored tasks have valid constraints."""
     spec = task.spec
     level = max(level_needed(spec), *map(level_needed, task.ports)) if task.ports else level_needed(spec)
-    if not (
+    options = spec.container.run_options
+    if options is None and not (
         spec.resources or spec.placement or spec.container.mounts or spec.log_driver or task.ports or spec.networks
     ):
         return ANYTHING if level == FIRST else Requirements(level=level)
     reserved = (spec.resources.reservations if spec.resources else None) or _NOTHING
     placement = spec.placement or _ANYWHERE
+    platforms = (node_platform(options.platform),) if options and options.platform else placement.platforms
     return Requirements(
         nano_cpus=reserved.nano_cpus,
         memory_bytes=reserved.memory_bytes,
         generic=_generic(reserved) if reserved.generic else (),
         plugins=_plugins(spec) if spec.container.mounts or spec.log_driver else (),
         constraints=parse_constraints(placement.constraints),
-        platforms=tuple(map(normal_platform, placement.platforms)),
+        platforms=tuple(map(normal_platform, platforms)),
         host_ports=_host_ports(task) if task.ports else (),
         max_replicas=placement.max_replicas,
         service_id=task.service_id if placement.max_replicas else "",
         service_name=task.service_name if placement.max_replicas else "",
         level=level,
+        engine_features=needed_features(options) if options else (),
         network_features=_network_features(task, features) if spec.networks or task.ports else (),
     )
 

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from core.run_options import OPTIONS
 from pyswarm.cli.main import cli
 from pyswarm.cli.parsing.help_pages import FILTERS
 from pyswarm.cli.parsing.usage import UNSUPPORTED_FLAGS
@@ -36,7 +37,12 @@ SHARED_COMMANDS = [
 
 ONLY_PYSWARM = {"--memory-swap", "--memory-swappiness", "--dry-run", "--if-version", "--usage", "--volume-placement"}
 """Flags that only pyswarm or newer versions of Docker's command have."""
-ONLY_PYSWARM_IN = {"node update": {"--move-volumes", "--detach"}}
+RUN_FLAGS = {f"--{option.flag}{end}" for option in OPTIONS for end in ("", "-add", "-rm")} | {"--no-entrypoint"}
+ONLY_PYSWARM_IN = {
+    "service create": RUN_FLAGS,
+    "service update": RUN_FLAGS,
+    "node update": {"--move-volumes", "--detach"},
+}
 
 
 @pytest.mark.parametrize("command", SHARED_COMMANDS)

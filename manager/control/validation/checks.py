@@ -1,4 +1,6 @@
-"""Shared checks of sizes, durations and counts."""
+"""Shared checks of sizes, durations, counts and JSON."""
+
+import json
 
 from core.codec import dump
 from core.errors import InvalidArgument, ResourceExhausted
@@ -31,3 +33,11 @@ def check_duration(name: str, nanoseconds: int | None, least: int = 0) -> None:
 def check_count(name: str, value: int | None) -> None:
     if value is not None and value < 0:
         raise InvalidArgument(f"{name} cannot be negative")
+
+
+def is_json(data: bytes) -> bool:
+    try:
+        json.loads(data.decode())
+    except (ValueError, RecursionError):
+        return False
+    return True

@@ -9,7 +9,7 @@ from core.host_addresses import is_ip_address
 from core.images import MAX_LENGTH, is_image_name
 from core.model import ContainerSpec, DNSConfig, HealthCheck, Privileges, Ulimit
 from core.text import has_control_characters
-from manager.control.validation.checks import check_count, check_duration
+from manager.control.validation.checks import check_count, check_duration, is_json
 from manager.control.validation.mounts import validate_mounts
 from manager.control.validation.secrets_and_configs import validate_references
 
@@ -58,18 +58,10 @@ def validate_container(container: ContainerSpec) -> None:
 def _validate_privileges(privileges: Privileges) -> None:
     if privileges.seccomp not in _SECCOMP_MODES:
         raise InvalidArgument(f"invalid seccomp mode {privileges.seccomp!r}: valid modes: default, unconfined, custom")
-    if privileges.seccomp == "custom" and not _is_json(privileges.seccomp_profile):
+    if privileges.seccomp == "custom" and not is_json(privileges.seccomp_profile):
         raise InvalidArgument("the seccomp mode custom needs a profile in JSON")
     if privileges.apparmor not in _APPARMOR_MODES:
         raise InvalidArgument(f"invalid AppArmor mode {privileges.apparmor!r}: valid modes: default, disabled")
-
-
-def _is_json(data: bytes) -> bool:
-    try:
-        json.loads(data.decode())
-    except (ValueError, RecursionError):
-        return False
-    return True
 
 
 def _validate_health(check: HealthCheck) -> None:

@@ -45,6 +45,11 @@ def _validate_bind(mount: Mount) -> None:
         raise InvalidArgument(f"invalid bind mount source, must be an absolute path: {mount.source!r}")
     if mount.bind is not None and mount.bind.propagation not in _PROPAGATIONS:
         raise InvalidArgument(f"mount {mount.target}: unknown propagation {mount.bind.propagation!r}")
+    if mount.bind is not None and mount.bind.selinux:
+        if mount.bind.selinux not in ("z", "Z"):
+            raise InvalidArgument(f"mount {mount.target}: unknown SELinux option {mount.bind.selinux!r}: write z or Z")
+        if mount.bind.non_recursive:
+            raise InvalidArgument(f"mount {mount.target}: the engine relabels only recursive mounts: remove z or Z")
 
 
 def _validate_volume(mount: Mount) -> None:

@@ -8,6 +8,7 @@ from core.model import Placement, RestartPolicy, TaskSpec
 from manager.control.validation.checks import check_count, check_duration
 from manager.control.validation.container import validate_container
 from manager.control.validation.resources import validate_requirements
+from manager.control.validation.run_options import validate_run_options
 from manager.scheduler.constraint import parse_constraints
 
 _MAX_ALIAS = 253
@@ -20,6 +21,8 @@ def validate_task_spec(spec: TaskSpec) -> None:
     validate_container(spec.container)
     if spec.resources is not None:
         validate_requirements(spec.resources)
+    if spec.container.run_options is not None:
+        validate_run_options(spec.container.run_options, spec)
     if spec.restart is not None:
         _validate_restart(spec.restart)
     if spec.placement is not None:

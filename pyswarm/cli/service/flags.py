@@ -21,6 +21,7 @@ from pyswarm.cli.parsing.options import (
     Switch,
     mapping,
 )
+from pyswarm.cli.service.run_options import apply_single, single_flags
 from pyswarm.client.connection import Json
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -82,6 +83,7 @@ _SHARED: Sequence[_Flag] = (
         },
     ),
     (["--entrypoint"], {"type": COMMAND, "help": "Overwrite the default entry point of the image."}),
+    (["--no-entrypoint"], {"is_flag": True, "help": "Run the command without the image's entry point."}),
     (["--hostname"], {"help": "Container hostname."}),
     (["-u", "--user"], {"help": "User name or id, and group: NAME|UID[:GROUP|GID]."}),
     (["-w", "--workdir"], {"help": "Working directory inside the container."}),
@@ -151,6 +153,7 @@ _DEFAULT_REPLACEMENT = {
 
 
 def shared_flags(command: F) -> F:
+    command = single_flags(command)
     for declaration, settings in reversed(_SHARED):
         command = click.option(*declaration, **settings)(command)
     return detach_option(quiet_progress_option(command))
@@ -177,6 +180,11 @@ def apply_shared(spec: Json, given: dict[str, Any]) -> None:
         read_only="ReadOnly",
         oom_score_adj="OomScoreAdj",
     )
+    if given["no_entrypoint"]:
+        if given["entrypoint"] is not None:
+            raise click.ClickException("--no-entrypoint conflicts with --entrypoint: give only one of them")
+        container["Command"] = [""]
+    apply_single(container, given)
     change_capabilities(container, given["cap_add"], given["cap_drop"])
     change_health(container, given)
     _apply_resources(template, given)

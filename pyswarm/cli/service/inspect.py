@@ -12,6 +12,7 @@ from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
 from pyswarm.cli.service.flags import services_argument
 from pyswarm.cli.service.networks import network_names
+from pyswarm.cli.service.run_options import pretty_lines
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.formatting import duration_in_words, seconds_of
@@ -170,6 +171,7 @@ def _container(container: Json) -> Iterator[str]:
     if container.get("User"):
         yield f" User: {container['User']}"
     yield from _kernel(container)
+    yield from pretty_lines(container.get("RunOptions"))
     if container.get("Mounts"):
         yield "Mounts:"
     for mount in container.get("Mounts") or ():
@@ -180,6 +182,8 @@ def _container(container: Json) -> Iterator[str]:
             yield f"  Project path:\t{mount['ProjectPath']}"
         yield f"  ReadOnly:\t{str(mount.get('ReadOnly', False)).lower()}"
         yield f"  Type:\t\t{mount['Type']}"
+        if label := (mount.get("BindOptions") or {}).get("SELinux"):
+            yield f"  SELinux:\t{label}"
     for noun in ("Config", "Secret"):
         references = container.get(f"{noun}s") or ()
         if references:

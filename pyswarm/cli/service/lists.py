@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from ipaddress import ip_address
 from typing import Any, TypeVar
 
@@ -10,6 +11,7 @@ import click
 
 from core.errors import InvalidArgument
 from pyswarm.cli.parsing.options import LABEL, Parsed, mapping
+from pyswarm.cli.service import run_options
 from pyswarm.client.connection import Json
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -163,6 +165,18 @@ LIST_FLAGS = (
         Parsed("ulimit", parse_ulimit),
         key=lambda limit: str(limit["Name"]),
         is_sorted=True,
+    ),
+    *(
+        ListFlag(
+            option.flag,
+            f"a value of `service create --{option.flag}`",
+            run_options.help_of(option),
+            (*_CONTAINER, "RunOptions", option.field),
+            run_options.type_of(option),
+            key=partial(run_options.key_of, option),
+            without=partial(run_options.unless_named, option),
+        )
+        for option in run_options.REPEATABLE
     ),
 )
 

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from core.images import is_image_name
+from pyswarm.client.compose.builds import built_name
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.mounts import mounts
 from pyswarm.client.compose.names import IMAGE, labelled, object_name, undefined
@@ -29,13 +30,13 @@ def service_body(stack: Stack, name: str, key: str) -> Json:
     """
     service = Section(stack.services[key], f"services.{key}")
     deploy = service.section("deploy")
-    image = service.text("image")
+    image = service.text("image") or (built_name(name, key) if "build" in service else "")
     if not image:
-        service.fail("", "the service has no image: add `image:`; pyswarm does not build images")
+        service.fail("", "the service has no image: add `image:` or `build:`")
     if not is_image_name(tagged_image_name(image)):
         service.fail("image", f"invalid image {image!r}: write it like nginx:1.27 or registry.example:5000/team/web:2")
     template = {
-        "ContainerSpec": _container(service, stack, name),
+        "ContainerSpec": _container(service, stack, name, image),
         "Resources": _resources(service, deploy),
         "RestartPolicy": _restart_policy(service, deploy, must_end=must_complete(key, stack.services)),
         "Placement": _placement(deploy.section("placement")),
@@ -63,11 +64,11 @@ def _filled(values: Mapping[str, Any]) -> Json:
     return {key: value for key, value in values.items() if value or value is False}
 
 
-def _container(service: Section, stack: Stack, name: str) -> Json:
+def _container(service: Section, stack: Stack, name: str, image: str) -> Json:
     added, dropped = _capabilities(service)
     return _filled(
         {
-            "Image": tagged_image_name(service.text("image")),
+            "Image": tagged_image_name(image),
             "Labels": labelled(name, service.mapping("labels")),
             "Command": service.texts("entrypoint"),
             "Args": service.texts("command"),

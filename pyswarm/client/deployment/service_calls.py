@@ -12,6 +12,7 @@ _NEWER_FIELDS = {
     "TaskTemplate.ContainerSpec.Mounts.BindOptions.SELinux": 5,
     "TaskTemplate.ContainerSpec.Mounts.Files": 5,
     "TaskTemplate.ContainerSpec.Mounts.ProjectPath": 5,
+    "TaskTemplate.ContainerSpec.RunOptions": 5,
     "TaskTemplate.Networks.IPv4Address": 5,
 }
 """The first feature level (core.levels) whose daemons know each field. Earlier daemons would ignore it."""

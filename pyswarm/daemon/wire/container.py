@@ -12,6 +12,7 @@ from pyswarm.daemon.wire.file_references import (
 from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, sorted_by_key
 from pyswarm.daemon.wire.mounts import read_mount, show_mount
 from pyswarm.daemon.wire.privileges import read_privileges, show_privileges
+from pyswarm.daemon.wire.run_options import read_run_options, show_run_options
 
 _ISOLATION = "default"
 
@@ -48,6 +49,7 @@ def read_container(fields: Fields) -> ContainerSpec:
         ulimits=tuple(_read_ulimit(ulimit) for ulimit in fields.children("Ulimits")),
         oom_score_adj=fields.integer("OomScoreAdj", low=-INT64_MAX),
         privileges=read_privileges(fields.child("Privileges")),
+        run_options=read_run_options(fields.child("RunOptions")),
     )
 
 
@@ -90,6 +92,7 @@ def show_container(spec: ContainerSpec) -> Json:
             CapabilityDrop=list(spec.cap_drop),
             Ulimits=[{"Name": ulimit.name, "Hard": ulimit.hard, "Soft": ulimit.soft} for ulimit in spec.ulimits],
             OomScoreAdj=spec.oom_score_adj,
+            RunOptions=spec.run_options and show_run_options(spec.run_options),
         ),
     }
 

@@ -24,7 +24,9 @@ from core.model import (
     TmpfsOptions,
     VolumeOptions,
 )
+from core.model.run_options import RunOptions
 from worker.executor.docker.health import health_config
+from worker.executor.docker.run_options import UNCONFINED_PATHS, host_options
 from worker.network import Attachment
 from worker.task_errors import TaskError
 
@@ -36,7 +38,7 @@ TASK_LABEL = "io.pyswarm.task"
 _RESOURCE_VARIABLE = "DOCKER_RESOURCE"
 # The first API versions, as (major, minor), that support these fields of a mount. Older versions ignore the fields.
 _BIND_CREATE_API = (1, 42)
-_VOLUME_SUBPATH_API = (1, 45)
+VOLUME_SUBPATH_API = (1, 45)
 _TMPFS_OPTIONS_API = (1, 46)
 _REVERSE_PATH_FILTER, _LOOSE = "net.ipv4.conf.all.rp_filter", "2"
 SEVERAL_NETWORKS_API = (1, 44)
@@ -63,10 +65,11 @@ def container_config(
         "Env": [*spec.env, *_resource_variables(task)],
         "HostConfig": _host_config(task, api_version),
     }
-    optional = {
+    optional: dict[str, Any] = {
         "Entrypoint": list(spec.command),
         "Cmd": list(spec.args),
         "Hostname": spec.hostname,
+        "Domainname": spec.run_options and spec.run_options.domainname,
         "WorkingDir": spec.dir,
         "User": spec.user,
         "StopSignal": spec.stop_signal,
@@ -76,6 +79,8 @@ def container_config(
         "ExposedPorts": {_port_key(port): {} for port in _host_ports(task)},
     }
     config.update({key: value for key, value in optional.items() if value})
+    if spec.command == ("",):
+        config["Entrypoint"] = []  # with `[""]`, the engine would also drop the image's command
     if attachments:
         config["HostConfig"] |= _network_options(spec, attachments)
         if api_version < SEVERAL_NETWORKS_API:
@@ -159,6 +164,7 @@ def _host_config(task: Task, api_version: tuple[int, int]) -> dict[str, Any]:
     spec = task.spec.container
     log_driver = task.spec.log_driver or task.log_driver
     requirements = task.spec.resources or ResourceRequirements()
+    options = spec.run_options or RunOptions()
     config: dict[str, Any] = {
         "Mounts": [
             _mount_config(mount, api_version) for mount in spec.mounts if not _needs_bind_string(mount, api_version)
@@ -175,14 +181,18 @@ def _host_config(task: Task, api_version: tuple[int, int]) -> dict[str, Any]:
         "Ulimits": [{"Name": limit.name, "Soft": limit.soft, "Hard": limit.hard} for limit in spec.ulimits],
         "OomScoreAdj": spec.oom_score_adj,
         "NetworkMode": "host" if "host" in task.spec.node_networks else "",
-        "SecurityOpt": _security_options(spec.privileges),
+        "SecurityOpt": [
+            *_security_options(spec.privileges),
+            *(text for text in options.security_opt if text != UNCONFINED_PATHS),
+        ],
         "LogConfig": log_driver and {"Type": log_driver.name, "Config": dict(log_driver.options)},
         **_dns(spec),
         **_limits(requirements),
     }
     meaningful_if_zero = {"Init": spec.init, "MemorySwappiness": requirements.memory_swappiness}
     non_empty = {key: value for key, value in config.items() if value}
-    return non_empty | {key: value for key, value in meaningful_if_zero.items() if value is not None}
+    stated = {key: value for key, value in meaningful_if_zero.items() if value is not None}
+    return non_empty | stated | host_options(options, api_version)
 
 
 def _security_options(privileges: Privileges | None) -> list[str]:
@@ -255,8 +265,8 @@ def _mount_config(mount: Mount, api_version: tuple[int, int]) -> dict[str, Any]:
     if mount.bind is not None:
         body["BindOptions"] = _bind_options(mount.bind)
     if mount.volume is not None:
-        if mount.volume.subpath and api_version < _VOLUME_SUBPATH_API:
-            raise _too_old(mount, "to mount a folder of a volume", _VOLUME_SUBPATH_API)
+        if mount.volume.subpath and api_version < VOLUME_SUBPATH_API:
+            raise _too_old(mount, "to mount a folder of a volume", VOLUME_SUBPATH_API)
         body["VolumeOptions"] = _volume_options(mount.volume)
     if mount.tmpfs is not None:
         if mount.tmpfs.options and api_version < _TMPFS_OPTIONS_API:
@@ -268,15 +278,18 @@ def _mount_config(mount: Mount, api_version: tuple[int, int]) -> dict[str, Any]:
 def _needs_bind_string(mount: Mount, api_version: tuple[int, int]) -> bool:
     """Return whether this mount must be written as text.
 
-    An engine before `_BIND_CREATE_API` creates a missing source folder only for mounts that are written as text.
+    Only then an engine relabels the source, and an engine before `_BIND_CREATE_API` creates a missing source folder.
     """
-    return mount.bind is not None and mount.bind.create_mountpoint and api_version < _BIND_CREATE_API
+    bind = mount.bind
+    return bind is not None and (bool(bind.selinux) or (bind.create_mountpoint and api_version < _BIND_CREATE_API))
 
 
 def _bind_string(mount: Mount) -> str:
     """Return a bind mount in the format of `docker run --volume`: `SOURCE:TARGET:OPTIONS`."""
     assert mount.bind is not None
-    options = ["ro" if mount.read_only else "rw", mount.bind.propagation]
+    if ":" in mount.source + mount.target:
+        raise TaskError(f"mount {mount.target}: with these options, the engine accepts no colon in the paths")
+    options = ["ro" if mount.read_only else "rw", mount.bind.propagation, mount.bind.selinux]
     return f"{mount.source}:{mount.target}:{','.join(filter(None, options))}"
 
 

@@ -1,0 +1,118 @@
+"""Runs the commands of `post_start` and `pre_stop` in a task's container.
+
+A hook runs at most once, also across restarts of the daemon: the id of its exec instance is written to a file before
+the instance is started, and the engine starts each instance only once.
+"""
+
+import asyncio
+import json
+import shlex
+from collections.abc import Collection, Iterable, Sequence
+from http import HTTPStatus
+from pathlib import Path
+
+from core.files import make_private_folder
+from core.log_frames import FrameParser
+from core.model.run_options import Hook
+from worker.engine.calls import Engine, EngineError
+from worker.task_errors import TaskError
+
+_SUCCEEDED = "succeeded"
+"""Replaces the id in the file, because the engine forgets an exec instance some minutes after its end."""
+_POLL_SECONDS = 0.1
+_KEPT_BYTES = 1 << 16
+_SHOWN_OUTPUT = 500
+_SHOWN_COMMAND = 80
+
+
+class HookError(TaskError):
+    """A hook has failed, or its result is unknown."""
+
+
+class Hooks:
+    """`folder` gets one file for each task with hooks."""
+
+    def __init__(self, engine: Engine, folder: Path) -> None:
+        self._engine = engine
+        self._folder = folder
+
+    async def run(
+        self, task_id: str, container_id: str, stage: str, hooks: Sequence[Hook], secrets: Collection[bytes]
+    ) -> None:
+        """Run those of the hooks that have not run yet, in their order, and wait for their ends.
+
+        Raises HookError for the first that fails. The message has the end of the hook's output, without `secrets`.
+        """
+        for number, hook in enumerate(hooks):
+            name = f"the {stage} hook `{shlex.join(hook.command)[:_SHOWN_COMMAND]}`"
+            try:
+                code, output = await self._run_once(self._folder / task_id, f"{stage}.{number}", container_id, hook)
+            except EngineError as error:
+                is_forgotten = error.status == HTTPStatus.NOT_FOUND and "exec instance" in str(error)
+                reason = "ran while the daemon was stopped, and its result is lost" if is_forgotten else ""
+                raise HookError(f"{name} {reason or f'could not run: {error}'}") from error
+            except (OSError, ValueError) as error:
+                raise HookError(f"{name} cannot be recorded in {self._folder}: {error}") from error
+            if code:
+                text = _shown(output, secrets)
+                raise HookError(f"{name} ended with exit code {code}" + (f": {text}" if text else ""))
+
+    def forget(self, task_id: str) -> None:
+        if self._folder.is_dir():
+            (self._folder / task_id).unlink(missing_ok=True)
+
+    def sweep(self, keep: Collection[str]) -> None:
+        """Remove the files of all tasks except `keep`."""
+        for record in self._folder.glob("*"):
+            if record.name not in keep:
+                record.unlink()
+
+    async def _run_once(self, record: Path, key: str, container_id: str, hook: Hook) -> tuple[int, bytes]:
+        """Return the exit code, and the output if this call has started the hook."""
+        known = _read(record)
+        if known.get(key) == _SUCCEEDED:
+            return 0, b""
+        if key not in known:
+            options = {"User": hook.user, "WorkingDir": hook.dir, "Env": hook.env, "Privileged": hook.privileged}
+            known[key] = await self._engine.create_exec(container_id, hook.command, **options)
+            _write(record, known)
+        output = b""
+        while True:
+            state = await self._engine.inspect_exec(known[key])
+            if state["Running"]:
+                await asyncio.sleep(_POLL_SECONDS)
+            elif state["ExitCode"] is None:
+                output = await self._start(known[key])
+            else:
+                break
+        if not state["ExitCode"]:
+            _write(record, known | {key: _SUCCEEDED})
+        return state["ExitCode"], output
+
+    async def _start(self, exec_id: str) -> bytes:
+        parser, output = FrameParser(), b""
+        async with self._engine.start_exec(exec_id) as chunks:
+            async for chunk in chunks:
+                output = (output + b"".join(data for _, data in parser.feed(chunk)))[-_KEPT_BYTES:]
+        return output
+
+
+def _read(record: Path) -> dict[str, str]:
+    return dict(json.loads(record.read_bytes())) if record.exists() else {}
+
+
+def _write(record: Path, known: dict[str, str]) -> None:
+    """Replace the file atomically. It needs no fsync, because a power failure also ends the container."""
+    make_private_folder(record.parent)
+    new = record.with_suffix(".new")
+    new.write_text(json.dumps(known))
+    new.replace(record)
+
+
+def _shown(output: bytes, secrets: Iterable[bytes]) -> str:
+    """Return the end of `output` as one line. The managers store it, so replace the lines of secrets."""
+    lines = {line.strip() for secret in secrets for line in secret.splitlines()} - {b""}
+    for line in sorted(lines, key=len, reverse=True):
+        output = output.replace(line, b"***")
+    text = " ".join(output.decode(errors="replace").split())
+    return "".join(filter(str.isprintable, text[-_SHOWN_OUTPUT:]))

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
-from core.errors import FailedPrecondition, InvalidArgument, NotFound
+from core.errors import FailedPrecondition, InvalidArgument, NotFound, PyswarmError
 from pyswarm.client.connection import Client
 from pyswarm.client.ssh.address import SshAddress, parse_address
 from pyswarm.common.socket_path import DEFAULT_SOCKET
@@ -53,6 +53,14 @@ class Contexts:
 
     def names(self) -> list[str]:
         return [DEFAULT, *sorted(file.stem for file in self._folder.glob("contexts/*.json"))]
+
+    def names_with(self, address: SshAddress) -> list[str]:
+        """Return the names of the intact contexts that have this host."""
+        found = []
+        for name in self.names():
+            with suppress(PyswarmError):
+                found += [name] if str(address) in self.get(name).hosts else []
+        return found
 
     def current(self) -> str:
         """Return the name that `use` has stored."""

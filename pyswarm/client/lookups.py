@@ -5,6 +5,13 @@ from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import OperationFailed
 
 
+def manager_address(client: Client) -> str:
+    """Return the address at which nodes join the manager that `client` uses."""
+    swarm = client.get("/info")["Swarm"]
+    own = [manager["Addr"] for manager in swarm["RemoteManagers"] if manager["NodeID"] == swarm["NodeID"]]
+    return str(own[0] if own else swarm["NodeAddr"])
+
+
 def resolve_node(client: Client, reference: str) -> str:
     """Return the id of the daemon's node for `self`, and any other reference unchanged."""
     return str(client.get("/info")["Swarm"]["NodeID"]) if reference == "self" else reference

@@ -26,6 +26,8 @@ class DaemonConfig:
     """Resources that tasks can reserve, in addition to those that the Docker Engine reports."""
     timeout_factor: int = 1
     """Multiplies the timeouts for other nodes and for the relay. Slow networks and hosts need a higher factor."""
+    socket_group: str = ""
+    """The group whose members may use the socket. If it is empty, only root may."""
 
     @property
     def discovery_socket(self) -> Path:

@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import grp
 import os
 import resource
 import signal
@@ -93,7 +94,7 @@ async def load_remaining_modules(delay: float) -> None:
 async def _serve(config: DaemonConfig) -> None:
     state = open_state(config.state_dir)
     node = LocalNodeApi(config, state)
-    server = Server(make_app(node), config.socket)
+    server = Server(make_app(node), config.socket, _existing_group(config.socket_group))
     discovery = Server(make_discovery_app(node), config.discovery_socket)
     metrics = MetricsServer(config.metrics_addr, node)
     stop_requested = asyncio.Event()
@@ -123,6 +124,16 @@ async def _serve(config: DaemonConfig) -> None:
         await node.stop()
         await state.sockets.close()
         state.close()
+
+
+def _existing_group(name: str) -> str | None:
+    """Return `name` if such a group exists. A missing group must not keep a node down."""
+    try:
+        return grp.getgrnam(name).gr_name if name else None
+    except KeyError:
+        advice = f"run `groupadd --system {name}`, and restart the daemon"
+        log.warning("only root can use the socket, because its group does not exist", group=name, advice=advice)
+        return None
 
 
 async def _start_discovery(discovery: Server) -> None:

@@ -46,3 +46,27 @@ def test_streams_work_with_one_login_each_and_leave_no_process(cluster, web, lap
             forward.kill()
         wait_for("ssh has ended after a kill", lambda: not laptop.processes())
         assert m1.logins == 3
+
+
+def test_node_add_makes_a_host_ready_and_a_second_call_changes_nothing(cluster, laptop):
+    cluster.pyswarm("w2", "leave")
+    cluster.pyswarm("m1", "node", "rm", "--force", "w2")
+    with laptop.sshd(cluster.host("m1")) as m1, laptop.sshd(cluster.host("w2")) as w2:
+        add = ("-H", m1.url, "node", "add", "--advertise-addr", "eth0", "root@w2")
+        first = laptop.pyswarm(*add)
+        node = cluster.nodes()["w2"]
+        assert (first.stdout, node["Status"]["State"], node["Spec"]["Role"]) == ("w2\n", "ready", "worker")
+        assert first.stderr.endswith(f"w2: joining as a worker\nw2: ready as worker w2 ({node['ID']})\n")
+        assert (m1.logins, w2.logins) == (1, 1)
+
+        assert "nothing was changed" in laptop.pyswarm(*add).stderr
+        assert cluster.nodes()["w2"]["ID"] == node["ID"]
+        other_role = laptop.run(*add, "--role", "manager")
+        assert (other_role.exit, f"`pyswarm node promote {node['ID']}`" in other_role.stderr) == (1, True)
+
+        assert "nothing was changed" in laptop.pyswarm("init", "--ssh", "root@m1").stderr
+        assert "w2" in laptop.pyswarm("node", "ls").stdout
+        worker = laptop.run("init", "--ssh", "root@w2")
+        assert (worker.exit, "it is a worker of a cluster" in worker.stderr) == (1, True)
+        assert laptop.pyswarm("context", "ls", "-q").stdout == "default\nm1\n"
+    assert laptop.processes() == []

@@ -51,7 +51,15 @@ def test_source_archive_contains_product_without_tests(built: Path) -> None:
     (archive,) = built.glob("*.tar.gz")
     with tarfile.open(archive) as opened:
         found = {Path(name).parts[1] for name in opened.getnames()}
-    described = {"README.md", "CHANGELOG.md", "LICENSE", "PKG-INFO", "pyproject.toml", ".gitignore"}
+    described = {
+        "README.md",
+        "CHANGELOG.md",
+        "LICENSE",
+        "PKG-INFO",
+        "pyproject.toml",
+        "requirements.lock",
+        ".gitignore",
+    }
     assert found == PACKAGES | described
 
 

@@ -10,7 +10,8 @@ from pathlib import Path
 import click
 
 from core.files import sync_folder
-from pyswarm.cli.cluster.swarm import STDIN, advertise_option, ensure_daemon, listen_option, print_how_to_join
+from pyswarm.cli.cluster.options import advertise_option, listen_option
+from pyswarm.cli.cluster.swarm import STDIN, ensure_daemon, print_how_to_join
 from pyswarm.cli.parsing.commands import command
 from pyswarm.client.connection import Client
 from pyswarm.client.errors import ApiError

@@ -6,6 +6,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import chain
+from pathlib import Path
 from typing import Any, TypeVar
 
 import click
@@ -14,6 +15,13 @@ from click.core import ParameterSource
 from core.errors import PyswarmError
 from core.progress import JOINING
 from core.volumes import Policy
+from pyswarm.cli.cluster.options import (
+    advertise_option,
+    availability_option,
+    data_path_option,
+    listen_option,
+    package_option,
+)
 from pyswarm.cli.cluster.unlock import print_unlock_key
 from pyswarm.cli.machine.check import warn_about_machine
 from pyswarm.cli.network.ipam import parse_range
@@ -23,9 +31,9 @@ from pyswarm.cli.parsing.options import BOOLEAN, COUNT, NUMBER, PERIOD, POSITIVE
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.inputs.fields import comma_separated
 from pyswarm.client.inputs.files import read_line
+from pyswarm.client.lookups import manager_address
 
 STDIN = "-"
-DEFAULT_LISTEN = "0.0.0.0:2377"
 _PROGRESS_INTERVAL = 2.0
 """Seconds between two updates of a join's progress."""
 F = TypeVar("F", bound=Callable[..., Any])
@@ -80,23 +88,6 @@ _SETTINGS = (
 )
 """The flags for the cluster's settings: name, type, section in the API (if any), field in the section, help."""
 
-advertise_option = click.option(
-    "--advertise-addr",
-    default="",
-    metavar="ADDR|IFACE[:PORT]",
-    help="The address that other nodes connect to (default: the address of the only network interface).",
-)
-listen_option = click.option("--listen-addr", default=DEFAULT_LISTEN, show_default=True, metavar="ADDR:PORT")
-_data_path_option = click.option(
-    "--data-path-addr",
-    default="",
-    metavar="ADDR|IFACE",
-    help="The address to which other nodes send the packets of overlay networks (default: the advertised address).",
-)
-_availability = click.option(
-    "--availability", type=Choice(["active", "pause", "drain"]), default="active", show_default=True
-)
-
 
 def _parse_pools(text: str) -> list[str]:
     """Return the comma-separated address ranges in `text`. Raises InvalidArgument."""
@@ -118,9 +109,17 @@ def _with_settings(spec: Json, given: dict[str, Any]) -> Json:
 
 
 @command("init", "Initialize a cluster: this node becomes its first manager.")
+@click.option(
+    "--ssh",
+    metavar="[USER@]HOST[:PORT]",
+    help="Initialize the cluster on this host instead: install the Docker Engine and pyswarm there if they are "
+    "missing, and select a context for the host. USER is root or may use sudo.",
+)
+@package_option
+@click.option("--context-name", metavar="NAME", help="The name of the context for --ssh (default: the host's name).")
 @advertise_option
 @listen_option
-@_data_path_option
+@data_path_option
 @click.option(
     "--data-path-port",
     type=COUNT,
@@ -140,7 +139,7 @@ def _with_settings(spec: Json, given: dict[str, Any]) -> Json:
     show_default=True,
     help="Prefix length of the subnets from the address pools.",
 )
-@_availability
+@availability_option
 @click.option(
     "--force-new-cluster",
     is_flag=True,
@@ -153,6 +152,9 @@ def _with_settings(spec: Json, given: dict[str, Any]) -> Json:
 def init(
     ctx: click.Context,
     /,
+    ssh: str | None,
+    package: Path | None,
+    context_name: str | None,
     advertise_addr: str,
     listen_addr: str,
     data_path_addr: str,
@@ -164,6 +166,13 @@ def init(
     autolock: bool,
     **settings: Any,
 ) -> None:
+    if ssh is not None:
+        from pyswarm.cli.cluster.hosts import init_through_ssh
+
+        init_through_ssh(ctx, ssh, package, context_name)
+        return
+    if package is not None or context_name is not None:
+        raise click.UsageError("--package and --context-name need --ssh")
     keep_listen_addr = force_new_cluster and ctx.get_parameter_source("listen_addr") is ParameterSource.DEFAULT
     ensure_daemon(ctx.obj)
     if not ctx.obj.is_remote:
@@ -199,8 +208,8 @@ def init(
 )
 @advertise_option
 @listen_option
-@_data_path_option
-@_availability
+@data_path_option
+@availability_option
 @click.pass_obj
 def join(
     client: Client,
@@ -333,10 +342,9 @@ def _token(client: Client, role: str) -> str:
 
 
 def _print_join_command(client: Client, role: str) -> None:
-    swarm = client.get("/info")["Swarm"]
-    own = [manager["Addr"] for manager in swarm["RemoteManagers"] if manager["NodeID"] == swarm["NodeID"]]
-    address = own[0] if own else swarm["NodeAddr"]
-    click.echo(f"To add a {role} to this swarm, run the following command:\n")
+    address = manager_address(client)
+    place = " on the new host, or `pyswarm node add` here" if client.is_remote else ""
+    click.echo(f"To add a {role} to this swarm, run the following command{place}:\n")
     click.echo(f"    pyswarm join --token {_token(client, role)} {address}\n")
 
 

@@ -39,6 +39,12 @@ def _no_public_certificates() -> Iterator[None]:
 @command("daemon", "Run the daemon in the foreground.")
 @click.option("--state-dir", type=click.Path(path_type=Path), default="/var/lib/pyswarm", show_default=True)
 @click.option("--socket", type=click.Path(path_type=Path), default=DEFAULT_SOCKET, show_default=True)
+@click.option(
+    "--socket-group",
+    default="",
+    metavar="GROUP",
+    help="Let the members of this group use the socket. They then have root's rights on all nodes.",
+)
 @click.option("--engine", default="unix:///var/run/docker.sock", show_default=True, help="The Docker Engine's socket.")
 @click.option("--listen-addr", default="", metavar="ADDR:PORT", help="Overrides --listen-addr of `init` and `join`.")
 @click.option(
@@ -60,6 +66,7 @@ def _no_public_certificates() -> Iterator[None]:
 def daemon(
     state_dir: Path,
     socket: Path,
+    socket_group: str,
     engine: str,
     listen_addr: str,
     generic_resource: tuple[str, ...],
@@ -85,6 +92,15 @@ def daemon(
 
     return run(
         DaemonConfig(
-            state_dir, socket, engine, listen_addr, metrics_addr, log_format, log_level, generic, timeout_factor
+            state_dir,
+            socket,
+            engine,
+            listen_addr,
+            metrics_addr,
+            log_format,
+            log_level,
+            generic,
+            timeout_factor,
+            socket_group,
         )
     )

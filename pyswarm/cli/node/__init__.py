@@ -5,6 +5,7 @@ from pyswarm.cli.parsing.commands import Group
 node = Group(
     "node",
     {
+        "add": ("pyswarm.cli.cluster.hosts", "add", "Add hosts to the cluster through SSH"),
         "demote": ("pyswarm.cli.node.change", "demote", "Demote one or more managers to worker"),
         "inspect": ("pyswarm.cli.node.inspect", "inspect", "Display detailed information on one or more nodes"),
         "ls": ("pyswarm.cli.node.listing", "list_nodes", "List nodes"),

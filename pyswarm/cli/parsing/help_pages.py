@@ -7,7 +7,13 @@ import click
 
 EXAMPLES = {
     "check": ["pyswarm check", "pyswarm check 192.0.2.1"],
-    "init": ["pyswarm init --advertise-addr 192.0.2.1"],
+    "init": ["pyswarm init --advertise-addr 192.0.2.1", "pyswarm init --ssh root@192.0.2.1"],
+    "context create": ["pyswarm context create shop ssh://root@192.0.2.1 ssh://root@192.0.2.2 ssh://root@192.0.2.3"],
+    "context update": ["pyswarm context update --host-rm ssh://root@192.0.2.1 --host-add ssh://root@192.0.2.4 shop"],
+    "node add": [
+        "pyswarm node add root@192.0.2.4 root@192.0.2.5",
+        "pyswarm node add --role manager --advertise-addr eth1 admin@192.0.2.2:2222",
+    ],
     "join": ["pyswarm join --token - 192.0.2.1:2377 < token-file"],
     "join-token": ["pyswarm join-token -q worker"],
     "update": ["pyswarm update --autolock=true --task-history-limit 10", "pyswarm update --volume-placement pin"],

@@ -29,6 +29,11 @@ def context_name(ctx: click.Context) -> str:
     return os.environ.get(CONTEXT_VARIABLE) or Contexts().current()
 
 
+def has_host_flag(ctx: click.Context) -> bool:
+    """Return whether --host or --context is on the command line."""
+    return ParameterSource.COMMANDLINE in map(ctx.find_root().get_parameter_source, ("host", "context"))
+
+
 def selected_client(ctx: click.Context, may_prompt: bool = True) -> Client:
     """Return a client of the selected daemon. The caller closes it."""
     if name := context_name(ctx):
@@ -44,7 +49,7 @@ def local_client(ctx: click.Context, command: str) -> Client:
     because it must not stop this machine's daemon from starting.
     """
     require_linux(f"`pyswarm {command}`")
-    has_flag = ParameterSource.COMMANDLINE in map(ctx.get_parameter_source, ("host", "context"))
+    has_flag = has_host_flag(ctx)
     remote = None
     with suppress(*(() if has_flag else (PyswarmError, OSError))):
         client = selected_client(ctx)

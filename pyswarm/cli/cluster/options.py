@@ -1,0 +1,33 @@
+"""Flags of the commands that make a host a node."""
+
+from pathlib import Path
+
+import click
+
+from pyswarm.cli.parsing.options import Choice
+
+DEFAULT_LISTEN = "0.0.0.0:2377"
+
+advertise_option = click.option(
+    "--advertise-addr",
+    default="",
+    metavar="ADDR|IFACE[:PORT]",
+    help="The address that other nodes connect to (default: the address of the only network interface).",
+)
+listen_option = click.option("--listen-addr", default=DEFAULT_LISTEN, show_default=True, metavar="ADDR:PORT")
+data_path_option = click.option(
+    "--data-path-addr",
+    default="",
+    metavar="ADDR|IFACE",
+    help="The address to which other nodes send the packets of overlay networks (default: the advertised address).",
+)
+availability_option = click.option(
+    "--availability", type=Choice(["active", "pause", "drain"]), default="active", show_default=True
+)
+package_option = click.option(
+    "--package",
+    type=click.Path(path_type=Path),
+    metavar="FILE",
+    help="Install this Debian package of pyswarm through SSH (default: this command's own version, with libraries from "
+    "PyPI).",
+)

@@ -1,0 +1,1 @@
+"""Turns Linux hosts into nodes through SSH, for `pyswarm init --ssh` and `pyswarm node add`."""

@@ -1,0 +1,71 @@
+"""What a host has, and what follows from it for the installation."""
+
+import re
+from dataclasses import dataclass
+
+from core.errors import FailedPrecondition
+
+SURVEY = """
+PATH=$PATH:/usr/sbin:/sbin
+echo
+echo "system=$(uname -s)"
+echo "python=$(/usr/bin/python3 -V 2>/dev/null)"
+for name in apt-get dockerd pyswarm; do command -v $name >/dev/null && echo has=$name; done
+test -d /run/systemd/system && echo has=systemd
+test -e /var/lib/pyswarm/node.json && echo has=state
+grep -qs Y /sys/module/apparmor/parameters/enabled && echo has=apparmor
+true
+"""
+"""A shell script whose output `parse_facts` reads. It changes nothing."""
+_OLDEST_PYTHON = (3, 11)
+_NEEDED = (
+    "python3",
+    "libnftables1",
+    "libstdc++6",
+    "iproute2",
+    "iptables",
+    "kmod",
+    "ca-certificates",
+    "rsync",
+    "restic",
+)
+_BY_HAND = "install the Docker Engine and pyswarm by hand (see docs/installation.md), and run this command again"
+
+
+@dataclass(frozen=True)
+class Facts:
+    system: str
+    python: tuple[int, ...]
+    """The version of the system's Python; empty if it has none."""
+    has: frozenset[str]
+    """Of `apt-get`, `dockerd`, `pyswarm`, `systemd`, `apparmor`, and `state` for the state of a node."""
+
+
+def parse_facts(output: str) -> Facts:
+    pairs = [line.partition("=")[::2] for line in output.splitlines()]
+    values = dict(pairs)
+    python = tuple(map(int, re.findall(r"[0-9]+", values.get("python", ""))[:2]))
+    return Facts(values.get("system", ""), python, frozenset(value for key, value in pairs if key == "has"))
+
+
+def system_packages(facts: Facts, has_package: bool) -> list[str]:
+    """Return the packages that apt must provide before pyswarm is installed, from a package or else from its files.
+
+    Raises FailedPrecondition if the host lacks something that cannot be installed.
+    """
+    if facts.system != "Linux":
+        raise FailedPrecondition(f"a node needs Linux, but this host runs {facts.system or 'an unknown system'}")
+    packages = []
+    if "dockerd" not in facts.has:
+        packages += ["docker.io", *(["apparmor"] if "apparmor" in facts.has else [])]
+    if has_package or "pyswarm" not in facts.has:
+        packages += [*_NEEDED, *(() if has_package else ("python3-venv",))]
+        if facts.python and facts.python < _OLDEST_PYTHON:
+            found, oldest = (".".join(map(str, version)) for version in (facts.python, _OLDEST_PYTHON))
+            raise FailedPrecondition(
+                f"this host has Python {found}, but pyswarm needs {oldest}: use Debian 12, Ubuntu 24.04 or later"
+            )
+    for name in ("apt-get", "systemd"):
+        if packages and name not in facts.has:
+            raise FailedPrecondition(f"the automatic installation needs {name}, which this host lacks: {_BY_HAND}")
+    return packages

@@ -1,0 +1,172 @@
+"""Makes a host the first manager of a new cluster, or a node of an existing one. Both can be repeated."""
+
+import json
+import time
+from collections.abc import Sequence
+
+from core.errors import FailedPrecondition
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import OperationFailed, unless_not_found
+from pyswarm.client.hosts.facts import SURVEY, Facts, parse_facts, system_packages
+from pyswarm.client.hosts.install import Report, install
+from pyswarm.client.hosts.shell import RootShell
+from pyswarm.client.lookups import manager_address
+from pyswarm.client.retry import INTERVAL, with_retries
+from pyswarm.common.socket_path import SOCKET_GROUP
+
+_READY_TIMEOUT = 120.0
+"""In seconds."""
+_SEVERAL_ADDRESSES = "could not choose an IP address to advertise"
+
+
+class NewNode:
+    """A host that shall become a node. `package` is the content of pyswarm's Debian package, if the user gave one."""
+
+    def __init__(self, shell: RootShell, package: bytes | None, report: Report) -> None:
+        self._shell = shell
+        self._package = package
+        self.address = shell.address
+        self._show = report
+
+    def init(self, flags: Sequence[str], data_path_port: int, is_forced: bool) -> bool:
+        """Run `pyswarm init` with `flags`, unless the host is a manager already. Return whether it was run.
+
+        `is_forced` says whether `flags` include --force-new-cluster.
+        """
+        facts, swarm = self._survey()
+        if swarm is None:
+            self._prepare(facts, data_path_port)
+        elif not is_forced:
+            if not swarm["ControlAvailable"]:
+                raise self._refusal(f"it is a worker of a cluster. {self._how_to_leave}")
+            self._report("is a manager already, so nothing was changed")
+            return False
+        self._report("creating the cluster")
+        command = self._shell.pyswarm("init", *flags)
+        try:
+            self._shell.output(*command)
+        except OperationFailed as error:
+            own = self._shell.server_address
+            if _SEVERAL_ADDRESSES not in error.message or own in ("", "::1") or own.startswith("127."):
+                raise
+            self._report(f"has several addresses; nodes will connect to {own} (to choose, use --advertise-addr)")
+            self._shell.output(*command, "--advertise-addr", f"[{own}]" if ":" in own else own)
+        return True
+
+    def check_may_join(self, client: Client, role: str) -> None:
+        """Raise FailedPrecondition if `join` would refuse the host. Change nothing."""
+        self._own_node(client, self._survey()[1], role)
+
+    def join(self, client: Client, role: str, flags: Sequence[str]) -> None:
+        """Run `pyswarm join` with `flags`, unless the host is a node of `client`'s cluster. Wait until it is ready."""
+        facts, swarm = self._survey()
+        if node := self._own_node(client, swarm, role):
+            self._report(f"is a {role} of this cluster already, so nothing was changed")
+            self._wait_until_ready(client, node["ID"], role)
+            return
+        manager = manager_address(client)
+        self._prepare(facts, client.get("/swarm").get("DataPathPort", 0), manager)
+        self._report(f"joining as a {role}")
+        token = client.get("/swarm")["JoinTokens"][role.capitalize()]
+        self._shell.output(*self._shell.pyswarm("join", "--token", "-", *flags, manager), input=f"{token}\n".encode())
+        self._wait_until_ready(client, self._swarm()["NodeID"], role)
+
+    def let_user_open_socket(self) -> bool:
+        """Add the login's user to the socket's group if necessary. Return whether the user can now open the socket."""
+        shell = self._shell
+        if shell.is_root:
+            return True
+        group = shell.output("stat", "-c", "%G", shell.address.socket).split()[-1]
+        if group in shell.output("id", "-nG", "--", shell.user).split():
+            return True
+        if group != SOCKET_GROUP:
+            self._report(f"WARNING: {shell.user} cannot open the daemon's socket; see `pyswarm daemon --socket-group`")
+            return False
+        shell.output("usermod", "-aG", group, "--", shell.user)
+        self._report(f"{shell.user} is now in the group {group}, whose members have root's rights on all nodes")
+        return True
+
+    def unlock_key_text(self) -> str:
+        return self._shell.output(*self._shell.pyswarm("unlock-key"))
+
+    def _survey(self) -> tuple[Facts, Json]:
+        """Return the host's facts, and its membership as in GET /info, or None if it is in no cluster.
+
+        Raises FailedPrecondition if the membership is unknown, or if pyswarm cannot be installed.
+        """
+        facts = parse_facts(self._shell.output("sh", "-c", SURVEY))
+        swarm = self._swarm() if "pyswarm" in facts.has else None
+        if swarm is None and "state" in facts.has:
+            raise self._refusal(
+                "it has the state of a node in /var/lib/pyswarm, but no daemon runs. Start the daemon there with "
+                "`systemctl start pyswarm`, and run this command again."
+            )
+        if swarm is not None and swarm["LocalNodeState"] == "locked":
+            raise self._refusal(f"it is a locked manager: run `pyswarm -H {self.address} unlock` first")
+        if swarm is not None and swarm["LocalNodeState"] != "inactive":
+            return facts, swarm
+        try:
+            system_packages(facts, self._package is not None)
+        except FailedPrecondition as error:
+            raise self._refusal(error.message) from None
+        return facts, None
+
+    def _swarm(self) -> Json:
+        """Return the membership as in GET /info, or None if the daemon does not respond."""
+        found = _objects(self._shell.run(*self._shell.pyswarm("info", "--format", "json")).stdout)
+        return found[0]["Swarm"] if found else None
+
+    def _own_node(self, client: Client, swarm: Json, role: str) -> Json:
+        """Return the host's node in `client`'s cluster, or None. Refuse a host of another cluster or role."""
+        if swarm is None:
+            return None
+        node = unless_not_found(client.get, path_to("/nodes", swarm["NodeID"])) if swarm["NodeID"] else None
+        if node is None:
+            raise self._refusal(f"it belongs to another cluster, or was removed from this one. {self._how_to_leave}")
+        if node["Spec"]["Role"] != role:
+            change = f"pyswarm node {'promote' if role == 'manager' else 'demote'} {node['ID']}"
+            raise self._refusal(f"it is a {node['Spec']['Role']} of this cluster. To change that, run `{change}`.")
+        return node
+
+    def _prepare(self, facts: Facts, data_path_port: int, *peer: str) -> None:
+        """Install what is missing, and run `pyswarm check`. Raises OperationFailed if it finds an error."""
+        install(self._shell, facts, self._package, self._report)
+        self._report("checking the host")
+        port = ("--data-path-port", str(data_path_port)) if data_path_port else ()
+        done = self._shell.run(*self._shell.pyswarm("check", "--format", "json", *port, *peer))
+        findings = _objects(done.stdout)
+        for finding in findings:
+            if finding["Status"] == "warning":
+                self._report(f"WARNING: {finding['Details']}")
+        if done.returncode:
+            errors = [finding["Details"] for finding in findings if finding["Status"] == "error"]
+            lines = [f"{self.address.host}: {error}" for error in errors or [done.stderr.strip()]]
+            raise OperationFailed("\n".join([*lines, "Correct this on the host, and run the command again."]))
+
+    def _wait_until_ready(self, client: Client, node_id: str, role: str) -> None:
+        advice = f"The host has joined. See `pyswarm node ls`, and `{self.address.ssh_command} pyswarm info`."
+        end = time.monotonic() + _READY_TIMEOUT
+        while True:
+            node = with_retries(lambda: client.get(path_to("/nodes", node_id)), advice)
+            is_voting = (node.get("ManagerStatus") or {}).get("Reachability") == "reachable"
+            if node["Status"]["State"] == "ready" and (role == "worker" or is_voting):
+                self._report(f"ready as {role} {node['Description']['Hostname']} ({node_id})")
+                return
+            if time.monotonic() > end:
+                raise OperationFailed(f"{self.address.host}: not ready after {_READY_TIMEOUT:.0f} s. {advice}")
+            time.sleep(INTERVAL)
+
+    def _report(self, text: str) -> None:
+        self._show(f"{self.address.host}: {text}")
+
+    @property
+    def _how_to_leave(self) -> str:
+        return f"To remove its tasks and state, run `{self.address.ssh_command} pyswarm leave --force` as root."
+
+    def _refusal(self, reason: str) -> FailedPrecondition:
+        return FailedPrecondition(f"cannot use {self.address.host}: {reason}")
+
+
+def _objects(output: str) -> list[Json]:
+    """Return the JSON objects in the lines of `output`. A user's shell may print other lines at its start."""
+    return [json.loads(line) for line in output.splitlines() if line.startswith('{"')]

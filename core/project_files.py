@@ -10,8 +10,6 @@ MAX_NAME = 1024
 USUAL_USER = 1000
 """The id of a Linux system's first user and group, which most images also use for a user other than root."""
 
-PATH_LABEL = "pyswarm.project-path"
-"""A label of archives and volumes: the path as a compose file writes it, such as `./data`."""
 CONTENT_LABEL = "pyswarm.first-content"
 """A label of volumes: a fingerprint of the files that have filled the volume. It is missing if there were none."""
 FILES_LABEL = "pyswarm.first-files"

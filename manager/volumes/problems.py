@@ -16,6 +16,7 @@ from core.model import (
     Volume,
     VolumeRuns,
 )
+from core.project_files import CONTENT_LABEL
 from core.units import format_size
 from core.volumes import SHARING, SINCE, Policy, own_labels, settings_of
 from manager.store import View
@@ -258,7 +259,8 @@ def plan_of(view: View, spec: ServiceSpec) -> list[str]:
                 found[name] = advice.on_several_copies(name, search.others)
                 continue
             else:
-                place = "starts empty, and stays on the node of its first task"
+                start = "with the project's files" if CONTENT_LABEL in binding.mounted.labels else "empty"
+                place = f"starts {start}, and stays on the node of its first task"
             found[name] = f"volume {name} {place} (placement {policy})"
     return [*found.values(), *_dropped(view, service)]
 

@@ -7,6 +7,7 @@ from operator import eq
 from typing import Any, NamedTuple
 
 from core.host_addresses import with_address
+from core.project_files import CONTENT_LABEL, FILES_LABEL
 from core.volumes import PREFIX, own_labels
 
 Json = Any
@@ -91,6 +92,7 @@ def _comparable(spec: Json, network_names: Mapping[str, str]) -> Json:
         del container["Isolation"]
     mounts = container.get("Mounts") or ()
     container["Mounts"] = [_without_settings(mount) for mount in mounts]
+    container["ProjectFiles"] = {mount["Target"]: _short_files(mount) for mount in mounts if mount.get("Files")}
     volumes = {mount.get("Source"): {"Labels": own_labels(_labels(mount))} for mount in mounts}
     variables = [variable.partition("=") for variable in container.get("Env") or ()]
     # An entry without "=" removes the image's variable.
@@ -129,8 +131,18 @@ def _labels(mount: Json) -> Mapping[str, str]:
 
 
 def _without_settings(mount: Json) -> Json:
-    labels = {key: value for key, value in _labels(mount).items() if not key.startswith(PREFIX)}
-    return {**mount, "VolumeOptions": {**(mount.get("VolumeOptions") or {}), "Labels": labels}}
+    """Return the mount without the settings of its volume, and without what `_short_files` describes."""
+    left_out = (PREFIX, CONTENT_LABEL, FILES_LABEL)
+    labels = {key: value for key, value in _labels(mount).items() if not key.startswith(left_out)}
+    source = mount.get("ProjectPath") if mount.get("Files") and mount.get("Type") == "bind" else mount.get("Source")
+    options = {**(mount.get("VolumeOptions") or {}), "Labels": labels}
+    return {**mount, "Source": source, "Files": None, "VolumeOptions": options}
+
+
+def _short_files(mount: Json) -> str:
+    """Return a text like `./html (content 3fa2b1c4d5e6)`."""
+    kind = "content" if mount.get("Type") == "bind" else "first content"
+    return f"{mount.get('ProjectPath')} ({kind} {mount['Files'].rpartition(':')[2][:12]})"
 
 
 def _fields(value: Json, path: str, parent: str = "", name: str = "") -> Iterator[tuple[str, Json]]:

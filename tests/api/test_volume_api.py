@@ -124,6 +124,7 @@ async def test_volume_has_its_home_users_and_copies(api: Api):
         "Hostname": "w1",
         "NodeState": "ready",
         "Generation": 1,
+        "HasData": True,
         "Size": 1000,
         "Placement": "pin",
         "Labels": {},

@@ -62,6 +62,7 @@ def show_volume(view: View, volume: Volume, now: int) -> Json:
         **_show_place(view, volume, is_bound=True),
         "NodeState": _node_state(home) if volume.node_id else "",
         "Generation": volume.generation,
+        "HasData": volume.has_data,
         "Size": local.size if local is not None else 0,
         "Placement": binding.policy_of(view, volume.labels).value,
         "Labels": sorted_by_key(volume.labels),

@@ -16,6 +16,7 @@ _NETWORKS = "TaskTemplate.Networks."
 _WITH_KEYS = {
     f"{_CONTAINER}Env.": "Env ",
     f"{_CONTAINER}Labels.": "Container label ",
+    f"{_CONTAINER}ProjectFiles.": "Project files at ",
     f"{_CONTAINER}Sysctls.": "Sysctl ",
     _NETWORKS: "Network ",
     "TaskTemplate.LogDriver.Options.": "Log option ",

@@ -70,3 +70,13 @@ def test_long_values_are_shown_where_they_differ():
     old, new = change.values.split(" -> ")
     assert old == f'...{"x" * 18}", "--level=info", "{"y" * 62}...'
     assert new == f'...{"x" * 18}", "--level=debug", "{"y" * 61}...'
+
+
+def test_new_content_of_a_project_path_is_shown_by_the_path_and_restarts_tasks():
+    def mounting(digit):
+        files = f"pyswarm.invalid/shop/files/html@sha256:{digit * 64}"
+        return spec({"Mounts": [{"Type": "bind", "Target": "/www", "ProjectPath": "./html", "Files": files}]})
+
+    (change,) = changes(mounting("1"), mounting("2"), {})
+    assert (change.field, change.restarts_tasks) == ("TaskTemplate.ContainerSpec.ProjectFiles./www", True)
+    assert change.values == '"./html (content 111111111111)" -> "./html (content 222222222222)"'

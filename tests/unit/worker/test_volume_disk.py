@@ -179,3 +179,37 @@ def test_only_volumes_that_are_gone_count_as_removed(tmp_path):
     disk = filled(tmp_path)
     disk.note_removed({"db": OLD, "gone": NEW})
     assert disk_in(tmp_path).removed() == {"gone": NEW}
+
+
+def fill(disk: Disk) -> None:
+    (content := disk.filling_folder("db") / "content").mkdir(parents=True)
+    (content / "file").write_text("first")
+    disk.fill("db", content)
+
+
+def new_volume(folder: Path) -> Disk:
+    disk = disk_in(folder)
+    disk.mark("db", OLD)
+    return disk
+
+
+def test_volume_counts_as_filled_exactly_if_it_has_all_files_of_the_project(interrupted):
+    outcomes = {(disk.is_filled("db"), *text_of_volume(disk)) for disk in interrupted(fill, new_volume)}
+    assert outcomes == {(False,), (True, "first")}
+
+
+def test_volume_that_was_emptied_is_filled_again_only_after_it_was_set_aside(tmp_path):
+    disk = new_volume(tmp_path)
+    fill(disk)
+    (disk.data("db") / "file").unlink()
+    assert disk.is_filled("db")
+    disk.set_aside("db", NOW)
+    assert not disk.is_filled("db")
+
+
+def test_empty_volume_that_was_moved_or_restored_counts_as_filled(tmp_path):
+    disk = disk_in(tmp_path)
+    disk.begin("db", "incoming", CopyKind.INCOMING, NOW)
+    disk.complete("db", "incoming", NOW)
+    disk.install("db", "incoming", NEW, NOW)
+    assert disk.is_filled("db")

@@ -34,3 +34,8 @@ def index_of(manifests: Sequence[Descriptor]) -> bytes:
 
 def canonical_json(value: object) -> bytes:
     return json.dumps(value, sort_keys=True, separators=(",", ":")).encode()
+
+
+def architecture_name(machine: str) -> str:
+    """Return the name that images use for the architecture that `uname -m` calls `machine`."""
+    return "arm" if machine.startswith("armv") else {"x86_64": "amd64", "aarch64": "arm64"}.get(machine, machine)

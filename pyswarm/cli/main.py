@@ -31,6 +31,7 @@ COMMANDS: Lazy = {
     "node": ("pyswarm.cli.node", "node", "Manage nodes"),
     "network": ("pyswarm.cli.network", "network", "Manage networks"),
     "volume": ("pyswarm.cli.volume", "volume", "Manage the volumes of services"),
+    "image": ("pyswarm.cli.image", "image", "Manage the images that the cluster stores"),
     "secret": ("pyswarm.cli.secrets_configs", "secret", "Manage secrets"),
     "config": ("pyswarm.cli.secrets_configs", "config", "Manage configs"),
     "service": ("pyswarm.cli.service", "service", "Manage services"),

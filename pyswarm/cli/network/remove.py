@@ -1,10 +1,9 @@
 """`network rm` and `network prune`."""
 
-import sys
-
 import click
 
 from pyswarm.cli.network.show import networks_argument
+from pyswarm.cli.output.printing import confirm
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.options import FILTER, filters_of
 from pyswarm.client.connection import Client, path_to
@@ -25,7 +24,7 @@ _PRUNE_WARNING = "WARNING! This will remove all custom networks not used by at l
 def remove(client: Client, references: tuple[str, ...], force: bool) -> None:
     def delete(reference: str) -> None:
         path = path_to("/networks", reference)
-        if _is_ingress(client, path) and not _confirm(_INGRESS_WARNING):
+        if _is_ingress(client, path) and not confirm(_INGRESS_WARNING):
             return
         try:
             client.delete(path)
@@ -49,7 +48,7 @@ def remove(client: Client, references: tuple[str, ...], force: bool) -> None:
 )
 @click.pass_obj
 def prune(client: Client, force: bool, filters: tuple[tuple[str, str], ...]) -> None:
-    if not force and not _confirm(_PRUNE_WARNING):
+    if not force and not confirm(_PRUNE_WARNING):
         return
     query = {"filters": filters_of(filters)} if filters else None
     deleted = client.post("/networks/prune", query=query).get("NetworksDeleted")
@@ -63,9 +62,3 @@ def _is_ingress(client: Client, path: str) -> bool:
         return bool(client.get(path).get("Ingress"))
     except ApiError:
         return False
-
-
-def _confirm(warning: str) -> bool:
-    """Print the warning and a question. Return whether the line on standard input is `y` or `Y`."""
-    click.echo(f"{warning}\nAre you sure you want to continue? [y/N] ", nl=False)
-    return sys.stdin.readline().strip().lower() == "y"

@@ -84,6 +84,12 @@ def print_once(warning: str) -> None:
     print_text(warning, err=True)
 
 
+def confirm(warning: str) -> bool:
+    """Print the warning and a question. Return whether the line on standard input is `y` or `Y`."""
+    click.echo(f"{warning}\nAre you sure you want to continue? [y/N] ", nl=False)
+    return sys.stdin.readline().strip().lower() == "y"
+
+
 def label_lines(heading: str, labels: Mapping[str, str] | None) -> Iterator[str]:
     """Yield the lines of `inspect --pretty` for labels; none if there are no labels."""
     if labels:

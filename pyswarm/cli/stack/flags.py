@@ -75,6 +75,16 @@ _OPTIONS = (
         help="Use bind mounts such as ./data as paths on the nodes, or copy them to the cluster (default: copy over "
         "SSH, else node).",
     ),
+    click.option("--build", is_flag=True, help="Build even if the files are unchanged or a registry has the image."),
+    click.option("--no-cache", is_flag=True, help="Build without the cache. Implies --build."),
+    click.option("--pull", is_flag=True, help="Build on the newest versions of the base images. Implies --build."),
+    click.option(
+        "--builder",
+        type=Choice(["auto", "client", "node"]),
+        default="auto",
+        show_default=True,
+        help="Build with this machine's Docker Engine, or on the manager's node.",
+    ),
     click.option("--with-registry-auth", is_flag=True, help="Send registry authentication details to the nodes."),
     click.option(
         "-d/ ", "--detach/--no-detach", default=None, help="Exit immediately instead of waiting for the services."
@@ -105,4 +115,8 @@ def options_of(given: Mapping[str, Any]) -> DeployOptions:
         timeout=given["timeout"],
         rollback_on_failure=given["rollback_on_failure"],
         project_paths=given["project_paths"],
+        build=given["build"],
+        no_cache=given["no_cache"],
+        pull=given["pull"],
+        builder=given["builder"],
     )

@@ -5,6 +5,7 @@ from contextlib import contextmanager
 
 from core.errors import PyswarmError
 from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
 from pyswarm.client.deployment.history import Specs, read_record, recorded_deployment, write_record
 from pyswarm.client.deployment.options import DeployOptions
@@ -25,10 +26,12 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
     Raise OperationFailed if a change fails or the services do not come up. The message says which state the stack has.
     """
     stack, may_undo = desired.name, options.rollback_on_failure
+    builds = StackBuilds(client, desired, options, reporter)
+    builds.run()
     before = services_by_name(client, stack)
     former = read_record(client, stack)
     known = {collection: _names(client, collection, stack) for collection in SUPPORTING_COLLECTIONS} if may_undo else {}
-    headers = prepare_services(client, desired.services, before, options, reporter)
+    headers = prepare_services(client, desired.services, before, builds.services, options, reporter)
     earlier: Specs = {}
     try:
         _create_objects(client, desired, reporter)

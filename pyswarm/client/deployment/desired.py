@@ -32,6 +32,8 @@ class DesiredStack(NamedTuple):
     external_networks: list[str]
     files: dict[str, list[Json]]
     services: list[Json]
+    source: Stack
+    """The files. Their services have the same order as `services`."""
 
 
 def desired_stack(client: Client, stack: Stack, name: str, prune: bool, reporter: Reporter) -> DesiredStack:
@@ -45,7 +47,8 @@ def desired_stack(client: Client, stack: Stack, name: str, prune: bool, reporter
         raise InvalidArgument("the files describe no services: add the section `services`")
     networks, external = network_bodies(stack, name)
     files = {noun: file_bodies(stack, name, f"{noun}s") for noun in NOUNS}
-    desired = DesiredStack(name, networks, external, files, [service_body(stack, name, key) for key in stack.services])
+    services = [service_body(stack, name, key) for key in stack.services]
+    desired = DesiredStack(name, networks, external, files, services, stack)
     for service in desired.services:
         check_known_fields(client, service)
     _check_external(client, stack, desired)

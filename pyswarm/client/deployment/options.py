@@ -18,6 +18,18 @@ class DeployOptions(NamedTuple):
     """Whether to return to the earlier state after an error. Failures of tasks count only with `wait`."""
     project_paths: Literal["node", "copy"] | None = None
     """Whether bind mounts of `./`, `../` and `~` mean paths on the nodes, or files that the deployment copies."""
+    build: bool = False
+    """Whether to build even if the inputs are unchanged, or if a registry has the service's image."""
+    no_cache: bool = False
+    """Whether to build without the engine's cache."""
+    pull: bool = False
+    """Whether builds pull newer versions of their base images."""
+    builder: Literal["auto", "client", "node"] = "auto"
+    """Which engine builds."""
+
+    @property
+    def rebuilds(self) -> bool:
+        return self.build or self.no_cache or self.pull
 
     def copies_files(self, is_remote: bool) -> bool:
         """Return whether the project's files are copied to the cluster. By default, a remote client copies them."""

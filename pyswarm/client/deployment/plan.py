@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
@@ -14,10 +15,11 @@ from pyswarm.common.spec_changes import FieldChange, changes, other_versions
 def plan_stack(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> list[str]:
     """Return lines with the changes that `deploy_stack` would make with the same arguments. Change nothing."""
     existing = services_by_name(client, desired.name)
-    prepare_services(
-        client, [item for item in desired.services if item["Name"] in existing], existing, options, reporter
-    )
-    return [*_new_objects(client, desired), *_services(client, desired, existing, options.prune)]
+    builds = StackBuilds(client, desired, options, reporter)
+    needed_builds = builds.plan()
+    known = [item for item in desired.services if item["Name"] in existing]
+    prepare_services(client, known, existing, builds.services, options, reporter)
+    return [*needed_builds, *_new_objects(client, desired), *_services(client, desired, existing, options.prune)]
 
 
 def _new_objects(client: Client, desired: DesiredStack) -> Iterator[str]:

@@ -20,9 +20,16 @@ _AT_ONCE = 25
 
 
 def prepare_services(
-    client: Client, services: Sequence[Json], existing: Mapping[str, Json], options: DeployOptions, reporter: Reporter
+    client: Client,
+    services: Sequence[Json],
+    existing: Mapping[str, Json],
+    built: Collection[str],
+    options: DeployOptions,
+    reporter: Reporter,
 ) -> dict[str, Headers]:
     """Write the images' digests into `services`, as `options` demand. Change nothing in the cluster.
+
+    The services whose names are in `built` have their digests already.
 
     Return the headers with the registry credentials for each service. The keys are the services' names.
 
@@ -38,12 +45,13 @@ def prepare_services(
         template: Json = {"ContainerSpec": {"Image": image}}
         return template, pin_image(client, template, headers[image])
 
-    images = {image_of(service) for service in services}
+    pulling = [service for service in services if service["Name"] not in built]
+    images = {image_of(service) for service in pulling}
     headers = {image: registry_headers(image, options.with_registry_auth) for image in images}
-    by_service = {service["Name"]: headers[image_of(service)] for service in services}
+    by_service = {service["Name"]: headers.get(image_of(service), {}) for service in services}
     users: dict[str, list[Json]] = {}
     mode = options.resolve_image
-    for service in services:
+    for service in pulling:
         if mode == "always" or not (keep(service) or mode == "never"):
             users.setdefault(image_of(service), []).append(service)
     with ThreadPoolExecutor(_AT_ONCE) as threads:

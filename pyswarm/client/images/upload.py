@@ -12,7 +12,7 @@ from pyswarm.client.connection import Client, Json
 from pyswarm.client.progress.report import Line
 
 IMAGES = "/pyswarm/images"
-_BLOBS = "/pyswarm/blobs"
+BLOBS = "/pyswarm/blobs"
 _CHUNK = 1 << 20
 _SAMPLE = 1 << 16
 """If so many bytes at the start of a blob do not shrink, the blob is sent without compression."""
@@ -51,7 +51,7 @@ def store_image(
 def send_blobs(client: Client, blobs: Blobs, label: str, progress: Progress) -> None:
     """Send the blobs that the cluster lacks. `label` names them in the progress."""
     sizes = {digest: len(blob) if isinstance(blob, bytes) else blob.stat().st_size for digest, blob in blobs.items()}
-    send_missing(client, _BLOBS, sizes, lambda digest: _chunks_of(blobs[digest]), label, progress)
+    send_missing(client, BLOBS, sizes, lambda digest: _chunks_of(blobs[digest]), label, progress)
 
 
 def send_missing(

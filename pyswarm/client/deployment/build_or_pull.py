@@ -1,0 +1,110 @@
+"""Decides which services of a stack get a build, and which pull their image."""
+
+import re
+from collections.abc import Mapping
+from enum import Enum
+
+from pyswarm.client.compose.builds import built_name
+from pyswarm.client.compose.load import Stack
+from pyswarm.client.compose.names import IMAGE, scoped
+from pyswarm.client.compose.section import Section
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.deployment.images import registry_path
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.sending import image_of, registry_headers
+from pyswarm.client.errors import ApiError
+from pyswarm.client.formatting import tagged_image_name
+from pyswarm.client.images.inputs import dockerfile_of
+
+
+class Lookup(Enum):
+    """What a registry says about an image."""
+
+    FOUND = "found"
+    MISSING = "missing"
+    DENIED = "denied"
+    """Docker Hub also says this if the repository does not exist."""
+    UNKNOWN = "unknown"
+    """The registry was not asked, or did not respond."""
+
+
+class Runs(Enum):
+    """What a service runs before the deployment."""
+
+    BUILD = "build"
+    REGISTRY_IMAGE = "registry image"
+    """The image that the file names, with a digest from its registry."""
+    OTHER = "other"
+
+
+def is_built(lookup: Lookup, runs: Runs) -> bool:
+    """Return whether a service with both `image` and `build` is built. Only a clear response changes its source."""
+    if lookup is Lookup.DENIED:
+        return runs is not Runs.REGISTRY_IMAGE
+    return runs is Runs.BUILD if lookup is Lookup.UNKNOWN else lookup is Lookup.MISSING
+
+
+def lookup_for(error: ApiError) -> Lookup:
+    """Return the meaning of an engine's error. Its status is 500 for some of the registry's responses."""
+    if re.search(r"(manifest|name|repository) unknown|(?<!executable file )not found", error.message, re.IGNORECASE):
+        return Lookup.MISSING
+    is_denied = re.search(r"\b(denied|unauthorized):|no basic auth credentials|access denied", error.message)
+    return Lookup.DENIED if is_denied else Lookup.UNKNOWN
+
+
+def named_image(stack: Stack, key: str) -> str:
+    """Return the service's key `image` with a tag; empty if it has none."""
+    image = Section(stack.services[key], "").text("image")
+    return image and tagged_image_name(image)
+
+
+def built_services(
+    client: Client, stack: Stack, name: str, existing: Mapping[str, Json], options: DeployOptions, reporter: Reporter
+) -> dict[str, str]:
+    """Return the keys of the services that get a build. Each value is the key of the service that describes the build.
+
+    A service without `build` gets the build of the first service with the same `image`.
+    """
+
+    def wants_build(key: str) -> bool:
+        service, image = Section(stack.services[key], ""), named_image(stack, key)
+        if not image or options.rebuilds or service.text("pull_policy") in ("build", "never"):
+            return True
+        runs = _runs(existing.get(scoped(name, key)), built_name(name, key), image)
+        lookup = Lookup.UNKNOWN
+        if options.resolve_image == "always" or (options.resolve_image == "changed" and runs is Runs.OTHER):
+            lookup = _look_up(client, image, options.with_registry_auth)
+        if not is_built(lookup, runs):
+            say = reporter.warn if lookup is Lookup.UNKNOWN and runs is Runs.OTHER else reporter.info
+            say(f"Service {scoped(name, key)} pulls {image}. To build it instead, use --build.")
+            return False
+        build = service.section("build")
+        dockerfile = dockerfile_of(build.text("context"), build.text("dockerfile"))
+        if dockerfile and not dockerfile.exists() and runs is not Runs.BUILD:  # the nodes may have the image
+            reporter.warn(f"Service {scoped(name, key)} is not built, because {dockerfile} does not exist.")
+            return False
+        if lookup is Lookup.DENIED and runs is not Runs.BUILD and not options.with_registry_auth:
+            reporter.info(f"{image} is missing in its registry, or private. To pull it, use --with-registry-auth.")
+        return True
+
+    built = [key for key, service in stack.services.items() if "build" in service and wants_build(key)]
+    by_image = {named_image(stack, key): key for key in sorted(built, reverse=True)}
+    others = {key: named_image(stack, key) for key, service in stack.services.items() if "build" not in service}
+    return {key: key for key in built} | {key: by_image[image] for key, image in others.items() if image in by_image}
+
+
+def _runs(service: Json | None, built: str, image: str) -> Runs:
+    if service is None:
+        return Runs.OTHER
+    if (service["Spec"].get("Labels") or {}).get(IMAGE) == built:
+        return Runs.BUILD
+    return Runs.REGISTRY_IMAGE if image_of(service["Spec"]).startswith(f"{image}@") else Runs.OTHER
+
+
+def _look_up(client: Client, image: str, with_registry_auth: bool) -> Lookup:
+    try:
+        client.get(registry_path(image), headers=registry_headers(image, with_registry_auth))
+    except ApiError as error:
+        return lookup_for(error)
+    return Lookup.FOUND

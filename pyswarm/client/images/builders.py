@@ -1,0 +1,115 @@
+"""Builds an image for one platform, with this machine's engine or on the daemon's node, and sends its blobs."""
+
+import base64
+import json
+import os
+from collections.abc import Callable, Collection, Iterable, Iterator
+from functools import cached_property
+from pathlib import Path
+from typing import NamedTuple, Protocol
+
+from core.errors import FailedPrecondition, Unavailable
+from core.oci import Descriptor, architecture_name
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.images.inputs import Inputs, read_small_file
+from pyswarm.client.images.local import send_local_image
+from pyswarm.client.images.upload import Progress, send_missing
+from pyswarm.common.builds.docker import Docker, Output
+from pyswarm.common.builds.recipe import Recipe
+
+BUILDS = "/pyswarm/builds"
+
+
+class Built(NamedTuple):
+    image_id: str
+    """The id in the engine that has built the image."""
+    manifests: list[Descriptor]
+    """Empty if the blobs were not asked for. Otherwise they are on the daemon's node, or in the cluster."""
+
+
+class Builder(Protocol):
+    @property
+    def place(self) -> str:
+        """Where it builds, such as `on m1`."""
+
+    @property
+    def architecture(self) -> str: ...
+
+    def build(self, inputs: Inputs, recipe: Recipe, known: Collection[str] | None) -> Built:
+        """Build the image. Send its blobs, unless its id is in `known` or `known` is None."""
+
+
+class ClientBuilder:
+    place = "with this machine's Docker Engine"
+
+    def __init__(self, client: Client, output: Output, start_progress: Callable[[], Progress]) -> None:
+        self._client = client
+        self._output = output
+        self._start_progress = start_progress
+        self._docker = Docker(os.environ)
+
+    @property
+    def architecture(self) -> str:
+        """Raises FailedPrecondition if there is no engine."""
+        return self._docker.architecture
+
+    def build(self, inputs: Inputs, recipe: Recipe, known: Collection[str] | None) -> Built:
+        image_id = self._docker.build(recipe, inputs.sources, inputs.tags, self._output)
+        if known is None or image_id in known:
+            return Built(image_id, [])
+        return Built(image_id, send_local_image(self._client, self._docker, image_id, self._start_progress()))
+
+
+class NodeBuilder:
+    def __init__(self, client: Client, output: Output, start_progress: Callable[[], Progress]) -> None:
+        self._client = client
+        self._output = output
+        self._start_progress = start_progress
+
+    @property
+    def place(self) -> str:
+        return f"on {self._info['Name']}"
+
+    @property
+    def architecture(self) -> str:
+        return architecture_name(self._info["Architecture"])
+
+    @cached_property
+    def _info(self) -> Json:
+        return self._client.get("/info")
+
+    def build(self, inputs: Inputs, recipe: Recipe, known: Collection[str] | None) -> Built:
+        for name, context in inputs.contexts.items():
+            label = f"context {name}".strip()
+            send_missing(self._client, f"{BUILDS}/pieces", context.sizes(), context.read, label, self._start_progress())
+        body = {
+            "Dockerfile": recipe.dockerfile,
+            "DockerfileName": recipe.dockerfile_name,
+            "Ignored": recipe.ignored,
+            "URLs": recipe.urls,
+            "Args": recipe.args,
+            "Platform": recipe.platform,
+            "Flags": recipe.flags,
+            "Folders": [{"Name": name, **context.description()} for name, context in inputs.contexts.items()],
+            "Secrets": {name: _encoded(secret) for name, secret in inputs.sources.secrets.items()},
+            "Tags": inputs.tags,
+            "Known": None if known is None else list(known),
+        }
+        for message in map(json.loads, _lines(self._client.stream(BUILDS, body=body))):
+            if "Error" in message:
+                raise FailedPrecondition(message["Error"])
+            if "ID" in message:
+                return Built(message["ID"], message["Manifests"])
+            self._output(message["Output"])
+        raise Unavailable("the daemon has ended the build, perhaps for a restart: try again")
+
+
+def _encoded(secret: Path | str) -> str:
+    return base64.b64encode(os.fsencode(secret) if isinstance(secret, str) else read_small_file(secret)).decode()
+
+
+def _lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    rest = b""
+    for chunk in chunks:
+        *lines, rest = (rest + chunk).split(b"\n")
+        yield from lines

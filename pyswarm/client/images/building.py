@@ -1,0 +1,145 @@
+"""Chooses where images are built, builds them for their platforms, and finds stored builds of the same inputs."""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
+from typing import Protocol
+
+from core.errors import FailedPrecondition
+from core.oci import Descriptor, architecture_name
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.images.builders import Builder, ClientBuilder, NodeBuilder
+from pyswarm.client.images.inputs import Inputs
+from pyswarm.client.images.local import ENGINE_ID, digests_by_engine_id, joined
+from pyswarm.client.images.upload import IMAGES, Progress, send_blobs
+
+INPUTS = "pyswarm.build-inputs"
+"""The label of a stored image with the digest of its build's inputs."""
+
+
+class BuildReporter(Protocol):
+    """The part of `deployment.reporter.Reporter` that builds use. `status` gets the output of `docker build`."""
+
+    def info(self, text: str) -> None: ...
+
+    def status(self, text: str) -> None: ...
+
+    def warn_once(self, text: str) -> None: ...
+
+    def start_progress(self) -> Progress: ...
+
+
+class Building:
+    """`choice` is `auto`, `client` or `node`. `flags` are added to each `docker build`."""
+
+    def __init__(self, client: Client, choice: str, flags: Sequence[str], reporter: BuildReporter) -> None:
+        self._client = client
+        self._choice = choice
+        self._flags = flags
+        self._reporter = reporter
+        self._stored: list[Json] = client.get(IMAGES)
+        self._in_engine: dict[tuple[Builder, Inputs], str] = {}
+        """The platform of the last image that a builder has made from the inputs."""
+
+    def stored_builds(self, inputs: Inputs) -> list[Json]:
+        """Return the usable images that were built from the same inputs, newest first."""
+        return [
+            image
+            for image in self._stored
+            if inputs.digest and image["Labels"].get(INPUTS) == inputs.digest and image["Copies"]
+            if inputs.build.platforms or any(item["Architecture"] in self._nodes for item in image["Platforms"])
+        ]
+
+    def build(self, inputs: Inputs, name: str) -> tuple[str, Mapping[str, str]]:
+        """Build the image and send its blobs. Return its digest, and the labels to store it with."""
+        platforms = inputs.build.platforms or [""]
+        # An index needs the sizes of its manifests, which the list of stored images lacks.
+        known = digests_by_engine_id(self._stored) if len(platforms) == 1 else {}
+        digest = inputs.digest
+        manifests: list[Descriptor] = []
+        for wanted in platforms:
+            builder = self._builder(inputs, wanted)
+            platform = wanted or self._default_platform(builder)
+            self._reporter.info(f"Building {name} {f'for {platform} ' if platform else ''}{builder.place}")
+            self._build_bases(builder, inputs, platform)
+            built = builder.build(inputs, inputs.recipe_for(platform, self._flags), known)
+            self._in_engine[builder, inputs] = platform
+            _check_platform(platform, built.manifests)
+            manifests += built.manifests
+        labels = {INPUTS: digest} if inputs.is_unchanged() else {}
+        if len(platforms) == 1:
+            labels[ENGINE_ID] = built.image_id
+        if not manifests:
+            return known[built.image_id], labels
+        digest, index = joined(manifests)
+        if index:
+            send_blobs(self._client, index, "index", lambda lines: None)
+        return digest, labels
+
+    def _build_bases(self, builder: Builder, inputs: Inputs, platform: str) -> None:
+        """Put the images of other services into the builder's engine."""
+        for base in inputs.bases:
+            if self._in_engine.get((builder, base)) != platform:
+                self._build_bases(builder, base, platform)
+                builder.build(base, base.recipe_for(platform, self._flags), None)
+                self._in_engine[builder, base] = platform
+
+    def _builder(self, inputs: Inputs, platform: str) -> Builder:
+        """Prefer an engine of the wanted architecture, and then the client's, which is more likely to emulate one."""
+        builders = self._builders
+        if any(flag.startswith("--ssh") for flag in inputs.build.options):
+            builders = [builder for builder in builders if isinstance(builder, ClientBuilder)]
+            if not builders:
+                raise FailedPrecondition("the key build.ssh needs a Docker Engine on this machine, which has the keys")
+        architectures = [builder.architecture for builder in builders]
+        return builders[best_builder(architectures, [platform.split("/")[1]] if platform else self._nodes)]
+
+    def _default_platform(self, builder: Builder) -> str:
+        """Return the platform for a build that names none; empty if nodes have the builder's own architecture."""
+        is_native = builder.architecture in self._nodes or not self._nodes
+        architecture = builder.architecture if is_native else self._nodes[0]
+        if others := sorted(set(self._nodes) - {architecture}):
+            self._reporter.warn_once(
+                f"WARNING: nodes with {', '.join(others)} cannot run an image that is built for {architecture}. To "
+                "use them too, set build.platforms."
+            )
+        return "" if is_native else f"linux/{architecture}"
+
+    @cached_property
+    def _builders(self) -> list[Builder]:
+        arguments = (self._client, self._reporter.status, self._reporter.start_progress)
+        own, node = ClientBuilder(*arguments), NodeBuilder(*arguments)
+        if self._choice == "node":
+            return [node]
+        try:
+            _ = own.architecture
+        except FailedPrecondition as error:
+            if self._choice == "client":
+                raise FailedPrecondition(f"this machine cannot build: {error.message}") from None
+            return [node]
+        return [own] if self._choice == "client" else [own, node]
+
+    @cached_property
+    def _nodes(self) -> list[str]:
+        return node_architectures(self._client.get("/nodes"))
+
+
+def node_architectures(nodes: Iterable[Json]) -> list[str]:
+    """Return the nodes' architectures: first the one that most active nodes have."""
+    counts = Counter[str]()
+    for node in nodes:
+        if machine := ((node.get("Description") or {}).get("Platform") or {}).get("Architecture"):
+            counts[architecture_name(machine)] += node["Spec"]["Availability"] == "active"
+    return sorted(counts, key=lambda name: (-counts[name], name))
+
+
+def best_builder(builders: Sequence[str], wanted: Sequence[str]) -> int:
+    """Return the number of the first builder with the earliest architecture in `wanted`; 0 if none has one."""
+    return next((builders.index(name) for name in wanted if name in builders), 0)
+
+
+def _check_platform(platform: str, manifests: Iterable[Descriptor]) -> None:
+    """An engine may build on a local base image of another architecture, and then keeps that architecture."""
+    for manifest in manifests if platform else ():
+        if (actual := manifest["platform"]["architecture"]) != platform.split("/")[1]:
+            raise FailedPrecondition(f"the image is for {actual}, not for {platform}: check its base image")

@@ -1,0 +1,63 @@
+"""Sends an image of this machine's engine to the cluster."""
+
+import re
+import tempfile
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from core.errors import InvalidArgument
+from core.images import DEFAULT_TAG, DOCKER_HUB, check_name, registry_of
+from core.oci import Descriptor, digest_of, index_of
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.formatting import short_image_name
+from pyswarm.client.images.upload import IMAGES, Progress, check_daemon, send_blobs, store_image
+from pyswarm.common.builds.docker import Docker
+
+ENGINE_ID = "pyswarm.image-id"
+"""The label of a stored image with its id in the engine from which it came."""
+
+
+def name_in_cluster(image: str) -> tuple[str, str]:
+    """Return the name without the registry, and the tag. Raises InvalidArgument."""
+    if re.fullmatch("(sha256:)?[0-9a-f]{12,64}", image):
+        raise InvalidArgument(f"{image} is an image's id: add the name under which the cluster stores the image")
+    short = short_image_name(image).partition("@")[0]
+    name, _, tag = (short if registry_of(short) == DOCKER_HUB else short.partition("/")[2]).partition(":")
+    check_name(name, tag)
+    return name, tag or DEFAULT_TAG
+
+
+def push_image(client: Client, docker: Docker, image: str, name: str, tag: str, progress: Progress) -> Json:
+    """Store the engine's `image` under `name` and `tag`. Return the stored image."""
+    check_daemon(client)
+    image_id = docker.inspect(image)["Id"]
+    known = digests_by_engine_id(client.get(IMAGES)).get(image_id)
+    digest, index = (known, {}) if known else joined(send_local_image(client, docker, image_id, progress))
+    return store_image(client, name, digest, index, progress, tag, {ENGINE_ID: image_id})
+
+
+def send_local_image(client: Client, docker: Docker, image_id: str, progress: Progress) -> list[Descriptor]:
+    """Send the blobs that the cluster lacks. Return the manifests: one for each platform that the engine has."""
+    with tempfile.TemporaryDirectory(prefix="pyswarm-image-") as folder:
+        images = docker.save(image_id, Path(folder))
+        send_blobs(
+            client, {digest: path for image in images for digest, path in image.blobs.items()}, "image", progress
+        )
+    return [image.manifest for image in images]
+
+
+def joined(manifests: Sequence[Descriptor]) -> tuple[str, Mapping[str, bytes]]:
+    """Return the digest of the image that consists of `manifests`, and the blob of its index if it needs one."""
+    if len(manifests) == 1:
+        return manifests[0]["digest"], {}
+    index = index_of(manifests)
+    return digest_of(index), {digest_of(index): index}
+
+
+def digests_by_engine_id(stored: Sequence[Json]) -> dict[str, str]:
+    """Return the digests of the stored images that need not be read from an engine again."""
+    return {
+        image["Labels"][ENGINE_ID]: image["Digest"]
+        for image in reversed(stored)
+        if image["Copies"] and ENGINE_ID in image["Labels"]
+    }

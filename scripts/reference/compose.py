@@ -33,7 +33,7 @@ _SECTIONS = ("services", "networks", "volumes", "secrets", "configs")
 def schema_keys(node: Any = _SCHEMA, path: str = "") -> Iterator[str]:
     """Yield the path of each key that the schema allows, such as `services.*.ports.target`. Paths may repeat."""
     if "$ref" in node:
-        yield from schema_keys(_SCHEMA["definitions"][node["$ref"].rpartition("/")[2]], path)
+        yield from schema_keys(_SCHEMA["$defs"][node["$ref"].rpartition("/")[2]], path)
     for part in (*node.get("oneOf", ()), *node.get("anyOf", ()), *node.get("allOf", ()), node.get("items")):
         if part:
             yield from schema_keys(part, path)

@@ -13,6 +13,7 @@ from pyswarm.client.compose.interpolation import Interpolation
 from pyswarm.client.compose.load import load
 from pyswarm.client.compose.merge import merged
 from pyswarm.client.compose.output import compose_file
+from pyswarm.client.compose.readings import Readings
 from tests.api.stack_forms import FORMS
 from tests.unit.client.compose.test_errors import convert
 
@@ -25,7 +26,7 @@ WORDS = st.text("ab -:/?.\n", max_size=5)
 
 
 def interpolated(text: str) -> str:
-    return Interpolation(VARIABLES).apply(text, PLACE)
+    return Interpolation(VARIABLES, Readings()).apply(text, PLACE)
 
 
 @given(TEXTS)
@@ -42,7 +43,7 @@ def test_any_text_is_interpolated_or_refused(text):
 @given(st.text("a1-:,&*!|>#%@?<'\"[]{} \n\t", max_size=60))
 def test_any_text_is_parsed_or_refused(text):
     with suppress(StackError):
-        assert isinstance(parse(f"services:\n  {text}", "stack.yml"), Table)
+        assert isinstance(parse(f"services:\n  {text}", "stack.yml")[0].content, Table)
 
 
 ODD_VALUES = st.recursive(

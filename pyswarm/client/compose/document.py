@@ -1,14 +1,16 @@
-"""Reads YAML like Docker's command, and keeps the place of each value for error messages."""
+"""Reads YAML like Compose and Docker's command, and keeps the place of each value for error messages."""
 
+import base64
 import math
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from decimal import Decimal
 from typing import Any, NamedTuple
 
 import yaml
 
 from core.errors import InvalidArgument
+from pyswarm.client.compose.yaml_events import events_of
 
 MAX_VALUES = 50_000
 """The maximum number of values in a document, with all aliases expanded."""
@@ -17,13 +19,15 @@ MAX_LENGTH = 4 << 20
 """The maximum length of a document, in characters. The total length of all values, with aliases expanded, has the same
 limit."""
 
-_LIBRARY: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+_MAX_EVENTS = 3 * MAX_VALUES
 _MERGE = "<<"
-_QUOTES = ("'", '"', "|", ">")
-_TEXT_TAG = "tag:yaml.org,2002:str"
+_STANDARD_TAG = "tag:yaml.org,2002:"
+_TYPED_TAGS = tuple(f"{_STANDARD_TAG}{name}" for name in ("bool", "float", "int", "null"))
+_RESET, _OVERRIDE = "!reset", "!override"
+_REMOVED = object()
 _NULLS = frozenset({"", "~", "null", "Null", "NULL"})
 _BOOLEANS = {word: value for value in (True, False) for word in (f"{value}", f"{value}".lower(), f"{value}".upper())}
-_INTEGER = re.compile(r"([-+]?)(?:0b([01]+)|0o?([0-7]+)|0x([0-9a-fA-F]+)|(0|[1-9][0-9]*))", re.ASCII)
+_INTEGER = re.compile(r"([-+]?)(?:0[bB]([01]+)|0[oO]?([0-7]+)|0[xX]([0-9a-fA-F]+)|(0|[1-9][0-9]*))", re.ASCII)
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?", re.ASCII)
 _SPECIAL_FLOAT = re.compile(r"[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
 _MAX_INTEGER = 2**64 - 1
@@ -35,6 +39,7 @@ _HINTS = {
     "found unexpected end of stream": "; a closing quote is missing",
     "found character that cannot start any token": "; quote text that begins with this character",
 }
+_NOT_COMPOSE = "this is not a compose file: it must begin with keys such as `services:`"
 _FIRST_EXPONENT = 6
 """From this power of ten, Go prints numbers with an exponent."""
 
@@ -58,12 +63,10 @@ class StackError(InvalidArgument):
 class Table(dict[str, Any]):
     """A mapping with the place of each key."""
 
-    def __init__(self, place: Place, replaces: bool = False) -> None:
-        super().__init__()
+    def __init__(self, place: Place, **values: Any) -> None:
+        super().__init__(values)
         self.place = place
-        self.places: dict[str, Place] = {}
-        self.replaces = replaces
-        """Whether this value has the tag `!override`, and so replaces the value in earlier files."""
+        self.places = dict.fromkeys(values, place)
 
     def put(self, key: str, value: Any, place: Place | None = None) -> None:
         self[key] = value
@@ -72,50 +75,54 @@ class Table(dict[str, Any]):
     def place_of(self, key: str) -> Place:
         return self.places.get(key, self.place)
 
+    def without(self, *keys: str) -> "Table":
+        """Return a shallow copy that lacks `keys`."""
+        result = Table(self.place)
+        for key, value in self.items():
+            if key not in keys:
+                result.put(key, value, self.places[key])
+        return result
+
 
 class Items(list[Any]):
     """A list with the place of each item."""
 
-    def __init__(self, place: Place, replaces: bool = False) -> None:
-        super().__init__()
+    def __init__(self, place: Place, items: Iterable[Any] = ()) -> None:
+        super().__init__(items)
         self.place = place
-        self.places: list[Place] = []
-        self.replaces = replaces
+        self.places = [place] * len(self)
 
     def put(self, item: Any, place: Place | None = None) -> None:
         self.append(item)
         self.places.append(place or self.place)
 
 
-class Reset:
-    """The value of a key with the tag `!reset`. The tag removes the key, even if earlier files set the key."""
-
-    def __bool__(self) -> bool:
-        return False
+KeyPath = tuple[str, ...]
 
 
-def parse(text: str, file: str) -> Table:
-    """Return the first document in `text`. Raises StackError."""
+class Document(NamedTuple):
+    content: Table
+    """Without the values that have the tag `!reset`."""
+    cleared: Sequence[KeyPath]
+    """The keys with the tag `!reset` or `!override`. Their values in earlier files do not count."""
+
+
+def parse(text: str, file: str) -> list[Document]:
+    """Return the documents in `text` that are not empty. Raises StackError, also if there is none."""
     top = Place(file, 1)
     if len(text) > MAX_LENGTH:
         raise StackError(top, "", f"the file is longer than {MAX_LENGTH >> 20} MiB")
-    loader = _Loader(text)
     try:
-        node = loader.get_node() if loader.check_node() else None
-        document = None if node is None else _Builder(file).build(node, 0)
+        documents = _Builder(file, events_of(text, _MAX_EVENTS, MAX_DEPTH)).documents()
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         raise StackError(Place(file, mark.line + 1) if mark else top, "", _explained(error, text)) from None
     except yaml.reader.ReaderError as error:
         line = text.encode()[: error.position].count(b"\n") + 1
         raise StackError(Place(file, line), "", f"this is not YAML: {error.reason}") from None
-    except RecursionError:
-        raise StackError(top, "", f"the file is nested more than {MAX_DEPTH} levels deep") from None
-    finally:
-        loader.dispose()
-    if not isinstance(document, Table):
-        raise StackError(top, "", "this is not a compose file: it must begin with keys such as `services:`")
-    return document
+    if not documents:
+        raise StackError(top, "", _NOT_COMPOSE)
+    return documents
 
 
 def text_of(value: Any) -> str:
@@ -133,87 +140,139 @@ def resolved(text: str) -> Any:
         return None
     if text in _BOOLEANS:
         return _BOOLEANS[text]
-    digits = text.replace("_", "") if text[:1].isdigit() or text[:1] in "+-" else text
+    digits = text.replace("_", "") if text[:1].isdigit() or text[:1] in "+-." else text
     if len(digits) > _MAX_DIGITS:
         return text
     if match := _INTEGER.fullmatch(digits):
         sign, binary, octal, hexadecimal, decimal = match.groups()
         base, number = next((b, n) for b, n in ((2, binary), (8, octal), (16, hexadecimal), (10, decimal)) if n)
         value = int(number, base)
-        if value <= _MAX_INTEGER:
+        if value <= (_MAX_INTEGER // 2 + 1 if sign == "-" else _MAX_INTEGER):
             return -value if sign == "-" else value
-    if _FLOAT.fullmatch(digits):
+    if _FLOAT.fullmatch(digits) and math.isfinite(float(digits)):
         return float(digits)
     return float(text.replace(".", "", 1)) if _SPECIAL_FLOAT.fullmatch(text) else text
 
 
-class _Loader(_LIBRARY):  # type: ignore[misc]
-    """Gives an empty tag to YAML nodes that have no tag in the file."""
-
-    def resolve(self, *_node: object) -> str:
-        return ""
-
-
 class _Builder:
-    def __init__(self, file: str) -> None:
-        self._file = file
-        self._count = self._length = 0
+    """Builds values from events. An alias repeats the events of its anchor."""
 
-    def build(self, node: Any, depth: int) -> Any:
-        place = self._place(node)
+    def __init__(self, file: str, events: Sequence[Any]) -> None:
+        self._file = file
+        self._events = events
+        self._position = self._count = self._length = 0
+        self._cleared: list[KeyPath] = []
+        self._anchor_of: dict[int, int] = {}
+        """For the position of each alias, the position of the last anchor with its name."""
+        anchors: dict[str, int] = {}
+        for position, event in enumerate(events):
+            if isinstance(event, yaml.AliasEvent):
+                if event.anchor not in anchors:
+                    raise StackError(self._place(event), "", "this is not YAML: found undefined alias")
+                self._anchor_of[position] = anchors[event.anchor]
+            elif getattr(event, "anchor", None):
+                anchors[event.anchor] = position
+
+    def documents(self) -> list[Document]:
+        found = []
+        while not isinstance(event := self._next(), yaml.StreamEndEvent):
+            if isinstance(event, yaml.DocumentStartEvent):
+                self._cleared = []
+                content = self._value((), 0)
+                if isinstance(content, Table):
+                    found.append(Document(content, self._cleared))
+                elif content is not None:
+                    raise StackError(self._place(event), "", _NOT_COMPOSE)
+        return found
+
+    def _peek(self) -> Any:
+        if self._position == len(self._events):
+            self._too_many(self._events[-1])
+        return self._events[self._position]
+
+    def _next(self) -> Any:
+        event = self._peek()
+        self._position += 1
+        return event
+
+    def _too_many(self, event: Any) -> None:
+        raise StackError(
+            self._place(event), "", f"the file has more than {MAX_VALUES} values, repeated aliases included"
+        )
+
+    def _value(self, path: KeyPath | None, depth: int) -> Any:
+        """Return the next value, or _REMOVED. `path` is None inside a list."""
+        event = self._next()
+        if isinstance(event, yaml.AliasEvent):
+            after, self._position = self._position, self._anchor_of[self._position - 1]
+            value = self._value(path, depth)
+            self._position = after
+            return value
+        place = self._place(event)
         self._count += 1
         if self._count > MAX_VALUES:
-            raise StackError(place, "", f"the file has more than {MAX_VALUES} values, repeated aliases included")
+            self._too_many(event)
         if depth > MAX_DEPTH:
             raise StackError(place, "", f"the file is nested more than {MAX_DEPTH} levels deep")
-        if node.tag == "!reset":
-            return Reset()
-        replaces = node.tag == "!override"
-        if isinstance(node, yaml.ScalarNode):
-            self._length += len(node.value)
-            if self._length > MAX_LENGTH:
-                raise StackError(
-                    place, "", f"the values are longer than {MAX_LENGTH >> 20} MiB, repeated aliases included"
-                )
-            return self._scalar(node)
-        if isinstance(node, yaml.SequenceNode):
-            items = Items(place, replaces)
-            for item in node.value:
-                items.put(self.build(item, depth + 1), self._place(item))
-            return items
-        return self._table(node, Table(place, replaces), depth)
+        if path and event.tag in (_RESET, _OVERRIDE):
+            self._cleared.append(path)
+        if isinstance(event, yaml.ScalarEvent):
+            value = self._scalar(event)
+        elif isinstance(event, yaml.SequenceStartEvent):
+            value = self._items(place, depth)
+        else:
+            value = self._table(place, path, depth)
+        return _REMOVED if event.tag == _RESET else value
 
-    def _table(self, node: Any, table: Table, depth: int) -> Table:
+    def _items(self, place: Place, depth: int) -> Items:
+        items = Items(place)
+        while not isinstance(event := self._peek(), yaml.SequenceEndEvent):
+            if (item := self._value(None, depth + 1)) is not _REMOVED:
+                items.put(item, self._place(event))
+        self._next()
+        return items
+
+    def _table(self, start: Place, path: KeyPath | None, depth: int) -> Table:
+        table = Table(start)
         merged: Iterable[Table] = ()
         lines: dict[str, Place] = {}
-        for key_node, value_node in node.value:
-            place = self._place(key_node)
-            if not isinstance(key_node, yaml.ScalarNode):
+        while not isinstance(event := self._next(), yaml.MappingEndEvent):
+            place = self._place(event)
+            event = self._events[self._anchor_of.get(self._position - 1, self._position - 1)]
+            if not isinstance(event, yaml.ScalarEvent):
                 raise StackError(place, "", "a key must be text, not a list or a mapping")
-            key = key_node.value
+            key = event.value
             if key in lines:
                 raise StackError(place, "", f"the key {key!r} is already defined in line {lines[key].line}")
             lines[key] = place
-            value = self.build(value_node, depth + 1)
-            if key == _MERGE and key_node.style not in _QUOTES:
+            if key == _MERGE and not event.style:
+                value = self._value(path, depth + 1)
                 merged = value if isinstance(value, Items) else [value]
                 if not all(isinstance(item, Table) for item in merged):
                     raise StackError(place, "", "`<<` takes a mapping or a list of mappings, like `<<: *name`")
-            else:
+            elif (value := self._value(None if path is None else (*path, key), depth + 1)) is not _REMOVED:
                 table.put(key, value, place)
         for source in merged:
             for key in source:
-                if key not in table:
+                if key not in table and key not in lines:
                     table.put(key, source[key], source.places[key])
         return table
 
-    def _scalar(self, node: Any) -> Any:
-        if node.style in _QUOTES:
-            return node.value
-        return node.value if node.tag == _TEXT_TAG else resolved(node.value)
+    def _scalar(self, event: Any) -> Any:
+        place = self._place(event)
+        self._length += len(event.value)
+        if self._length > MAX_LENGTH:
+            raise StackError(place, "", f"the values are longer than {MAX_LENGTH >> 20} MiB, repeated aliases included")
+        if event.tag == f"{_STANDARD_TAG}binary":
+            try:
+                return base64.b64decode(event.value).decode()
+            except ValueError:
+                raise StackError(place, "", "the value with the tag `!!binary` must be UTF-8 text in base64") from None
+        is_plain = not event.style and (event.tag is None or event.tag == _OVERRIDE)
+        return resolved(event.value) if is_plain or event.tag in _TYPED_TAGS else event.value
 
-    def _place(self, node: Any) -> Place:
-        return Place(self._file, node.start_mark.line + 1)
+    def _place(self, event: Any) -> Place:
+        return Place(self._file, event.start_mark.line + 1)
 
 
 def _float_text(value: float) -> str:

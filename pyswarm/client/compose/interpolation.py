@@ -6,18 +6,22 @@
     ${NAME:+text}         `text` if the variable is set and not empty
     $$                    a dollar sign
 
-The colon may be left out. An empty variable then counts as set.
+The colon may be left out. An empty variable then counts as set. Any other dollar sign is ordinary text.
 """
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 from pyswarm.client.compose.document import MAX_LENGTH, Items, Place, StackError, Table, resolved
+from pyswarm.client.compose.readings import Difference, Readings
 
 _NAME = re.compile(r"[_a-zA-Z][_a-zA-Z0-9]*", re.ASCII)
 _OPERATOR = re.compile(r":?[-?+]")
 _TEXT = re.compile(r"[^$}]+")
+_BRACE = re.compile(r"\{.?|[}\n]")
+"""Compose skips the character after an opening brace."""
 _MAX_NESTING = 50
 MAX_VARIABLES = 20_000
 """The maximum number of variables in a file."""
@@ -34,54 +38,162 @@ _TYPED = re.compile(
     r"|^(?:networks|volumes|secrets|configs)\.[^.]+\.(?:attachable|external|internal)$"
 )
 """At these paths, text with variables is converted to a number or boolean."""
+PROJECT_NAME = "COMPOSE_PROJECT_NAME"
+_NO_PROJECT_NAME = Difference(f"does not set {PROJECT_NAME}", "sets it to the project's name")
+_DEFAULTS = Difference(
+    "ends a default value at the first `}`, and keeps it unchanged if it has a single `$`",
+    "pairs its braces, and replaces its variables",
+)
 
 
 class VariableError(Exception):
     """Text with variables that cannot be replaced."""
 
 
-class _Malformed(VariableError):
+class MalformedVariable(VariableError):
     """Text that cannot be read as a variable."""
+
+    def __init__(self) -> None:
+        super().__init__("invalid interpolation format: write a variable as ${NAME}, and a dollar sign as $$")
 
 
 class Interpolation:
-    """`missing` collects variables that are not set and have no default."""
+    """Replaces the variables in a file. `missing` collects variables that are not set and have no default."""
 
-    def __init__(self, variables: Mapping[str, str]) -> None:
-        self._variables = variables
+    def __init__(self, variables: Mapping[str, str], readings: Readings, project_name: str = "") -> None:
+        self._readings = readings
+        self._docker = Substitution(variables, like_docker=True)
+        self._compose = Substitution({PROJECT_NAME: project_name, **variables} if project_name else variables)
         self.missing: dict[str, Place] = {}
-        self._count = self._length = 0
 
     def apply(self, value: Any, place: Place, path: str = "") -> Any:
         """Return a copy of `value` with its variables replaced. Keys stay unchanged. Raises StackError."""
         if isinstance(value, str) and "$" in value:
             try:
-                text = self._text(value, place)
+                text = self._text(value, place, path)
             except VariableError as error:
                 raise StackError(place, path, str(error)) from None
             # Empty text stays text, so that a missing variable causes an error. `resolved` would turn empty text into
             # null, and the key's default would be used.
             return resolved(text) if text and _TYPED.search(path) else text
         if isinstance(value, Table):
-            table = Table(value.place, value.replaces)
+            table = Table(value.place)
             for key, item in value.items():
                 table.put(
                     key, self.apply(item, value.place_of(key), f"{path}.{key}" if path else key), value.places[key]
                 )
             return table
         if isinstance(value, Items):
-            items = Items(value.place, value.replaces)
+            items = Items(value.place)
             for number, (item, at) in enumerate(zip(value, value.places, strict=True)):
                 items.put(self.apply(item, at, f"{path}[{number}]"), at)
             return items
         return value
 
-    def _text(self, text: str, place: Place) -> str:
-        result, _ = _Reader(text, self._value, lambda name: self.missing.setdefault(name, place)).read(0, 0, True)
+    def _text(self, text: str, place: Place, path: str) -> str:
+        """Return the text in the file's reading. If it is malformed there, use the other reading."""
+        own, other = (self._docker, self._compose) if self._readings.like_docker else (self._compose, self._docker)
+        try:
+            result = own.apply(text)
+        except MalformedVariable:
+            own, result = other, other.apply(text)
+        else:
+            with suppress(VariableError):
+                if other.apply(text) != result:
+                    self._readings.warn(place, path, _NO_PROJECT_NAME if PROJECT_NAME in text else _DEFAULTS)
+        for name in own.missing:
+            self.missing.setdefault(name, place)
         return result
 
+
+class Substitution:
+    """Replaces variables in texts. The limits apply to all texts together."""
+
+    def __init__(self, variables: Mapping[str, str], like_docker: bool = False) -> None:
+        self._variables = variables
+        self._like_docker = like_docker
+        self._count = self._length = 0
+        self.missing: list[str] = []
+        """The variables in the last text that are not set and have no default."""
+
+    def apply(self, text: str) -> str:
+        """Raises VariableError."""
+        self.missing = []
+        return self._read(text, 0, 0, used=True, in_braces=False)[0]
+
+    def _read(self, text: str, position: int, depth: int, used: bool, in_braces: bool) -> tuple[str, int]:
+        """Replace variables from `position` on. Return the result and the position of its end.
+
+        `in_braces` ends the text at a closing brace. If `used` is false, the caller does not use the result, so
+        variables may be missing.
+        """
+        if depth > _MAX_NESTING:
+            raise VariableError(f"variables are nested more than {_MAX_NESTING} levels deep")
+        parts: list[str] = []
+        while position < len(text):
+            character = text[position]
+            if character == "}" and in_braces:
+                return "".join(parts), position
+            if character == "$":
+                part, position = self._variable(text, position + 1, depth, used)
+            else:
+                match = _TEXT.match(text, position)
+                part = match[0] if match else character
+                position += len(part)
+            parts.append(part)
+        if in_braces:
+            raise MalformedVariable
+        return "".join(parts), position
+
+    def _variable(self, text: str, start: int, depth: int, used: bool) -> tuple[str, int]:
+        """Return the value of the variable after a dollar sign, and the position after the variable."""
+        if text.startswith("$", start):
+            return "$", start + 1
+        braced = text.startswith("{", start)
+        name = _NAME.match(text, start + braced)
+        if name is None:
+            if braced or self._like_docker:
+                raise MalformedVariable
+            return "$", start
+        position = name.end()
+        value = self._value(name[0])
+        operator = _OPERATOR.match(text, position) if braced else None
+        if operator is None:
+            if braced and not text.startswith("}", position):
+                raise MalformedVariable
+            if value is None and used:
+                self.missing.append(name[0])
+            return value or "", position + braced
+        is_set = bool(value) if operator[0].startswith(":") else value is not None
+        needs_word = is_set if operator[0].endswith("+") else not is_set
+        if self._like_docker:
+            word, end = self._word(text, operator.end(), depth, used and needs_word)
+        else:
+            end = _closing_brace(text, start)
+            word = self._read(text[operator.end() : end], 0, depth + 1, True, False)[0] if needs_word else ""
+        if needs_word and used and operator[0].endswith("?"):
+            raise VariableError(
+                f"required variable {name[0]} is missing a value: {word or 'set it in the environment'}"
+            )
+        if operator[0].endswith("+"):
+            return (word if is_set else ""), end + 1
+        return ((value or "") if is_set else word), end + 1
+
+    def _word(self, text: str, position: int, depth: int, used: bool) -> tuple[str, int]:
+        """Return the text after an operator, and the position of the closing brace.
+
+        If a dollar sign in the text starts no valid variable, as in a password hash, the text stays unchanged.
+        """
+        try:
+            return self._read(text, position, depth + 1, used, in_braces=True)
+        except MalformedVariable:
+            end = text.find("}", position)
+            if end < 0:
+                raise
+            return text[position:end], end
+
     def _value(self, name: str) -> str | None:
-        """Return the variable's value. Raises VariableError if the file's variables exceed a limit."""
+        """Return the variable's value. Raises VariableError if the variables exceed a limit."""
         value = self._variables.get(name)
         self._count += 1
         self._length += len(value or "")
@@ -92,83 +204,16 @@ class Interpolation:
         return value
 
 
-class _Reader:
-    def __init__(self, text: str, value_of: Callable[[str], str | None], on_missing: Callable[[str], object]) -> None:
-        self._text = text
-        self._value_of = value_of
-        self._on_missing = on_missing
-
-    def read(self, position: int, depth: int, used: bool) -> tuple[str, int]:
-        """Replace variables from `position` on. Return the text and the position of its end.
-
-        Inside braces (`depth` above 0), the text ends at the closing brace. If `used` is false, the caller does not
-        use the text, so variables may be missing.
-        """
-        if depth > _MAX_NESTING:
-            raise VariableError(f"variables are nested more than {_MAX_NESTING} levels deep")
-        parts: list[str] = []
-        while position < len(self._text):
-            character = self._text[position]
-            if character == "}" and depth:
-                return "".join(parts), position
-            if character == "$":
-                part, position = self._variable(position + 1, depth, used)
-            else:
-                match = _TEXT.match(self._text, position)
-                part = match[0] if match else character
-                position += len(part)
-            parts.append(part)
-        if depth:
-            raise self._malformed()
-        return "".join(parts), position
-
-    def _variable(self, position: int, depth: int, used: bool) -> tuple[str, int]:
-        """Return the value of the variable after a dollar sign, and the position after the variable."""
-        if self._text.startswith("$", position):
-            return "$", position + 1
-        braced = self._text.startswith("{", position)
-        name = _NAME.match(self._text, position + braced)
-        if name is None:
-            raise self._malformed()
-        position = name.end()
-        value = self._value_of(name[0])
-        if not braced:
-            return self._plain(name[0], value, used), position
-        operator = _OPERATOR.match(self._text, position)
-        if operator is None:
-            if not self._text.startswith("}", position):
-                raise self._malformed()
-            return self._plain(name[0], value, used), position + 1
-        is_set = bool(value) if operator[0].startswith(":") else value is not None
-        needs_word = is_set if operator[0].endswith("+") else not is_set
-        word, end = self._word(operator.end(), depth, used and needs_word)
-        if needs_word and used and operator[0].endswith("?"):
-            raise VariableError(
-                f"required variable {name[0]} is missing a value: {word or 'set it in the environment'}"
-            )
-        if operator[0].endswith("+"):
-            return (word if is_set else ""), end + 1
-        return ((value or "") if is_set else word), end + 1
-
-    def _word(self, position: int, depth: int, used: bool) -> tuple[str, int]:
-        """Return the text after an operator, and the position of the closing brace.
-
-        If a dollar sign in the text starts no valid variable, as in a password hash, the text stays unchanged.
-        """
-        try:
-            return self.read(position, depth + 1, used)
-        except _Malformed:
-            end = self._text.find("}", position)
-            if end < 0:
-                raise
-            return self._text[position:end], end
-
-    def _plain(self, name: str, value: str | None, used: bool) -> str:
-        if value is None and used:
-            self._on_missing(name)
-        return value or ""
-
-    def _malformed(self) -> _Malformed:
-        return _Malformed(
-            f"invalid interpolation format {self._text!r}: write a variable as ${{NAME}}, and a dollar sign as $$"
-        )
+def _closing_brace(text: str, opening: int) -> int:
+    """Return the position of the matching brace, or else of the last closing brace in the line."""
+    depth, last = 0, -1
+    for brace in _BRACE.finditer(text, opening):
+        if brace[0] == "\n":
+            break
+        depth += -1 if brace[0] == "}" else 1
+        last = brace.end() - 1 if brace[0].endswith("}") else last
+        if not depth:
+            break
+    if last < 0:
+        raise MalformedVariable
+    return last

@@ -3,18 +3,28 @@
 For example, environment variables become a mapping.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
 from typing import Any
 
 from core.errors import InvalidArgument
 from pyswarm.client.compose.document import Items, Place, StackError, Table, text_of
-from pyswarm.client.compose.shell_words import split_words
+from pyswarm.client.compose.readings import Readings
+from pyswarm.client.compose.shell_words import words_of
 from pyswarm.client.inputs.ports import parse_publish
 
 Normalize = Callable[[Any, Place], Any]
 
 SHORT_FORM = "x-short-form"
-"""A key of a bind mount: true if the file wrote it like `./a:/a`. Compose creates a missing source of such a mount."""
+"""A key of a bind mount: true if Compose would create a missing source, as it does for the form `./a:/a`."""
+_COMMANDS = ("command", "entrypoint")
+_NESTED = frozenset(
+    {"build", "deploy", "develop", "healthcheck", "ipam", "logging", "blkio_config"}
+    | {"limits", "placement", "reservations", "resources", "restart_policy", "rollback_config", "update_config"}
+)
+"""The mappings with fixed keys. In others, such as `environment`, an empty value has a meaning."""
+_MOUNT_OPTIONS = ("bind", "volume", "tmpfs", "image")
+_SELINUX = ("z", "Z")
 _PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
 _RESTRICTIONS = ("ro", "rro", "readonly", "read_only", "read-only", "noexec", "nosuid", "nodev")
 """Other unknown options of a volume are ignored with a warning. These must not be."""
@@ -34,8 +44,8 @@ class _ItemError(InvalidArgument):
         self.place = place
 
 
-def without_empty_values(document: Table) -> Table:
-    """Leave out sections without a value. In each service, network and so on, also leave out keys without a value."""
+def without_empty_values(document: Table, known_services: Collection[str]) -> Table:
+    """Leave out sections and keys without a value, and empty services that an earlier file defines."""
     result = Table(document.place)
     for section, content in document.items():
         if content is None:
@@ -43,38 +53,38 @@ def without_empty_values(document: Table) -> Table:
         if isinstance(content, Table) and not section.startswith("x-"):
             definitions = Table(content.place)
             for name, definition in content.items():
-                definitions.put(name, _without_nulls(definition, {"deploy"}), content.places[name])
+                if definition is not None or section != "services" or name not in known_services:
+                    definitions.put(name, _without_nulls(definition), content.places[name])
             content = definitions
         result.put(section, content, document.places[section])
     return result
 
 
-def _without_nulls(value: Any, inner: set[str]) -> Any:
+def _without_nulls(value: Any) -> Any:
     if not isinstance(value, Table):
         return value
-    result = Table(value.place, value.replaces)
+    result = Table(value.place)
     for key, item in value.items():
-        if item is not None:
-            result.put(key, _without_nulls(item, set()) if key in inner else item, value.places[key])
+        if key in ("networks", "depends_on") and isinstance(item, Table):
+            item = item.without()
+            item.update(
+                {name: _without_nulls(Table(item.places[name]) if it is None else it) for name, it in item.items()}
+            )
+        if item is not None or key in _COMMANDS:
+            result.put(key, _without_nulls(item) if key in _NESTED else item, value.places[key])
     return result
 
 
-def normal_service(service: Table, name: str) -> Table:
+def normal_service(service: Table, name: str, readings: Readings) -> Table:
     """Raises StackError."""
-    return _normalized(service, _SERVICE, f"services.{name}")
-
-
-def ignored_volume_options(service: Table, name: str) -> Iterator[str]:
-    """Yield a warning for each option in a short form, such as `z` in `./a:/a:z`, that `normal_service` drops."""
-    volumes = service.get("volumes")
-    for number, volume in enumerate(volumes if isinstance(volumes, Items) else ()):
-        options = "".join(volume.split(":")[2:]).split(",") if isinstance(volume, str) else ()
-        for option in options:
-            if option not in ("", "ro", "rw", "nocopy", *_PROPAGATIONS):
-                yield (
-                    f"{service['volumes'].places[number]}: services.{name}.volumes[{number}]: the option {option} is "
-                    "ignored, because services support only ro, rw, nocopy and the propagation modes"
-                )
+    path = f"services.{name}"
+    rules: Mapping[str, Normalize] = {
+        **_SERVICE,
+        **{key: partial(_words, f"{path}.{key}", readings) for key in _COMMANDS},
+        "ports": _items(partial(_port, f"{path}.ports", readings)),
+        "volumes": _items(partial(_volume, f"{path}.volumes", readings)),
+    }
+    return _normalized(service, rules, path)
 
 
 def normal_definition(definition: Any, place: Place, path: str) -> Table:
@@ -83,12 +93,12 @@ def normal_definition(definition: Any, place: Place, path: str) -> Table:
 
 
 def _normalized(table: Table, rules: Mapping[str, Normalize], path: str) -> Table:
-    result = Table(table.place, table.replaces)
+    result = Table(table.place)
     for key, value in table.items():
         place = table.places[key]
         rule = rules.get(key)
         try:
-            result.put(key, value if rule is None or _is_special(value) else rule(value, place), place)
+            result.put(key, value if rule is None or value is None else rule(value, place), place)
         except StackError:
             raise
         except _ItemError as error:
@@ -98,10 +108,6 @@ def _normalized(table: Table, rules: Mapping[str, Normalize], path: str) -> Tabl
     return result
 
 
-def _is_special(value: Any) -> bool:
-    return not isinstance(value, str | int | float | list | dict)
-
-
 def _mapping(separator: str, empty: str | None) -> Normalize:
     """Return a rule that converts a list of items such as `KEY=VALUE` to a mapping.
 
@@ -109,7 +115,7 @@ def _mapping(separator: str, empty: str | None) -> Normalize:
     """
 
     def convert(value: Any, place: Place) -> Table:
-        result = Table(place, getattr(value, "replaces", False))
+        result = Table(place)
         if isinstance(value, Table):
             for key, item in value.items():
                 result.put(key, empty if item is None else text_of(item), value.places[key])
@@ -126,7 +132,7 @@ def _items(convert: Callable[[Any, Place], list[Any]]) -> Normalize:
     """Return a rule that converts each item of a list. A single value counts as a list with one item."""
 
     def convert_all(value: Any, place: Place) -> Items:
-        result = Items(place, getattr(value, "replaces", False))
+        result = Items(place)
         pairs = zip(value, value.places, strict=True) if isinstance(value, Items) else [(value, place)]
         for number, (item, at) in enumerate(pairs):
             try:
@@ -140,13 +146,13 @@ def _items(convert: Callable[[Any, Place], list[Any]]) -> Normalize:
     return convert_all
 
 
-def _named(key: str, content: Callable[[Place], Any]) -> Normalize:
+def _named(content: Callable[[Place], Any]) -> Normalize:
     """Return a rule that converts a list of names to a mapping. `content` returns the value for each name."""
 
     def convert(value: Any, place: Place) -> Any:
         if isinstance(value, Table):
             return value
-        result = Table(place, getattr(value, "replaces", False))
+        result = Table(place)
         for name, at in zip(value, value.places, strict=True):
             result.put(name, content(at), at)
         return result
@@ -154,95 +160,116 @@ def _named(key: str, content: Callable[[Place], Any]) -> Normalize:
     return convert
 
 
-def _table(place: Place, **values: Any) -> Table:
-    result = Table(place)
-    for key, value in values.items():
-        result.put(key, value, place)
-    return result
+def _words(key: str, readings: Readings, value: Any, place: Place) -> Any:
+    return Items(place, words_of(value, place, key, readings)) if isinstance(value, str) else value
 
 
-def _words(value: Any, place: Place) -> Any:
-    if not isinstance(value, str):
-        return value
-    return _list(split_words(value), place)
+def _port(key: str, readings: Readings, value: Any, place: Place) -> list[Table]:
+    ports = _long_port(value, place) if isinstance(value, Table) else _short_port(text_of(value), place)
+    if len(ports) > 1 and ports[0]["target"] == ports[1]["target"]:
+        # The cluster has one port for all replicas, so each port that Compose might choose must work.
+        readings.warnings.append(
+            f"{place}: {key}: all ports of the range are published, as by `docker stack`; Compose would choose one"
+        )
+    return ports
 
 
-def _list(values: list[Any], place: Place) -> Items:
-    result = Items(place)
-    for value in values:
-        result.put(value)
-    return result
+def _long_port(value: Table, place: Place) -> list[Table]:
+    if value.get("target") is None:
+        raise InvalidArgument("the key target is missing: it is the port in the container")
+    port = value.without(*(key for key in ("published", "protocol", "mode") if value.get(key) == ""))
+    for key, default in (("protocol", "tcp"), ("mode", "ingress")):
+        if key not in port:
+            port.put(key, default, place)
+    if not isinstance(published := port.get("published"), str) or "-" not in published[1:]:
+        return [port]
+    ports = []
+    for item in parse_publish(f"{published}:1"):
+        ports.append(port.without())
+        ports[-1]["published"] = item["PublishedPort"]
+    return ports
 
 
-def _port(value: Any, place: Place) -> list[Table]:
-    if isinstance(value, Table):
-        if value.get("target") is None:
-            raise InvalidArgument("the key target is missing: it is the port in the container")
-        result = Table(place)
-        for key, item in value.items():
-            result.put(key, item, value.places[key])
-        for key, default in (("protocol", "tcp"), ("mode", "ingress")):
-            if key not in result:
-                result.put(key, default)
-        return [result]
-    text = text_of(value)
+def _short_port(text: str, place: Place) -> list[Table]:
     start, _, protocol = text.rpartition(":")
     if protocol.lower() in ("tcp", "udp", "sctp"):
         raise InvalidArgument(f"invalid port {text!r}: write it like {start}/{protocol.lower()}")
     if text.startswith(":") and text.count(":") == 2:  # an empty host address
         text = text[1:]
-    return [_table(place, **{_PORT_KEYS[key]: item for key, item in port.items()}) for port in parse_publish(text)]
+    return [Table(place, **{_PORT_KEYS[key]: item for key, item in port.items()}) for port in parse_publish(text)]
 
 
-def _volume(value: Any, place: Place) -> list[Table]:
-    """A source that begins with `.`, `/` or `~` is a path."""
-    if isinstance(value, Table):
-        return [value]
-    parts = value.split(":")
-    if not all(parts) or len(parts) > 3:
-        raise InvalidArgument(f"invalid volume {value!r}: write it like data:/var/lib/data or ./folder:/folder:ro")
-    source, target, options = ["", *parts, ""] if len(parts) == 1 else [*parts, ""][:3]
-    volume = _table(place, type="bind" if source[:1] in (".", "/", "~") else "volume")
-    if source:
-        volume.put("source", source, place)
-    volume.put("target", target, place)
-    if volume["type"] == "bind":
-        volume.put(SHORT_FORM, True, place)
-    for option in filter(None, options.split(",")):
-        if option in ("ro", "rw"):
-            volume.put("read_only", option == "ro", place)
-        elif option == "nocopy":
-            volume.put("volume", _table(place, nocopy=True), place)
-        elif option in _PROPAGATIONS:
-            volume.put("bind", _table(place, propagation=option), place)
-        elif option.strip().lower() in _RESTRICTIONS:
-            raise InvalidArgument(f"invalid option {option!r} in {value!r}: the only option that limits access is ro")
+def _volume(key: str, readings: Readings, value: Any, place: Place) -> list[Table]:
+    volume = value.without() if isinstance(value, Table) else _short_volume(key, readings, value, place)
+    if volume["type"] == "bind" and "bind" in volume and "create_host_path" not in volume["bind"]:
+        volume.put(SHORT_FORM, volume.get(SHORT_FORM, not readings.like_docker))
+    for kind in [kind for kind in _MOUNT_OPTIONS if kind in volume and kind != volume["type"]]:
+        # The engine labels named volumes for SELinux by itself. `docker stack` refuses other options.
+        if volume[kind].keys() <= {"selinux"}:
+            del volume[kind]
+        elif not readings.like_docker:
+            del volume[kind]
+            readings.warnings.append(f"{place}: {key}: the {kind} options are ignored, because the type is another")
     return [volume]
 
 
+def _short_volume(key: str, readings: Readings, text: str, place: Place) -> Table:
+    """A source that begins with `.`, `/` or `~` is a path."""
+    parts = text.split(":")
+    if not all(parts) or len(parts) > 3:
+        raise InvalidArgument(f"invalid volume {text!r}: write it like data:/var/lib/data or ./folder:/folder:ro")
+    source, target, options = ["", *parts, ""] if len(parts) == 1 else [*parts, ""][:3]
+    volume = Table(place, type="bind" if source[:1] in (".", "/", "~") else "volume")
+    if source:
+        volume.put("source", source)
+    volume.put("target", target)
+    if volume["type"] == "bind":
+        volume.put(SHORT_FORM, True)
+    for option in filter(None, options.split(",")):
+        if option in ("ro", "rw"):
+            volume.put("read_only", option == "ro")
+        elif option == "nocopy":
+            volume.put("volume", Table(place, nocopy=True))
+        elif option in (*_PROPAGATIONS, *_SELINUX):
+            volume.put("bind", volume.get("bind", Table(place)))
+            volume["bind"].put("selinux" if option in _SELINUX else "propagation", option)
+        elif option.strip().lower() in _RESTRICTIONS:
+            raise InvalidArgument(f"invalid option {option!r} in {text!r}: the only option that limits access is ro")
+        else:
+            readings.warnings.append(
+                f"{place}: {key}: the option {option} is ignored, because services support only ro, rw, nocopy, z, Z "
+                "and the propagation modes"
+            )
+    return volume
+
+
 def _host(value: Any, place: Place) -> list[str]:
-    name, separator, address = value.partition("=") if "=" in value else value.partition(":")
-    if not separator or not address:
+    name, separator, addresses = value.partition("=") if "=" in value else value.partition(":")
+    if not separator or not addresses:
         return [value]  # ignored, with a warning from unsupported.py
-    return [f"{name}:{address.removeprefix('[').removesuffix(']')}"]
+    return [_host_entry(name, address) for address in addresses.split(",")]
+
+
+def _host_entry(name: str, address: str) -> str:
+    return f"{name}:{address.removeprefix('[').removesuffix(']')}"
 
 
 def _hosts(value: Any, place: Place) -> Items:
     if not isinstance(value, Table):
         return _items(_host)(value, place)  # type: ignore[no-any-return]
-    result = Items(place, value.replaces)
+    result = Items(place)
     for name, addresses in sorted(value.items()):
         for address in addresses if isinstance(addresses, list) else [addresses]:
-            result.put(f"{name}:{address}", value.places[name])
+            result.put(_host_entry(name, address), value.places[name])
     return result
 
 
 def _limit(value: Any, place: Place) -> Any:
-    return value if isinstance(value, Table) else _table(place, soft=value, hard=value)
+    return value if isinstance(value, Table) else Table(place, soft=value, hard=value)
 
 
 def _limits(value: Any, place: Place) -> Table:
-    result = Table(place, value.replaces)
+    result = Table(place)
     for name, limit in value.items():
         result.put(name, _limit(limit, value.places[name]), value.places[name])
     return result
@@ -251,13 +278,13 @@ def _limits(value: Any, place: Place) -> Table:
 def _health_check(value: Any, place: Place) -> Table:
     return _normalized(
         value,
-        {"test": lambda test, at: _list(["CMD-SHELL", test], at) if isinstance(test, str) else test},
+        {"test": lambda test, at: Items(at, ["CMD-SHELL", test]) if isinstance(test, str) else test},
         "healthcheck",
     )
 
 
 def _build(value: Any, place: Place) -> Table:
-    return _normalized(value if isinstance(value, Table) else _table(place, context=value), _BUILD, "build")
+    return _normalized(value if isinstance(value, Table) else Table(place, context=value), _BUILD, "build")
 
 
 def _device(value: Any, place: Place) -> list[Table]:
@@ -267,21 +294,23 @@ def _device(value: Any, place: Place) -> list[Table]:
     if len(rest) > 2:
         raise InvalidArgument(f"invalid device {value!r}: write it like /dev/sda or /dev/sda:/dev/xvda:rw")
     target, permissions = rest[0] if rest else "", rest[1] if len(rest) == 2 else "rwm"
-    return [_table(place, source=source, target=target or source, permissions=permissions)]
+    return [Table(place, source=source, target=target or source, permissions=permissions)]
 
 
 def _gpus(value: Any, place: Place) -> Any:
-    return _list([_table(place, count=value)], place) if isinstance(value, str) else value
+    return Items(place, [Table(place, count=value)]) if isinstance(value, str) else value
 
 
 def _hook(value: Table, place: Place) -> list[Table]:
-    return [_normalized(value, {"command": _words, "environment": _VARIABLES}, "hook")]
+    # Only Compose has hooks, so its reading needs no warning.
+    rules: Mapping[str, Normalize] = {"command": partial(_words, "", Readings()), "environment": _VARIABLES}
+    return [_normalized(value, rules, "hook")]
 
 
 _VARIABLES = _mapping("=", None)
 _SETTINGS = _mapping("=", "")
 _TEXTS = _items(lambda value, place: [text_of(value)])
-_REFERENCES = _items(lambda value, place: [value if isinstance(value, Table) else _table(place, source=value)])
+_REFERENCES = _items(lambda value, place: [value if isinstance(value, Table) else Table(place, source=value)])
 
 _DEFINITION: Mapping[str, Normalize] = {"labels": _SETTINGS, "driver_opts": _SETTINGS}
 _BUILD: Mapping[str, Normalize] = {
@@ -289,6 +318,7 @@ _BUILD: Mapping[str, Normalize] = {
     "args": _VARIABLES,
     "extra_hosts": _hosts,
     "labels": _SETTINGS,
+    "no_cache_filter": _TEXTS,
     "secrets": _REFERENCES,
     "ssh": _VARIABLES,
     "ulimits": _limits,
@@ -297,24 +327,22 @@ _DEPLOY: Mapping[str, Normalize] = {"labels": _SETTINGS}
 _SERVICE: Mapping[str, Normalize] = {
     "annotations": _SETTINGS,
     "build": _build,
-    "command": _words,
     "configs": _REFERENCES,
-    "depends_on": _named("condition", lambda place: _table(place, condition="service_started")),
+    "depends_on": _named(lambda place: Table(place, condition="service_started", required=True)),
     "deploy": lambda value, place: _normalized(value, _DEPLOY, "deploy"),
     "devices": _items(_device),
-    "dns": _TEXTS,
+    "dns": _items(lambda value, place: [value] if value else []),
     "dns_opt": _TEXTS,
     "dns_search": _TEXTS,
-    "entrypoint": _words,
-    "env_file": _items(lambda value, place: [value if isinstance(value, Table) else _table(place, path=value)]),
+    "env_file": _items(lambda value, place: [value if isinstance(value, Table) else Table(place, path=value)]),
     "environment": _VARIABLES,
     "extra_hosts": _hosts,
     "gpus": _gpus,
     "group_add": _TEXTS,
     "healthcheck": _health_check,
+    "label_file": _TEXTS,
     "labels": _SETTINGS,
-    "networks": _named("", lambda place: Table(place)),
-    "ports": _items(_port),
+    "networks": _named(Table),
     "post_start": _items(_hook),
     "pre_stop": _items(_hook),
     "profiles": _TEXTS,
@@ -322,5 +350,4 @@ _SERVICE: Mapping[str, Normalize] = {
     "sysctls": _SETTINGS,
     "tmpfs": _TEXTS,
     "ulimits": _limits,
-    "volumes": _items(_volume),
 }

@@ -1,7 +1,6 @@
 """Converts the secrets and configs of a stack to the bodies of API calls."""
 
 import base64
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +22,7 @@ def file_bodies(stack: Stack, name: str, kind: str) -> list[Json]:
         definition = Section(table, f"{kind}.{key}")
         if is_external(definition):
             continue
-        data, limit = _data(definition, stack.variables), MAX_DATA[kind.removesuffix("s")]
+        data, limit = _data(definition, stack), MAX_DATA[kind.removesuffix("s")]
         if not 0 < len(data) < limit:
             definition.fail("", f"the data has {len(data)} bytes: it needs at least 1, and less than {limit}")
         body: Json = {
@@ -39,10 +38,11 @@ def file_bodies(stack: Stack, name: str, kind: str) -> list[Json]:
     return bodies
 
 
-def _data(definition: Section, environment: Mapping[str, str]) -> bytes:
+def _data(definition: Section, stack: Stack) -> bytes:
     if "content" in definition:
         return definition.text("content").encode()
     if variable := definition.text("environment"):
+        environment = stack.variables_at(definition.table.place_of("environment"))
         if variable not in environment:
             definition.fail("environment", f"the variable {variable} is not set")
         return environment[variable].encode()

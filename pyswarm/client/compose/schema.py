@@ -2,13 +2,13 @@
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 from functools import cache
 from importlib.resources import files
 from typing import Any
 
-from jsonschema import Draft7Validator
+from jsonschema import Draft202012Validator
 from jsonschema.exceptions import ValidationError, best_match
 from jsonschema.validators import extend
 
@@ -41,23 +41,15 @@ def check(document: Table) -> None:
 @cache
 def _validator() -> Any:
     schema = json.loads((files("pyswarm.client.compose") / "compose-spec.json").read_text("utf-8"))
+    del schema["$schema"]  # With this key, the library would return to its own class of validator.
+    service = schema["$defs"]["service"]["properties"]
     # Docker's command also accepts these keys and types.
-    schema["definitions"]["service"]["properties"] |= {
-        "cgroupns_mode": {"type": "string"},
-        "container_name": {"type": "string"},
-    }
+    service |= {"cgroupns_mode": {"type": "string"}, "container_name": {"type": "string"}}
     schema["properties"]["version"] = {"type": ["string", "number"]}
-    return extend(Draft7Validator, {"uniqueItems": _unique_items})(schema)  # type: ignore[no-untyped-call]
-
-
-def _unique_items(_validator: Any, unique: bool, items: Any, _schema: Any) -> Iterator[ValidationError]:
-    """Yield an error for each repeated item. The library's own check takes minutes for long lists of mappings."""
-    seen = set()
-    for number, item in enumerate(items if unique and isinstance(items, list) else ()):
-        text = json.dumps(item, sort_keys=True, default=id)
-        if text in seen:
-            yield ValidationError("an equal item is already in the list", path=[number])
-        seen.add(text)
+    # Compose checks the merged files, in which an earlier file may have the condition, and repeated items are gone.
+    for dependency in service["depends_on"]["oneOf"][1]["patternProperties"].values():
+        del dependency["required"]
+    return extend(Draft202012Validator, {"uniqueItems": lambda *_: None})(schema)  # type: ignore[no-untyped-call]
 
 
 def _unknown_keys(error: ValidationError) -> list[str]:
@@ -100,7 +92,7 @@ def _explained_key(key: str, value: Any, known: Sequence[str]) -> str:
 def _kinds(schema: Any) -> list[str]:
     """Return the types that a part of the schema allows."""
     if "$ref" in schema:
-        return _kinds(_validator().schema["definitions"][schema["$ref"].rpartition("/")[2]])
+        return _kinds(_validator().schema["$defs"][schema["$ref"].rpartition("/")[2]])
     options = [kind for option in schema.get("oneOf", schema.get("anyOf", ())) for kind in _kinds(option)]
     kinds = schema.get("type", options)
     return [kinds] if isinstance(kinds, str) else kinds

@@ -11,6 +11,7 @@ from pyswarm.client.compose.section import Section
 Json = dict[str, Any]
 
 _KEY = "depends_on"
+_STARTED = "service_started"
 
 
 def in_start_order(services: dict[str, Table]) -> dict[str, Table]:
@@ -18,9 +19,7 @@ def in_start_order(services: dict[str, Table]) -> dict[str, Table]:
 
     Raises StackError if there is no such order.
     """
-    graph = {
-        name: [other for other in service.get(_KEY) or () if other in services] for name, service in services.items()
-    }
+    graph = {name: list(service.get(_KEY) or ()) for name, service in services.items()}
     try:
         return {name: services[name] for name in TopologicalSorter(graph).static_order()}
     except CycleError as error:
@@ -33,25 +32,55 @@ def in_start_order(services: dict[str, Table]) -> dict[str, Table]:
     )
 
 
-def check_dependencies(services: dict[str, Table]) -> None:
-    """Raise StackError if a required dependency is not defined. `services` has the services of all profiles."""
-    for name, service in services.items():
-        for other, item in (service.get(_KEY) or {}).items():
-            if other not in services and Section(item, "").flag("required") is not False:
-                place = service[_KEY].place_of(other)
-                raise StackError(place, f"services.{name}.{_KEY}", undefined(other, "services", services))
+def settle_dependencies(
+    services: dict[str, Table], defined: Collection[str], lenient: Collection[str]
+) -> Iterator[str]:
+    """Complete each `depends_on`, and remove the services that are not in `services`. Yield warnings.
 
-
-def dependency_warnings(services: dict[str, Table]) -> Iterator[str]:
-    """Yield a warning for each part of `depends_on` that has no effect."""
+    `defined` has the services of all profiles. Raises StackError if a required dependency is not among them, unless
+    the file's name is in `lenient`: `docker stack` ignores the key, so its files name services of other stacks.
+    """
     for name, service in services.items():
-        table = service.get(_KEY) or Table(service.place)
-        for other, item in table.items():
-            start = f"{table.place_of(other)}: services.{name}.{_KEY}.{other}"
-            if other not in services and Section(item, "").flag("required") is not False:
-                yield f"{start}: ignored, because service {other} belongs to a profile that was not chosen"
-            if Section(item, "").flag("restart"):
+        section = Section(service, f"services.{name}").section(_KEY)
+        for other, item in list(section.table.items()):
+            place, dependency = section.table.place_of(other), section.section(other)
+            start = f"{place}: {dependency.path}"
+            if dependency.flag("restart"):
                 yield f"{start}.restart: ignored, because the services restart independently"
+            if other in services:
+                section.table[other] = item = item.without()
+                item.put("condition", item.get("condition", _STARTED), item.place_of("condition"))
+                continue
+            del section.table[other]
+            if dependency.flag("required") is False:
+                continue
+            if other in defined:
+                yield f"{start}: ignored, because service {other} belongs to a profile that was not chosen"
+            elif place.file in lenient:
+                yield f"{start}: ignored as by `docker stack`, because there is no such service; Compose refuses this"
+            else:
+                raise StackError(place, section.path, undefined(other, "services", defined))
+
+
+def add_linked_services(services: dict[str, Table]) -> None:
+    """Let each service wait for those in its `links`, as Compose does, unless they wait for it."""
+    for name, service in services.items():
+        for link in service.get("links") or ():
+            other, place = link.partition(":")[0], service.places["links"]
+            table = service.get(_KEY) or Table(place)
+            if other in services and other not in table and name not in _awaited_by(other, services):
+                table.put(other, Table(place, condition=_STARTED), place)
+                service.put(_KEY, table, service.places.get(_KEY, place))
+
+
+def _awaited_by(name: str, services: Mapping[str, Table]) -> set[str]:
+    """Return `name` and all services for which it waits, also through others."""
+    found, open_names = {name}, [name]
+    while open_names:
+        new = (services[open_names.pop()].get(_KEY) or {}).keys() - found
+        found |= new
+        open_names += new
+    return found
 
 
 def dependencies(service: Section, services: Collection[str], stack: str) -> list[Json]:

@@ -1,6 +1,7 @@
 """Read the files of `--env-file` by Docker's rules."""
 
 import os
+from collections.abc import Mapping
 from pathlib import Path
 
 from core.errors import InvalidArgument, PyswarmError
@@ -14,28 +15,31 @@ class EnvFileError(PyswarmError):
 
 
 def read_env_file(path: str) -> list[str]:
-    """Return the variables in the file at `path` as `KEY=VALUE`.
-
-    Empty lines and lines that start with `#` are skipped. Quotes and trailing spaces belong to the value. If a line has
-    only a name, the value comes from this process's environment. Names that are not set there are skipped. Raises
-    EnvFileError with the line's number, but without its text, which may be secret.
-    """
+    """Return the variables in the file at `path` as `KEY=VALUE`. Raises EnvFileError."""
     try:
         text = read_text(Path(path))
     except InvalidArgument as error:
         raise EnvFileError(error.message) from None
-    variables: list[str] = []
+    return [f"{name}={value}" for name, value in variables_by_line(text, path, os.environ).values()]
+
+
+def variables_by_line(text: str, path: str, environment: Mapping[str, str]) -> dict[int, tuple[str, str]]:
+    """Return the name and the value in each line, by the line's number.
+
+    Empty lines and lines that start with `#` are skipped. Quotes and trailing spaces belong to the value. If a line has
+    only a name, the value comes from `environment`. Names that are not set there are skipped. Raises EnvFileError with
+    the line's number, but without its text, which may be secret.
+    """
+    variables = {}
     for number, line in enumerate(text.split("\n"), 1):
         variable = line.lstrip()
         if not variable or variable.startswith("#"):
             continue
-        name, separator, _ = variable.partition("=")
+        name, separator, value = variable.partition("=")
         if reason := _name_error(name):
             raise EnvFileError(f"invalid env file ({path}): line {number}: {reason}")
-        if separator:
-            variables.append(variable)
-        elif name in os.environ:
-            variables.append(f"{name}={os.environ[name]}")
+        if separator or name in environment:
+            variables[number] = (name, value if separator else environment[name])
     return variables
 
 

@@ -2,11 +2,15 @@ from itertools import pairwise
 
 import pytest
 
-from pyswarm.client.compose.document import MAX_DEPTH, MAX_LENGTH, Place, Reset, StackError, parse, text_of
+from pyswarm.client.compose.document import MAX_DEPTH, MAX_LENGTH, Place, StackError, parse, text_of
+
+
+def first(text: str, file: str):
+    return parse(text, file)[0].content
 
 
 def value_of(text: str):
-    return parse(f"key: {text}", "stack.yml")["key"]
+    return first(f"key: {text}", "stack.yml")["key"]
 
 
 @pytest.mark.parametrize(
@@ -26,6 +30,11 @@ def value_of(text: str):
         ("0444", 0o444),
         ("0o444", 0o444),
         ("-0x1f", -31),
+        ("0X1F", 31),
+        ("1e400", "1e400"),
+        ("!!int '5'", 5),
+        ("!!binary aGk=", "hi"),
+        ("!other 010", "010"),
         ("1_000", 1000),
         ("1.10", 1.1),
         ("1.2.3", "1.2.3"),
@@ -59,24 +68,37 @@ def test_numbers_become_text_as_go_prints_them(text, shown):
 
 
 def test_aliases_and_merge_keys_repeat_values():
-    document = parse("x: &x {a: 1, b: 2}\ny: &y {b: 3, c: 4}\none: {<<: *x, b: 9}\ntwo: {<<: [*x, *y]}\n", "stack.yml")
+    document = first("x: &x {a: 1, b: 2}\ny: &y {b: 3, c: 4}\none: {<<: *x, b: 9}\ntwo: {<<: [*x, *y]}\n", "stack.yml")
     assert (document["one"], document["two"]) == ({"a": 1, "b": 9}, {"a": 1, "b": 2, "c": 4})
 
 
-def test_only_the_first_document_is_read():
-    assert parse("a: 1\n---\nb: 2\n", "stack.yml") == {"a": 1}
+def test_empty_documents_are_left_out():
+    assert [item.content for item in parse("a: 1\n---\n---\nb: 2\n---\n", "stack.yml")] == [{"a": 1}, {"b": 2}]
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        ("[&a 1, *a, &a 2, *a]", [1, 1, 2, 2]),
+        ("[&a.b/c 1, *a.b/c]", [1, 1]),
+        ("[&a name, {*a : 1}]", ["name", {"name": 1}]),
+        ("[--listen, :80]", ["--listen", ":80"]),
+        ('{a:, "b":1}', {"a": None, "b": 1}),
+    ],
+)
+def test_yaml_that_only_pyyaml_refuses_is_accepted(text, value):
+    assert value_of(text) == value
 
 
 def test_keys_and_list_items_have_their_line_numbers():
-    document = parse("\na:\n  - 1\n  - b: 2\n", "stack.yml")
+    document = first("\na:\n  - 1\n  - b: 2\n", "stack.yml")
     assert document.places["a"] == Place("stack.yml", 2)
     assert document["a"].places == [Place("stack.yml", 3), Place("stack.yml", 4)]
 
 
 def test_tags_mark_values_for_removal_or_replacement():
-    document = parse("a: !reset null\nb: !override [1]\nc: [1]\n", "stack.yml")
-    assert isinstance(document["a"], Reset)
-    assert (document["b"].replaces, document["c"].replaces) == (True, False)
+    (document,) = parse("a: !reset null\nb: {c: !override [1], d: [!reset 1, 2]}\n", "stack.yml")
+    assert document == ({"b": {"c": [1], "d": [2]}}, [("a",), ("b", "c")])
 
 
 @pytest.mark.parametrize(
@@ -96,7 +118,7 @@ def test_tags_mark_values_for_removal_or_replacement():
 )
 def test_malformed_file_is_refused(text, message):
     with pytest.raises(StackError, match=message):
-        parse(text, "stack.yml")
+        first(text, "stack.yml")
 
 
 def nested(levels: int) -> str:
@@ -104,31 +126,31 @@ def nested(levels: int) -> str:
 
 
 def test_depth_is_limited():
-    parse(nested(MAX_DEPTH), "stack.yml")
+    first(nested(MAX_DEPTH), "stack.yml")
     for levels in (MAX_DEPTH + 1, 100_000):
         with pytest.raises(StackError, match="nest"):
-            parse(nested(levels), "stack.yml")
+            first(nested(levels), "stack.yml")
 
 
 def test_alias_to_itself_is_refused():
     with pytest.raises(StackError, match="nested more than"):
-        parse("a: &a [*a]", "stack.yml")
+        first("a: &a [*a]", "stack.yml")
 
 
 def test_repeated_aliases_are_limited():
     names = "abcdefghi"
     lines = [f"{new}: &{new} [{', '.join([f'*{old}'] * 9)}]" for old, new in pairwise(names)]
     with pytest.raises(StackError, match="repeated aliases included"):
-        parse("\n".join(["a: &a [1]", *lines]), "stack.yml")
+        first("\n".join(["a: &a [1]", *lines]), "stack.yml")
 
 
 def test_length_is_limited():
     with pytest.raises(StackError, match="the file is longer than 4 MiB"):
-        parse("#" * (MAX_LENGTH + 1), "stack.yml")
+        first("#" * (MAX_LENGTH + 1), "stack.yml")
 
 
 def test_length_of_repeated_aliases_is_limited():
     text = "x" * (MAX_LENGTH // 10)
-    parse(f"a: &a {text}\nb: [{'*a, ' * 8}]", "stack.yml")
+    first(f"a: &a {text}\nb: [{'*a, ' * 8}]", "stack.yml")
     with pytest.raises(StackError, match=r"stack\.yml:1: the values are longer than 4 MiB, repeated aliases included"):
-        parse(f"a: &a {text}\nb: [{'*a, ' * 10}]", "stack.yml")
+        first(f"a: &a {text}\nb: [{'*a, ' * 10}]", "stack.yml")

@@ -2,13 +2,14 @@ import pytest
 
 from pyswarm.client.compose.document import MAX_LENGTH, StackError, parse
 from pyswarm.client.compose.interpolation import MAX_VARIABLES, Interpolation
+from pyswarm.client.compose.readings import Readings
 
 VARIABLES = {"SET": "value", "EMPTY": "", "NUMBER": "3", "MODE": "0440"}
 
 
-def interpolated(text: str, **variables: str):
-    document = parse(text, "stack.yml")
-    return Interpolation({**VARIABLES, **variables}).apply(document, document.place)
+def interpolated(text: str, like_docker: bool = False, **variables: str):
+    document = parse(text, "stack.yml")[0].content
+    return Interpolation({**VARIABLES, **variables}, Readings(like_docker=like_docker)).apply(document, document.place)
 
 
 @pytest.mark.parametrize(
@@ -27,17 +28,19 @@ def interpolated(text: str, **variables: str):
         ("${SET:-${MUST?be set}}", "value"),
         ("${NONE:-a-b:c/d}", "a-b:c/d"),
         ("$$SET $${SET}", "$SET ${SET}"),
+        ("$(date) ^a$ $1 $SET$", "$(date) ^a$ $1 value$"),
         ("{{.Node.Hostname}}", "{{.Node.Hostname}}"),
     ],
 )
-def test_variables_are_replaced(text, value):
-    assert interpolated(f"a: '{text}'")["a"] == value
+@pytest.mark.parametrize("like_docker", [False, True])
+def test_variables_are_replaced(text, value, like_docker):
+    assert interpolated(f"a: '{text}'", like_docker)["a"] == value
 
 
-@pytest.mark.parametrize("text", ["${SET", "${}", "${SET!}", "$(date)", "a$", "${1}", "$ "])
+@pytest.mark.parametrize("text", ["${SET", "${}", "${SET!}", "${1}"])
 def test_malformed_variable_is_refused_with_its_place(text):
     with pytest.raises(
-        StackError, match=r"stack\.yml:2: a\.b\[0\]: invalid interpolation format .*a dollar sign as \$\$"
+        StackError, match=r"stack\.yml:2: a\.b\[0\]: invalid interpolation format: .*a dollar sign as \$\$"
     ):
         interpolated(f"a:\n  b: ['{text}']")
 
@@ -56,8 +59,8 @@ def test_keys_stay_as_they_are():
 
 
 def test_missing_variables_are_collected_with_their_first_place():
-    document = parse("a: $ONE\nb: $ONE ${TWO} ${THREE:-}", "stack.yml")
-    interpolation = Interpolation({})
+    document = parse("a: $ONE\nb: $ONE ${TWO} ${THREE:-}", "stack.yml")[0].content
+    interpolation = Interpolation({}, Readings())
     interpolation.apply(document, document.place)
     assert {name: place.line for name, place in interpolation.missing.items()} == {"ONE": 1, "TWO": 2}
 
@@ -74,14 +77,14 @@ def test_value_of_a_variable_gets_the_type_that_its_key_needs():
 
 def test_deep_nesting_is_refused():
     with pytest.raises(StackError, match="variables are nested more than 50 levels deep"):
-        interpolated("a: '" + "${A:-" * 5000 + "'")
+        interpolated("a: '" + "${A:-" * 5000 + "}" * 5000 + "'")
 
 
 def test_number_of_variables_is_limited():
     interpolated("a: '" + "$SET" * MAX_VARIABLES + "'")
     for text in ("$SET" * (MAX_VARIABLES + 1), "${NONE:-}${NONE:-" * 40):
         with pytest.raises(StackError, match=r"stack\.yml:1: a: the file has more than 20000 variables"):
-            interpolated(f"a: '{text}'")
+            interpolated(f"a: '{text}'", like_docker=True)
 
 
 def test_total_length_of_the_values_is_limited():

@@ -124,6 +124,7 @@ def test_included_files_add_their_objects(folder):
         lib__db_yml="services: {db: {image: $IMAGE, env_file: db.env}}\nvolumes: {data: }\nsecrets: {key: {file: key}}",
         lib___env="IMAGE=postgres\n",
         lib__db_env="A=1\n",
+        lib__key="k",
     )
     stack = load(["a.yml"], {})
     assert stack.services == {"db": {"image": "postgres", "environment": {"A": "1"}}, "web": {"image": "x"}}
@@ -222,7 +223,7 @@ def test_build_is_merged_in_its_long_form_with_absolute_paths(folder):
 def test_bind_mounts_say_how_the_file_wrote_them(folder):
     volumes = "['~/a:/a', '/b:/b', {type: bind, source: c, target: /c}]"
     assert load_text(f"{WEB}    volumes: {volumes}", HOME="/home/me").services["web"]["volumes"] == [
-        {"type": "bind", "source": "/home/me/a", "target": "/a", **PROJECT_MARKS},
+        {"type": "bind", "source": "/home/me/a", "target": "/a", **PROJECT_MARKS, "x-home-path": True},
         {"type": "bind", "source": "/b", "target": "/b", "x-short-form": True},
         {"type": "bind", "source": f"{folder}/c", "target": "/c", "x-project-path": True},
     ]

@@ -25,7 +25,7 @@ from pyswarm.client.compose.load import load
         (
             "secrets: [a, b]",
             "secrets: [{source: a, target: t}]",
-            {"secrets": [{"source": "b"}, {"source": "a", "target": "t"}]},
+            {"secrets": [{"source": "a"}, {"source": "b"}, {"source": "a", "target": "t"}]},
         ),
         ("networks: [a]", "networks: {b: {aliases: [x]}}", {"networks": {"a": {}, "b": {"aliases": ["x"]}}}),
         (

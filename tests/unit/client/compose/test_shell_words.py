@@ -5,7 +5,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from core.errors import InvalidArgument
-from pyswarm.client.compose.shell_words import split_words
+from pyswarm.client.compose.document import Place
+from pyswarm.client.compose.readings import Readings
+from pyswarm.client.compose.shell_words import words_of
+
+
+def split_words(text: str, like_docker: bool = True) -> list[str]:
+    return words_of(text, Place("stack.yml", 1), "command", Readings(like_docker=like_docker))
 
 
 @pytest.mark.parametrize(
@@ -31,6 +37,21 @@ def test_open_quote_is_refused(text):
         split_words(text)
 
 
-@given(st.lists(st.text("ab '\"\\#\n$", max_size=6)))
-def test_quoted_words_stay_as_they_are(words):
-    assert split_words(shlex.join(words)) == words
+@given(st.lists(st.text("ab '\"\\#\n$", max_size=6)), st.booleans())
+def test_quoted_words_stay_as_they_are(words, like_docker):
+    assert split_words(shlex.join(words), like_docker) == words
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ("a #b", ["a", "#b"]),
+        ("a 'b;' && c", ["a", "b;"]),
+        ("a 2>&1", ["a"]),
+        (r'a\tb "\n"', ["a\tb", "\n"]),
+        ("a $(b 'c d') `e f`", ["a", "$(b 'c d')", "`e f`"]),
+        ("a (b) # Compose refuses this", ["a", "(b)"]),
+    ],
+)
+def test_compose_splits_in_its_own_way(text, words):
+    assert split_words(text, like_docker=False) == words

@@ -1,0 +1,202 @@
+"""Reads compose files, and the files to which their keys `include` and `extends` refer."""
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from core.errors import InvalidArgument
+from pyswarm.client.compose.document import Document, KeyPath, Place, StackError, Table, parse, text_of
+from pyswarm.client.compose.interpolation import Interpolation
+from pyswarm.client.compose.merge import cleared, merged, merged_files, without_repeats
+from pyswarm.client.compose.normal import normal_definition, normal_service, without_empty_values
+from pyswarm.client.compose.project import Project, Source, read_file, with_dot_env, with_env_files
+from pyswarm.client.compose.readings import Difference, Readings, is_for_docker
+from pyswarm.client.compose.relative_paths import absolute, resolve_definition_paths, resolve_service_paths
+
+SECTIONS = ("networks", "volumes", "secrets", "configs")
+_MAX_FILES = 100
+_MAX_EXTENDS = 100
+_REMOTE = re.compile(r"[a-z]+://|git@")
+_DOCUMENTS = Difference("reads only the first document of a file", "merges all of them")
+
+
+def shown(path: str) -> str:
+    """Return the name of a compose file in messages."""
+    return "standard input" if path == "-" else path
+
+
+class _File(NamedTuple):
+    source: Source
+    documents: Sequence[Document]
+
+
+class Reader:
+    def __init__(self, standard_input: str, interpolate: bool, project_name: str, warnings: list[str]) -> None:
+        self._standard_input = standard_input
+        self._interpolate = interpolate
+        self._project_name = project_name
+        self._warnings = warnings
+        self._count = 0
+        self._extended: dict[tuple[str, int], _File] = {}
+        """The files to which `extends` refers, by their paths and the identities of their variables."""
+        self.sources: dict[str, Source] = {}
+        """By the file's name in messages."""
+        self.missing: dict[str, Place] = {}
+        """For each unset variable, the first place that uses the variable."""
+
+    def read(self, project: Project) -> Table:
+        """Return the merged contents of the project's files, in their long forms. Raises InvalidArgument."""
+        files = [self._parse(path, project.folder, project.variables) for path in project.paths]
+        self._project_name = self._project_name or self._name_in(files) or _normal_name(project.folder.name)
+        result = Table(files[0].documents[0].content.place)
+        for file in files:
+            for document in file.documents:
+                content = self._content(self._interpolated(document, file.source), file.source, result)
+                result = merged_files(cleared(result, document.cleared), content, file.source.readings)
+        for service in result.get("services", {}).values():
+            if "build" in service and not service["build"].get("context"):
+                service["build"] = service["build"].without()
+                service["build"].put("context", str(project.folder))
+        return result
+
+    def _parse(self, path: str, folder: Path, variables: Mapping[str, str]) -> _File:
+        self._count += 1
+        if self._count > _MAX_FILES:
+            raise InvalidArgument(
+                f"{path}: the stack has more than {_MAX_FILES} files: check whether files include each other"
+            )
+        documents = parse(self._standard_input if path == "-" else read_file(path), shown(path))
+        readings = Readings(shown(path), is_for_docker(documents[0].content), self._warnings)
+        if len(documents) > 1:
+            documents = readings.choose(documents[:1], documents, documents[1].content.place, "", _DOCUMENTS)
+        self.sources[shown(path)] = source = Source(folder, variables, readings)
+        return _File(source, documents)
+
+    def _name_in(self, files: Sequence[_File]) -> str:
+        name = ""
+        for source, documents in files:
+            for content, _ in documents:
+                if self._interpolate and isinstance(content.get("name"), str):
+                    interpolation = Interpolation(source.variables, Readings())
+                    name = text_of(interpolation.apply(content["name"], content.places["name"], "name")) or name
+        return _normal_name(name)
+
+    def _interpolated(self, document: Document, source: Source) -> Document:
+        if not self._interpolate:
+            return document
+        interpolation = Interpolation(source.variables, source.readings, self._project_name)
+        content = interpolation.apply(document.content, document.content.place)
+        self.missing = {**interpolation.missing, **self.missing}
+        return Document(content, document.cleared)
+
+    def _content(self, document: Document, source: Source, earlier: Table) -> Table:
+        """Return a document in its long form, with all that it includes and extends."""
+        included = Table(document.content.place)
+        if document.content.get("include") is not None:
+            _check(document.content.without(*(document.content.keys() - {"include"})))
+            items = document.content["include"]
+            for item, place in zip(items, items.places, strict=True):
+                included = merged_files(self._included(item, place, source), included)
+        known = {*earlier.get("services", ()), *included.get("services", ())}
+        content = merged_files(cleared(included, document.cleared), self._long_form(document.content, source, known))
+        services = content.get("services", {})
+        for name in services:
+            services[name] = self._with_base(services, name, source, document.cleared, ())
+        return content
+
+    def _long_form(self, content: Table, source: Source, known_services: Collection[str]) -> Table:
+        content = without_empty_values(content, known_services)
+        _check(content)
+        if "models" in content:
+            self._warnings.append(f"{content.places['models']}: models: ignored, because a cluster runs no models")
+        for name, service in content.get("services", {}).items():
+            normal = normal_service(service, name, source.readings)
+            resolve_service_paths(normal, source.folder, source.variables)
+            content["services"][name] = without_repeats(normal)
+        for section in SECTIONS:
+            definitions = content.get(section, {})
+            for name, definition in definitions.items():
+                definitions[name] = normal_definition(definition, definitions.places[name], f"{section}.{name}")
+                resolve_definition_paths(definitions[name], source.folder, source.variables)
+        return content.without("include", "models", "version")
+
+    def _included(self, item: Any, place: Place, source: Source) -> Table:
+        given = item if isinstance(item, Table) else {"path": item}
+        paths, env_files = (
+            [_local(path, place, "include", source) for path in ([value] if isinstance(value, str) else value)]
+            for value in (given.get("path", ()), given.get("env_file", ()))
+        )
+        if not paths:
+            raise StackError(place, "include", "the key path is missing")
+        directory = given.get("project_directory")
+        folder = Path(_local(directory, place, "include", source)) if directory else Path(paths[0]).parent
+        if env_files:
+            variables = with_env_files(source.variables, env_files, self._warnings)
+        else:
+            variables = with_dot_env(source.variables, folder, self._warnings)
+        content = self.read(Project(paths, folder, variables))
+        return content.without(*(content.keys() - {"services", *SECTIONS}))
+
+    def _with_base(
+        self, services: Table, name: str, source: Source, paths: Sequence[KeyPath], chain: tuple[tuple[str, str], ...]
+    ) -> Table:
+        """Return a service, merged with the service that it extends. `paths` are the keys that its file clears."""
+        service: Table = services[name]
+        if "extends" not in service:
+            return service
+        place, key = service.places["extends"], f"services.{name}.extends"
+        if (source.readings.file, name) in chain:
+            raise StackError(place, key, "the service extends itself")
+        if len(chain) == _MAX_EXTENDS:
+            raise StackError(place, key, f"more than {_MAX_EXTENDS} services extend each other")
+        chain = (*chain, (source.readings.file, name))
+        own = [path[2:] for path in paths if path[:2] == ("services", name) and path[2:]]
+        given = service["extends"] if isinstance(service["extends"], Table) else {"service": service["extends"]}
+        if given.get("file"):
+            source, documents = self._base_file(_local(given["file"], place, key, source), source)
+            services, paths = self._bases(documents, given["service"], source), documents[-1].cleared
+        if given["service"] not in services:
+            raise StackError(place, f"services.{given['service']}", "there is no such service")
+        base = self._with_base(services, given["service"], source, paths, chain)
+        return merged(cleared(base, own), service.without("extends"))  # type: ignore[no-any-return]
+
+    def _base_file(self, path: str, extending: Source) -> _File:
+        key = (path, id(extending.variables))
+        if key not in self._extended:
+            source, documents = self._parse(path, Path(path).parent, extending.variables)
+            self._extended[key] = _File(source, [self._interpolated(document, source) for document in documents])
+        return self._extended[key]
+
+    def _bases(self, documents: Sequence[Document], name: str, source: Source) -> Table:
+        """Return the service `name` and those in its file that it extends. The rest of the file need not be valid."""
+        result = Table(documents[0].content.place)
+        for content, paths in documents:
+            services = content.get("services")
+            if not isinstance(services, Table):
+                continue
+            needed: set[str] = set()
+            current: Any = name
+            while isinstance(current, str) and current not in needed and isinstance(services.get(current), Table):
+                needed.add(current)
+                base = services[current].get("extends")
+                current = (None if base.get("file") else base.get("service")) if isinstance(base, Table) else base
+            part = Table(content.place, services=services.without(*(services.keys() - needed)))
+            result = merged_files(cleared(result, paths), self._long_form(part, source, ()))
+        return result.get("services") or Table(result.place)
+
+
+def _check(content: Table) -> None:
+    from pyswarm.client.compose import schema  # This import is slow, and `stack ls` and `stack rm` do not need it.
+
+    schema.check(content)
+
+
+def _local(path: str, place: Place, key: str, source: Source) -> str:
+    if _REMOTE.match(path):
+        raise StackError(place, key, "pyswarm reads only local files: download the file into the project")
+    return absolute(path, source.folder, source.variables)
+
+
+def _normal_name(name: str) -> str:
+    return re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-")

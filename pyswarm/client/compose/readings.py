@@ -1,0 +1,42 @@
+"""Chooses between the readings of `docker stack` and of Compose, where they understand a line differently."""
+
+from dataclasses import dataclass, field
+from typing import NamedTuple, TypeVar
+
+from pyswarm.client.compose.document import Place, Table, text_of
+
+T = TypeVar("T")
+
+
+class Difference(NamedTuple):
+    """What each program does. The texts contain no values, because a value may be a password."""
+
+    docker: str
+    compose: str
+
+
+@dataclass(frozen=True)
+class Readings:
+    """The reading that the compose file called `file` asks for. Warnings are added to `warnings`."""
+
+    file: str = ""
+    like_docker: bool = False
+    warnings: list[str] = field(default_factory=list)
+
+    def choose(self, docker: T, compose: T, place: Place, key: str, difference: Difference) -> T:
+        """Return one of the two values. Warn if they differ."""
+        if docker != compose:
+            self.warn(place, key, difference)
+        return docker if self.like_docker else compose
+
+    def warn(self, place: Place, key: str, difference: Difference) -> None:
+        chosen, has = ("`docker stack`", "has") if self.like_docker else ("Compose", "has no")
+        file = "the file" if place.file == self.file else self.file
+        both = f"`docker stack` {difference.docker}, but Compose {difference.compose}"
+        reason = f'read as by {chosen}, because {file} {has} `version: "3..."`'
+        self.warnings.append(": ".join(filter(None, (str(place), key, f"{both}; {reason}"))))
+
+
+def is_for_docker(document: Table) -> bool:
+    """Return whether the file asks for the reading of `docker stack`."""
+    return text_of(document.get("version")).partition(".")[0] == "3"

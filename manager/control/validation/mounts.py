@@ -4,8 +4,9 @@ from collections.abc import Iterable
 from posixpath import isabs, normpath
 
 from core.errors import InvalidArgument
+from core.images import CLUSTER_REGISTRY, is_cluster_image, is_digest, split_reference
 from core.model import Mount, MountType
-from core.volumes import NAME, check_labels
+from core.volumes import NAME, check_labels, is_name
 from manager.control.validation.checks import check_count
 
 _PROPAGATIONS = ("", "private", "rprivate", "shared", "rshared", "slave", "rslave")
@@ -22,6 +23,7 @@ def validate_mounts(mounts: Iterable[Mount]) -> None:
             raise InvalidArgument(f"ContainerSpec: duplicate mount point: {mount.target}")
         targets.add(target)
         _validate_options(mount)
+        _validate_project_path(mount)
         _VALIDATE_SOURCE[mount.type](mount)
 
 
@@ -33,6 +35,20 @@ def _validate_options(mount: Mount) -> None:
             raise InvalidArgument(f"mount {mount.target}: {other.name.lower()} options are not valid for type {kind}")
     if mount.consistency not in _CONSISTENCIES:
         raise InvalidArgument(f"mount {mount.target}: unknown consistency {mount.consistency!r}")
+
+
+def _validate_project_path(mount: Mount) -> None:
+    if mount.files and not (is_cluster_image(mount.files) and is_digest(split_reference(mount.files)[2])):
+        raise InvalidArgument(f"mount {mount.target}: Files must be like {CLUSTER_REGISTRY}/NAME@sha256:DIGEST")
+    if not mount.project_path and not mount.files:
+        return
+    is_copy = mount.type is MountType.BIND and mount.files
+    is_volume = mount.volume is not None and is_name(mount.source) and not mount.volume.driver_options
+    if not mount.project_path or not (is_copy or is_volume):
+        raise InvalidArgument(
+            f"mount {mount.target}: ProjectPath is needed for Files, and is valid only for a bind mount with Files, "
+            "or for a named volume with VolumeOptions but without driver options"
+        )
 
 
 def _is_template(text: str) -> bool:

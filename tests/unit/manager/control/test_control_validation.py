@@ -262,6 +262,10 @@ def mount(kind: MountType, source: str = "", target: str = "/t", **options: obje
         ([mount(MountType.BIND, "/a", volume=VolumeOptions())], "volume options are not valid for type bind"),
         ([mount(MountType.VOLUME, "a"), mount(MountType.VOLUME, "b")], "duplicate mount point: /t"),
         ([mount(MountType.VOLUME, "a"), mount(MountType.BIND, "/b", "/x/../t/")], "duplicate mount point"),
+        ([mount(MountType.BIND, "/a", project_path="./a", files="nginx")], "Files must be like"),
+        ([mount(MountType.BIND, "/a", files=f"pyswarm.invalid/a@sha256:{'0' * 64}")], "ProjectPath is needed"),
+        ([mount(MountType.BIND, "/a", project_path="./a")], "only for a bind mount with Files"),
+        ([mount(MountType.VOLUME, project_path="./a", volume=VolumeOptions())], "or for a named volume"),
     ],
 )
 def test_API_02_invalid_mounts_are_refused(mounts: list[Mount], words: str):

@@ -20,7 +20,7 @@ from identity.channels import SERVER_OPTIONS, listen, with_longer_timeouts
 from identity.credentials import Credentials
 from identity.model import NodeIdentity
 from manager.attachments import AttachmentsServicer
-from manager.backup import write_copy
+from manager.backup import BlobData, write_copy
 from manager.ca import Authority, NodeCAService, authorize, bootstrap_server, only_root
 from manager.config import Bootstrap, ManagerConfig, timing_for
 from manager.control import Control, RoutedControl, add_control_to_server
@@ -146,10 +146,10 @@ class Manager:
         """Encrypt the Raft log, or decrypt it if `key` is empty. Raises the errors of RaftNode.rotate_key."""
         await self._raft.rotate_key(key)
 
-    async def backup(self, passphrase: str) -> Iterator[bytes]:
+    async def backup(self, passphrase: str, blobs: Sequence[BlobData] = ()) -> Iterator[bytes]:
         """Return a backup of the store. Raises the errors of `Control.get_cluster`."""
         await self.control.get_cluster()  # waits for a leader and for all acknowledged changes
-        return write_copy(self.store, passphrase)
+        return write_copy(self.store, passphrase, blobs)
 
     async def ended(self) -> str | None:
         """Wait until the Raft member has stopped. Return its error, or None after `stop`."""

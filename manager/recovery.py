@@ -3,18 +3,18 @@
 Call the functions only while no manager runs on this node. They block the calling thread.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence, Set
 from dataclasses import replace
 from pathlib import Path
 from typing import BinaryIO
 
 from core.errors import FailedPrecondition
 from core.ids import new_id
-from core.model import Availability, Cluster, Node, NodeStatus, Role, Task
+from core.model import Availability, Cluster, Image, ImageHolder, Node, NodeStatus, Role, Task
 from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
 from identity.model import NodeIdentity
-from manager.backup import read_copy
+from manager.backup import BlobData, read_copy
 from manager.ca import first_manager, rotate_tokens, with_removed_node
 from manager.control.nodes import forget_node
 from manager.logkeys import with_log_key
@@ -56,27 +56,41 @@ def without_other_managers(tx: Transaction, own_id: str, now: int) -> None:
         tx.update(replace(own, role=Role.MANAGER, spec=replace(own.spec, role=Role.MANAGER)))
 
 
-def restore(file: BinaryIO, passphrase: str, folder: Path, addr: str, host: str, now: int) -> Credentials:
+def restore(
+    file: BinaryIO,
+    passphrase: str,
+    folder: Path,
+    addr: str,
+    host: str,
+    now: int,
+    keep_blob: Callable[[BlobData], None] = lambda _: None,
+) -> Credentials:
     """Create the log of a new first manager from a backup. `folder` must not exist. `addr` is host:port.
 
-    Raises OSError, and the errors of `read_copy`.
+    `keep_blob` must store a blob of an image on this node. Raises OSError, and the errors of `read_copy`.
     """
-    store = read_copy(file, passphrase)
+    digests: set[str] = set()
+
+    def keep(data: BlobData) -> None:
+        keep_blob(data)
+        digests.add(data.blob.digest)
+
+    store = read_copy(file, passphrase, keep)
     key, csr = new_key_and_csr()
     node, issued = first_manager(_cluster(store), new_id(), csr, Availability.ACTIVE, now)
     node = replace(node, status=NodeStatus(addr=host))
-    changes = _changes(store, lambda tx: with_first_node(tx, node, now))
+    changes = _changes(store, lambda tx: with_first_node(tx, node, now, digests))
     store.apply(store.index + 1, b"", encode_entry(changes, now, store.spec))
     credentials = Credentials(key, issued.certificate, issued.root)
     create_from_copy(folder, addr, credentials.identity, store.index, store.freeze()())
     return credentials
 
 
-def with_first_node(tx: Transaction, first: Node, now: int) -> None:
+def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = frozenset()) -> None:
     """Replace all nodes by `first`. Delete all tasks, so that the orchestrators create new tasks.
 
     Refuse the old nodes, so that no node belongs to two clusters. The join tokens in the backup may have leaked, so
-    replace them.
+    replace them. `first` becomes the holder of the images whose digests are all in `blobs`.
     """
     cluster = rotate_tokens(_cluster(tx), worker=True, manager=True)
     for task in list(tx.tasks()):
@@ -84,6 +98,9 @@ def with_first_node(tx: Transaction, first: Node, now: int) -> None:
     for node in list(tx.nodes()):
         cluster = with_removed_node(cluster, node, now)
         tx.delete(Node, node.id)
+    for image in tx.all(Image):
+        is_restored = all(blob.digest in blobs for blob in image.spec.blobs)
+        tx.update(replace(image, holders=(ImageHolder(first.id, now),) if is_restored else ()))
     tx.update(cluster)
     tx.create(first)
 

@@ -1,6 +1,6 @@
 """Encrypted backups of the whole cluster state."""
 
-from manager.backup.copy import read_copy, write_copy
+from manager.backup.copy import BlobData, read_copy, write_copy
 from manager.backup.sealed import MIN_PASSPHRASE
 
-__all__ = ["MIN_PASSPHRASE", "read_copy", "write_copy"]
+__all__ = ["MIN_PASSPHRASE", "BlobData", "read_copy", "write_copy"]

@@ -17,8 +17,8 @@ from core.errors import FailedPrecondition, InvalidArgument
 MIN_PASSPHRASE = 12
 """The minimum length of a passphrase in characters."""
 CHUNK = 64 << 10
-VERSION = 1
-"""The version of the backup's format. Increment it if older versions of pyswarm cannot read the new format."""
+VERSION = 2
+"""The newest version of the backup's format. Increment it if older versions of pyswarm cannot read the new format."""
 _MAGIC = b"pyswarm backup\n"
 _SALT = 16
 _HEADER = len(_MAGIC) + 1 + _SALT
@@ -27,11 +27,11 @@ _SCRYPT_N = 2**16
 """Scrypt's cost parameter. Each key derivation takes 64 MiB and about 0.2 s."""
 
 
-def seal(plain: Iterable[bytes], passphrase: str) -> Iterator[bytes]:
+def seal(plain: Iterable[bytes], passphrase: str, version: int = VERSION) -> Iterator[bytes]:
     """Encrypt `plain` and yield the encrypted contents. Raises InvalidArgument if the passphrase is too short."""
     if len(passphrase) < MIN_PASSPHRASE:
         raise InvalidArgument(f"the passphrase is too short: it must have at least {MIN_PASSPHRASE} characters")
-    header = _MAGIC + bytes([VERSION]) + os.urandom(_SALT)
+    header = _MAGIC + bytes([version]) + os.urandom(_SALT)
     yield header
     aead = _aead(passphrase, header)
     buffer = bytearray()
@@ -53,15 +53,7 @@ def unseal(file: BinaryIO, passphrase: str) -> Iterator[bytes]:
     Raises InvalidArgument if the passphrase is wrong or the file is damaged. Raises FailedPrecondition if the file has
     a newer format.
     """
-    header = file.read(_HEADER)
-    if len(header) < _HEADER or not header.startswith(_MAGIC):
-        raise InvalidArgument("the file is not a pyswarm backup")
-    version = header[len(_MAGIC)]
-    if version != VERSION:
-        raise FailedPrecondition(
-            f"the backup has format {version}, but this version of pyswarm reads format {VERSION}: restore the "
-            "backup with the version of pyswarm that created it"
-        )
+    header = _read_header(file)
     aead = _aead(passphrase, header)
     number, sealed = 0, file.read(CHUNK + _TAG)
     while True:
@@ -70,6 +62,26 @@ def unseal(file: BinaryIO, passphrase: str) -> Iterator[bytes]:
         if not following:
             return
         number, sealed = number + 1, following
+
+
+def format_of(file: BinaryIO) -> int:
+    """Return the version of the backup's format, and leave the file's position unchanged. Raises like `unseal`."""
+    position, header = file.tell(), _read_header(file)
+    file.seek(position)
+    return header[len(_MAGIC)]
+
+
+def _read_header(file: BinaryIO) -> bytes:
+    header = file.read(_HEADER)
+    if len(header) < _HEADER or not header.startswith(_MAGIC):
+        raise InvalidArgument("the file is not a pyswarm backup")
+    version = header[len(_MAGIC)]
+    if not 1 <= version <= VERSION:
+        raise FailedPrecondition(
+            f"the backup has format {version}, but this version of pyswarm reads format {VERSION} and earlier ones: "
+            "restore the backup with the version of pyswarm that created it"
+        )
+    return header
 
 
 def _open(aead: AESGCM, number: int, last: bool, sealed: bytes, header: bytes) -> bytes:

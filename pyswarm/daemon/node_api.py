@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterable, Iterator, Mapping
+from collections.abc import AsyncIterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, Protocol
@@ -14,6 +14,7 @@ from worker.network import Attachment
 from worker.network.state import KnownNetwork
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
+    from manager.backup import BlobData
     from manager.control.api import ControlApi
     from manager.store import View
     from manager.streams import Streams
@@ -186,8 +187,8 @@ class NodeApi(Protocol):
         """
         ...
 
-    async def backup(self, passphrase: str) -> Iterator[bytes]:
-        """Return the encrypted state of the cluster in parts. Raise NotManager if this node is not a manager.
+    async def backup(self, passphrase: str, blobs: Sequence[BlobData] = ()) -> Iterator[bytes]:
+        """Return the encrypted state of the cluster and `blobs`, in parts. Raise NotManager on a worker.
 
         Iterate in a thread, because encryption blocks. The first iteration raises InvalidArgument if the passphrase is
         too short.

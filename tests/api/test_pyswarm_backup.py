@@ -113,7 +113,7 @@ async def test_interrupted_backup_keeps_the_existing_file(pyswarm, node, file, m
         yield b"x" * (1 << 20)
         raise RuntimeError
 
-    async def backup(passphrase):
+    async def backup(passphrase, blobs):
         return broken()
 
     monkeypatch.setattr(node, "backup", backup)

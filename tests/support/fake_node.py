@@ -1,6 +1,6 @@
 """A fake node for tests of the API, with a cluster in memory."""
 
-from collections.abc import AsyncIterable, Iterator, Mapping
+from collections.abc import AsyncIterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from io import BytesIO
@@ -11,7 +11,7 @@ from core.errors import FailedPrecondition, InvalidArgument, Unavailable
 from core.ids import new_id
 from core.model import ImageOrder
 from identity.unlock import parse_unlock_key
-from manager.backup import read_copy, write_copy
+from manager.backup import BlobData, read_copy, write_copy
 from manager.ca import new_cluster
 from manager.control import ControlApi
 from manager.store import View
@@ -93,10 +93,10 @@ class FakeNode:
         peer = ManagerPeer("n" * 25, request.remote_addrs[0])
         self.local = LocalNode("w" * 25, "10.231.0.2", "active", remote_managers=(peer,))
 
-    async def backup(self, passphrase: str) -> Iterator[bytes]:
+    async def backup(self, passphrase: str, blobs: Sequence[BlobData] = ()) -> Iterator[bytes]:
         if self.cluster is None:
             raise NotManager(in_swarm=False)
-        return write_copy(self.cluster.store, passphrase)
+        return write_copy(self.cluster.store, passphrase, blobs)
 
     async def restore(self, request: RestoreRequest, backup: AsyncIterable[bytes]) -> str:
         """Restore only the cluster object, which has the cluster's ID and join tokens."""

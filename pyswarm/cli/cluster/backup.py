@@ -10,15 +10,18 @@ from pathlib import Path
 import click
 
 from core.files import sync_folder
+from core.images import SINCE, engine_name
+from core.words import pluralize, shortened
 from pyswarm.cli.cluster.options import advertise_option, listen_option
 from pyswarm.cli.cluster.swarm import STDIN, ensure_daemon, print_how_to_join
 from pyswarm.cli.parsing.commands import command
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import ApiError
 from pyswarm.client.inputs.files import read_line, read_text
 
 _HEADER = "X-Pyswarm-Passphrase"
 _WRONG_PASSPHRASE = "the passphrase is wrong"  # noqa: S105 - an error message of the daemon
+_LONGEST_LIST = 1000
 _BYTE_ORDER_MARK = "\ufeff"
 
 _passphrase_option = click.option(
@@ -34,15 +37,25 @@ _passphrase_option = click.option(
 @click.argument("file", type=click.Path(path_type=Path))
 @_passphrase_option
 @click.option("-f", "--force", is_flag=True, help="Replace FILE if it exists.")
+@click.option("--with-images", is_flag=True, help="Include the images and files of projects that the cluster stores.")
 @click.pass_obj
-def backup(client: Client, file: Path, passphrase_file: str, force: bool) -> None:
+def backup(client: Client, file: Path, passphrase_file: str, force: bool, with_images: bool) -> None:
     _check_free(file, force)
     headers = _headers(_passphrase(passphrase_file, twice=True))
+    left_out = [] if with_images else _images(client)
+    chunks = client.stream("/pyswarm/backup", {"images": True} if with_images else None, headers)
     try:
-        size = _write_file(Path(os.path.realpath(file)), client.stream("/pyswarm/backup", headers=headers), force)
+        size = _write_file(Path(os.path.realpath(file)), chunks, force)
     except OSError as error:
         raise click.ClickException(f"cannot write {file}: {error.strerror or error}") from None
     click.echo(f"Backup of {size} bytes written to {file}. It can only be restored with its passphrase.")
+    if left_out:
+        count = f"{len(left_out)} {pluralize(len(left_out), 'image')}"
+        click.echo(
+            f"The backup lacks the data of {count} that the cluster stores. After a restore, their services start only "
+            "when they are deployed again. To include the data, use --with-images.",
+            err=True,
+        )
 
 
 @command(
@@ -75,6 +88,18 @@ def restore(client: Client, file: Path, passphrase_file: str, advertise_addr: st
     click.echo(f"Swarm restored: current node ({node_id}) is now its only manager.")
     click.echo("Join tokens from before the restore are no longer valid.\n")
     print_how_to_join(client)
+    if lost := [
+        engine_name(image["Reference"]) for image in _images(client) if not image["Holders"] and image["UsedBy"]
+    ]:
+        click.echo(
+            f"The backup lacks the data of these images: {shortened(', '.join(lost), _LONGEST_LIST)}. Their services "
+            "cannot start until you run `pyswarm stack deploy` or `pyswarm image push` again.",
+            err=True,
+        )
+
+
+def _images(client: Client) -> list[Json]:
+    return list(client.get("/pyswarm/images")) if client.feature_level() >= SINCE else []
 
 
 def _write_file(file: Path, chunks: Iterable[bytes], force: bool) -> int:

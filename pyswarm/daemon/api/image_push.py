@@ -29,7 +29,7 @@ class BlobsMissing(AlreadyExists):
     """Reported as a conflict (409), after which the client uploads the blobs again."""
 
     def __init__(self, digests: Iterable[str]) -> None:
-        super().__init__(f"the cluster lacks these blobs: {shortened(', '.join(digests), _LONGEST_LIST)}. Push again")
+        super().__init__(f"blobs are missing in the cluster: {shortened(', '.join(digests), _LONGEST_LIST)}")
 
 
 async def push(node: NodeApi, name: str, tag: str, digest: str, labels: Mapping[str, str]) -> str:

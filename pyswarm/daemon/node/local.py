@@ -6,7 +6,7 @@ Operations that only managers need are imported when they are called, because th
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterable, Awaitable, Iterator, Mapping
+from collections.abc import AsyncIterable, Awaitable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from itertools import count
@@ -46,6 +46,7 @@ from worker.network.state import KnownNetwork
 from worker.usage.meter import Meter
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
+    from manager.backup import BlobData
     from manager.control.api import ControlApi
     from manager.manager import Manager
     from manager.store import View
@@ -282,8 +283,8 @@ class LocalNodeApi:
     def volume_removal(self, name: str) -> AbstractAsyncContextManager[None]:
         return self._member.volumes.user_removal(name) if self._member is not None else nullcontext()
 
-    async def backup(self, passphrase: str) -> Iterator[bytes]:
-        return await self._running_manager().backup(passphrase)
+    async def backup(self, passphrase: str, blobs: Sequence[BlobData] = ()) -> Iterator[bytes]:
+        return await self._running_manager().backup(passphrase, blobs)
 
     async def unlock(self, key: str) -> None:
         async with self._change_lock:

@@ -14,6 +14,7 @@ from core.errors import FailedPrecondition, Unavailable
 from core.model import Role
 from identity.model import NodeIdentity
 from manager import recovery
+from manager.backup import BlobData
 from manager.logkeys import with_log_key
 from manager.manager import Manager
 from pyswarm.daemon.config import DaemonConfig
@@ -23,6 +24,7 @@ from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.daemon.node.member import Member
 from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import InitRequest, RestoreRequest
+from worker.images.store import BlobStore
 
 _CONTACT_SECONDS = 3.0
 """Timeout for reaching other managers, in seconds."""
@@ -159,8 +161,16 @@ async def restore(config: DaemonConfig, state: StateDir, request: RestoreRequest
     """
     membership = Membership(request.advertise_addr, request.listen_addr)
     address = own_address(config, state, membership)
+    blobs, now = BlobStore(state.blobs), WallClock().now()
+
+    def keep(data: BlobData) -> None:
+        with blobs.writer(data.blob.digest, data.blob.size) as writer:
+            for chunk in data.chunks:
+                writer.write(chunk)
+            writer.commit()
+
     credentials = await asyncio.to_thread(
-        recovery.restore, backup, request.passphrase, state.raft, str(address), address.host, WallClock().now()
+        recovery.restore, backup, request.passphrase, state.raft, str(address), address.host, now, keep
     )
     keychain = save_membership(state, membership, credentials)
     return Member(config, state, membership, credentials, keychain)

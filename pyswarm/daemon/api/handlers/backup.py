@@ -7,11 +7,15 @@ from collections.abc import AsyncIterator
 
 from aiohttp import web
 
-from core.errors import InvalidArgument, Unavailable
+from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
+from core.images import reference_of
 from core.logs import logger
+from core.model import Image
+from manager.backup import BlobData
 from pyswarm.common.http import json_response
-from pyswarm.daemon.http.request import NODE, control
-from pyswarm.daemon.node_api import RestoreRequest
+from pyswarm.daemon.api.image_push import BlobsMissing, make_local
+from pyswarm.daemon.http.request import NODE, control, flag
+from pyswarm.daemon.node_api import NodeApi, RestoreRequest
 
 HEADER = "X-Pyswarm-Passphrase"
 """Header with the passphrase: UTF-8, in base64."""
@@ -23,10 +27,12 @@ log = logger("pyswarm.engineapi")
 async def backup(request: web.Request) -> web.StreamResponse:
     """Send the encrypted backup of the cluster.
 
-    The header `X-Pyswarm-Passphrase` holds the passphrase in base64.
+    The header `X-Pyswarm-Passphrase` holds the passphrase in base64. With `images`, the backup includes the data of the
+    cluster's images.
     """
     control(request)
-    parts = await request.app[NODE].backup(_passphrase(request))
+    node, passphrase = request.app[NODE], _passphrase(request)
+    parts = await node.backup(passphrase, await _all_blobs(node) if flag(request, "images") else ())
     part = await asyncio.to_thread(next, parts)  # before the response begins, so that an error gets its status
     response = web.StreamResponse(headers={"Content-Type": "application/octet-stream"})
     await response.prepare(request)
@@ -37,7 +43,35 @@ async def backup(request: web.Request) -> web.StreamResponse:
         await response.write_eof()
     except ConnectionResetError:
         log.debug("the client closed its connection during a backup")
+    except PyswarmError as error:
+        log.warning("a backup has failed", reason=error.message)
+        if request.transport is not None:
+            request.transport.abort()  # the client must not take the response for complete
     return response
+
+
+async def _all_blobs(node: NodeApi) -> list[BlobData]:
+    """Bring the blobs of all images to this node, and return them. Their data is read during the iteration."""
+    store = node.images().store
+    found: dict[str, BlobData] = {}
+    while True:  # a push may end while the blobs are fetched
+        view, _ = await node.control().read_state()
+        images = [image for image in view.all(Image) if image.pushed_at]
+        new = [image for image in images if any(blob.digest not in found for blob in image.spec.blobs)]
+        if not new:
+            return list(found.values())
+        for image in new:
+            digests = [blob.digest for blob in image.spec.blobs if blob.digest not in found]
+            for digest in digests:
+                await asyncio.to_thread(store.verify, digest)  # removes a damaged blob, which is then fetched
+            try:
+                await make_local(node, view, digests)
+            except (BlobsMissing, Unavailable) as error:
+                raise FailedPrecondition(
+                    f"cannot include image {reference_of(image.spec)} ({error.message}): start its holders, push it "
+                    "again or remove it. A backup without images is possible now"
+                ) from None
+            found |= {blob.digest: BlobData(blob, store.chunks(blob.digest)) for blob in image.spec.blobs}
 
 
 async def restore(request: web.Request) -> web.Response:

@@ -1,0 +1,88 @@
+"""Images in backups, with real managers and blob stores."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+
+import aiohttp
+import pytest
+
+from core import oci
+from core.model import Image
+from manager.backup import sealed
+from manager.images.holders import copies_of
+from tests.support.api_server import serve
+from tests.support.local_nodes import LocalNode, local_nodes
+from tests.support.pushes import build_of, missing_blobs, push
+from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.waiting import eventually
+
+BASE = bytes(range(256)) * 1000
+V1, V2 = build_of(BASE, b"one"), build_of(BASE, b"")
+
+
+@dataclass
+class Daemon:
+    node: LocalNode
+    session: aiohttp.ClientSession
+    pyswarm: PyswarmCli
+
+    async def run(self, command: str, file, *flags: str):
+        return await self.pyswarm.run(command, "--passphrase-file", "-", *flags, str(file), stdin="a long passphrase\n")
+
+    async def restore(self, file):
+        return await self.run("restore", file, "--advertise-addr", self.node.addr, "--listen-addr", self.node.addr)
+
+    def copies(self) -> list[int]:
+        view = self.node.api.view()
+        return [len(copies_of(view, image)) for image in view.all(Image)]
+
+
+@pytest.fixture
+async def daemons(tmp_path, monkeypatch) -> AsyncIterator[tuple[Daemon, Daemon]]:
+    """Yield a manager with two images and a service, and a node outside any cluster."""
+    monkeypatch.setattr(sealed, "_SCRYPT_N", 2)
+    paths = tmp_path / "old.sock", tmp_path / "new.sock"
+    async with (
+        local_nodes(tmp_path, 2, monkeypatch) as (old, new),
+        serve(old.api, paths[0]) as session,
+        serve(new.api, paths[1]) as new_session,
+    ):
+        await old.init()
+        for build in (V1, V2):
+            await push(session, "web", build, Tag="latest")
+        spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "pyswarm.invalid/web"}}}
+        assert (await session.post("http://node/services/create", json=spec)).status == 201
+        yield Daemon(old, session, PyswarmCli(paths[0])), Daemon(new, new_session, PyswarmCli(paths[1]))
+
+
+async def test_backup_with_images_restores_their_data(daemons, tmp_path):
+    (old, new), file = daemons, tmp_path / "backup"
+    assert (await old.run("backup", file, "--with-images")).stderr == ""
+    whole = file.read_bytes()
+    assert len(BASE) < len(whole) < 2 * len(BASE)
+    file.write_bytes(whole[:-50_000])
+    assert "damaged or truncated" in (await new.restore(file)).stderr
+    assert not await asyncio.to_thread((new.node.folder / "blobs").exists)
+    file.write_bytes(whole)
+    assert (await new.restore(file)).stderr == ""
+    await eventually("the new manager has both images", lambda: new.copies() == [1, 1])
+    blobs = V1.blobs | V2.blobs
+    assert {digest: new.node.api.images().store.read(digest, len(BASE)) for digest in blobs} == blobs
+
+
+async def test_backup_without_images_says_so_and_a_push_repairs_the_restored_cluster(daemons, tmp_path):
+    (old, new), file = daemons, tmp_path / "backup"
+    assert "lacks the data of 2 images" in (await old.run("backup", file)).stderr
+    assert f"these images: pyswarm.invalid/web:{V2.digest[7:19]}. Their" in (await new.restore(file)).stderr
+    assert "has no copy that nodes can fetch" in (await new.pyswarm.run("service", "explain", "web")).stdout
+    assert await missing_blobs(new.session, V2) == list(V2.blobs)
+    assert (await push(new.session, "web", V2))["Copies"] == 1
+
+
+async def test_backup_with_a_damaged_only_copy_is_refused(daemons, tmp_path):
+    (old, _), file = daemons, tmp_path / "backup"
+    old.node.api.images().store.path(oci.digest_of(b"one")).write_bytes(b"eno")
+    result = await old.run("backup", file, "--with-images")
+    assert V1.reference("web") in result.stderr
+    assert not file.exists()

@@ -7,7 +7,6 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 import tomllib
 from pathlib import Path
 
@@ -15,7 +14,7 @@ import pytest
 
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.cgroups import SEPARATE_CONTROLLERS
-from tests.support.debian_machine import ADDRESS, RECIPE, DebianMachine
+from tests.support.debian_machine import ADDRESS, RECIPE, DebianMachine, build_package
 from tests.support.engine import PrivateEngine
 from tests.support.images import BUILD, build_images
 from tests.support.lab import SLOW_HEARTBEAT
@@ -30,10 +29,7 @@ SERVE = 'CMD ["sh", "-c", "mkdir /www && hostname >/www/index.html && exec httpd
 
 @pytest.fixture(scope="module")
 def package():
-    """Build the package, and return its path."""
-    build = [PROJECT / "scripts/package"]
-    built = subprocess.run(build, env=os.environ | {"PYSWARM_VENV": sys.prefix}, stdout=subprocess.PIPE, check=True)
-    return PROJECT / built.stdout.decode().strip()
+    return build_package()
 
 
 @pytest.fixture
@@ -107,6 +103,7 @@ def test_containers_survive_upgrade_and_removal_of_the_package(machine, package,
 
     machine.run("docker", "import", "--change", 'CMD ["sleep", "1d"]', "-", "app", input=built_from_busybox())
     machine.run("pyswarm", "init", "--advertise-addr", ADDRESS, *SLOW_HEARTBEAT)
+    assert machine.run("stat", "-c", "%a %G", "/run/pyswarm/pyswarm.sock").stdout == "660 pyswarm\n"
     mount = "--mount=type=bind,src=/var/run/docker.sock,dst=/docker.sock"
     machine.run("pyswarm", "service", "create", "--name", "web", "--detach", mount, "app")
     wait_for_task(machine)

@@ -1,5 +1,6 @@
 """A Debian system that runs systemd as its first process, in namespaces of this machine."""
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -17,10 +18,12 @@ ADDRESS = "192.0.2.1"
 
 _BOOT = f"""
 set -eu
-ip link set lo up
-ip link add eth0 type bridge
-ip address add {ADDRESS}/24 dev eth0
-ip link set eth0 up
+if ! ip link show eth0 >/dev/null 2>&1; then
+    ip link set lo up
+    ip link add eth0 type bridge
+    ip address add {ADDRESS}/24 dev eth0
+    ip link set eth0 up
+fi
 mount --make-rprivate /
 mount --bind "$1" "$1"
 cd "$1"
@@ -49,12 +52,19 @@ exec env -i container=other PATH=/usr/sbin:/usr/bin /sbin/init
 """
 
 
-class DebianMachine:
-    """An isolated machine with Debian, systemd and a Docker Engine. `disk` is its root folder."""
+def build_package() -> Path:
+    """Build pyswarm's Debian package, and return its path."""
+    project, environment = RECIPE.parents[1], os.environ | {"PYSWARM_VENV": sys.prefix}
+    built = subprocess.run([project / "scripts/package"], env=environment, stdout=subprocess.PIPE, check=True)
+    return project / built.stdout.decode().strip()
 
-    def __init__(self, disk: Path) -> None:
+
+class DebianMachine:
+    """A machine with Debian, systemd and a Docker Engine. `disk` is its root folder."""
+
+    def __init__(self, disk: Path, name: str = "debian") -> None:
         self.disk = disk
-        self._cgroup = HostCgroup(CONFIG.name, "debian")
+        self._cgroup = HostCgroup(CONFIG.name, name)
         self._outer: subprocess.Popen[bytes] | None = None
 
     def install_system(self) -> None:
@@ -63,14 +73,16 @@ class DebianMachine:
         self.disk.mkdir()
         subprocess.run(["tar", "-C", self.disk, "-xf", archive], check=True)
 
-    def boot(self) -> None:
+    def boot(self, network: str = "") -> None:
+        """`network` names a network namespace that has an eth0. Without it, the machine is isolated."""
         self._cgroup.create()
         enter = 'for file in $0; do echo 0 > "$file"; done; exec "$@"'
-        namespaces = ("--cgroup", "--mount", "--uts", "--ipc", "--net", "--pid", "--fork", "--kill-child")
+        namespaces = ("--cgroup", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child")
+        unshare = ("nsenter", f"--net=/run/netns/{network}", "unshare") if network else ("unshare", "--net")
         self._outer = subprocess.Popen(
             [
                 *("sh", "-c", enter, " ".join(map(str, self._cgroup.members()))),
-                *("unshare", *namespaces, "sh", "-c", _BOOT, "boot", str(self.disk)),
+                *(*unshare, *namespaces, "sh", "-c", _BOOT, "boot", str(self.disk)),
             ],
             stdin=subprocess.DEVNULL,
             stdout=sys.stderr,

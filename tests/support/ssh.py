@@ -83,8 +83,11 @@ class Laptop:
             f"Host *\nIdentityFile {self.folder}/key\nIdentitiesOnly yes\nUserKnownHostsFile {self.known_hosts}\n"
             "GlobalKnownHostsFile /dev/null\nUpdateHostKeys no\nProxyCommand false\n"
         )
+        self.ssh_log = self.folder / "ssh.log"
+        """Has the arguments of each call of ssh."""
+        ssh = shutil.which("ssh")
         wrapper = self.folder / "bin/ssh"  # ssh does not look for its files in HOME
-        wrapper.write_text(f'#!/bin/sh\nexec {shutil.which("ssh")} -F {self._config} "$@"\n')
+        wrapper.write_text(f'#!/bin/sh\necho "$*" >>{self.ssh_log}\nexec {ssh} -F {self._config} "$@"\n')
         wrapper.chmod(0o755)
         self.environment = {"PATH": f"{wrapper.parent}:{os.environ['PATH']}", "HOME": str(self.folder)}
 

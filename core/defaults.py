@@ -28,6 +28,10 @@ _TMPFS_MODE = 0o1777
 T = TypeVar("T")
 
 
+def grace_period(spec: ContainerSpec) -> int:
+    return STOP_GRACE_PERIOD if spec.stop_grace_period is None else spec.stop_grace_period
+
+
 def without_defaults(spec: TaskSpec) -> TaskSpec:
     """Return `spec` without explicit default values, so that two specs with the same meaning are equal."""
     return replace(

@@ -41,7 +41,8 @@ class Observed:
     container: ContainerStatus | None = None
     ports: tuple[PortConfig, ...] = ()
     reason: str = ""
-    """An explanation, if a restart or power loss of the host ended the container with exit code 0; else empty."""
+    """An explanation, if a restart or power loss of the host ended the container with exit code 0, or if a
+    `pre_stop` hook has failed; else empty."""
 
 
 _WAIT = Step(Call.WAIT, TaskState.COMPLETE, "finished")
@@ -76,7 +77,7 @@ def succeeded(status: TaskStatus, step: Step, observed: Observed, now: int) -> T
         timestamp=now,
         state=step.reaches,
         message=step.message,
-        err=observed.reason if step.reaches is TaskState.COMPLETE else "",
+        err=observed.reason if is_final(step.reaches) else "",
         container=observed.container or status.container,
         ports=observed.ports or status.ports,
         started_at=now if step.reaches is TaskState.RUNNING else status.started_at,

@@ -76,6 +76,10 @@ _REMEDIES = {
     "tasks on this node cannot use networks": _SOLVE,
     _MISSING_IMAGE: "to correct the image's name: pyswarm service update --image NAME {service}; "
     "if its registry needs a login: pyswarm service update --with-registry-auth {service}",
+    "the pull policy is never": "load the image on {host}, or let nodes pull it: "
+    "pyswarm service update --pull '' {service}",
+    "the post_start hook": "correct the hook; it runs as soon as the container has started, so it may have to wait for "
+    "the application",
     "bind source path does not exist": "create the path on {host}, or " + _KEEP_AWAY,
     "port is already allocated": _ANOTHER_PORT,
     "address already in use": _ANOTHER_PORT,

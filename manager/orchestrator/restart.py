@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import pairwise
 
 from core.clock import SECOND
-from core.defaults import RESTART_DELAY, STOP_GRACE_PERIOD
+from core.defaults import RESTART_DELAY, grace_period
 from core.ids import IdSource
 from core.model import NodeState, RestartCondition, RestartPolicy, Service, Task, TaskState
 from manager.store import PENDING, Transaction, View
@@ -140,5 +140,6 @@ def may_still_run(view: View, task: Task) -> bool:
 
 
 def _grace(task: Task) -> int:
-    grace = task.spec.container.stop_grace_period
-    return STOP_GRACE_PERIOD if grace is None else grace
+    """Return how long the task may take to stop. Its `pre_stop` hooks have a grace period of their own."""
+    container = task.spec.container
+    return grace_period(container) * (2 if container.run_options and container.run_options.pre_stop else 1)

@@ -26,6 +26,7 @@ from core.model import (
     TaskSpec,
     TaskState,
 )
+from core.model.run_options import Hook, RunOptions
 from tests.support.engine import PrivateEngine
 from tests.support.engine_node import node_on
 from tests.support.tasks import make_task
@@ -248,6 +249,28 @@ async def test_files_have_the_requested_owners_in_the_container_with_userns_rema
             await node.run(task)
             assert (await node.until(task, TaskState.COMPLETE)).err == ""
             assert await node.log(task) == [b"0:0\n", b"1000:50\n", b"hidden\n"]
+            await node.worker.remove_everything()
+    finally:
+        engine.close()
+
+
+async def test_error_of_a_hook_has_its_output_without_secrets(
+    shared_folder: Path, secrets_and_configs: SecretsAndConfigs
+) -> None:
+    hook = Hook(("sh", "-c", "echo cannot log in with $(cat /run/secrets/mine); exit 1"))
+    container = ContainerSpec(
+        image="busybox",
+        args=("sleep", "1000"),
+        stop_grace_period=0,
+        secrets=(SecretReference("s2", "mine", FileTarget("mine")),),
+        run_options=RunOptions(post_start=(hook,)),
+    )
+    secrets_and_configs.replace([Secret(id="s2", spec=SecretSpec(name="mine", data=b"hidden\n"))])
+    engine = PrivateEngine()
+    try:
+        async with node_on(engine, files=TaskFiles(shared_folder / "mounts", secrets_and_configs)) as node:
+            status = await node.run(replace(task_with(container), desired_state=TaskState.RUNNING))
+            assert status.err.endswith("ended with exit code 1: cannot log in with ***")
             await node.worker.remove_everything()
     finally:
         engine.close()

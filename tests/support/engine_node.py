@@ -64,9 +64,12 @@ class Node:
         files: TaskFiles | None = None,
         networks: Networks | None = None,
         volume_guard: VolumeGuard | None = None,
+        hook_records: Path | None = None,
     ) -> None:
         files = files or TaskFiles(Path("/nowhere"), SecretsAndConfigs())
-        self.executor = DockerExecutor(cluster_id, "node-1", files, url, networks=networks, volume_guard=volume_guard)
+        self.executor = DockerExecutor(
+            cluster_id, "node-1", files, url, networks=networks, volume_guard=volume_guard, hook_records=hook_records
+        )
         self.worker = Worker(self.executor, database, Reporter(), SteadyClock())
 
     async def until(self, task: Task, state: TaskState):
@@ -93,7 +96,7 @@ class Node:
 @asynccontextmanager
 async def node_on(engine: PrivateEngine, database: Database | None = None, **options) -> AsyncIterator[Node]:
     """Run a node during the block. The containers keep running afterwards, as after a stop of the daemon."""
-    node = Node(engine.url, database or MemoryDatabase(), **options)
+    node = Node(engine.url, database or MemoryDatabase(), hook_records=engine.directory / "hooks", **options)
     following = asyncio.create_task(node.executor.run())
     node.worker.resume()
     yield node

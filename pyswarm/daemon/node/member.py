@@ -157,6 +157,7 @@ class Member:
                 self._state.project_files, self._state.subpaths, self.images.local, self.volumes.storage
             ),
             puller=self.images,
+            hook_records=self._state.hooks,
         )
 
     def _new_images_and_volumes(self) -> tuple[ImageService, VolumeServices]:

@@ -11,6 +11,7 @@ subpaths/        parts of volumes, mounted for tasks
 blobs/           the blobs of the cluster's images
 builds/          the pieces of build contexts, and the folder of the running build
 execs/           the ids of commands that users of other nodes run in containers here
+hooks/           which of the tasks' post_start and pre_stop hooks have run
 paused/          the ids of containers that are paused for a backup
 restic-cache/    restic's cache of backup repositories
 relay.sock       the control socket of the relay, which serves published ports
@@ -51,6 +52,7 @@ _OURS = (
     "blobs",
     "builds",
     "execs",
+    "hooks",
     "paused",
     "restic-cache",
     "sockets",
@@ -102,6 +104,7 @@ class StateDir:
         self.blobs = path / "blobs"
         self.builds = path / "builds"
         self.execs = path / "execs"
+        self.hooks = path / "hooks"
         self.paused = path / "paused"
         self.restic_cache = path / "restic-cache"
         self.relay_socket = path / "relay.sock"

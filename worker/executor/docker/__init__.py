@@ -3,6 +3,7 @@
 import asyncio
 import os
 from collections.abc import Callable, Collection, Sequence
+from pathlib import Path
 
 from core.model import GenericResource, NodeDescription, Platform, Task
 from worker.engine.calls import Engine
@@ -12,6 +13,7 @@ from worker.executor.docker.containers import Containers
 from worker.executor.docker.controller import DockerController, Shared
 from worker.executor.docker.describe import description
 from worker.executor.docker.files import TaskFiles
+from worker.executor.docker.hooks import Hooks
 from worker.executor.docker.images import Images
 from worker.executor.docker.sockets import SocketMounts
 from worker.images import Puller
@@ -28,6 +30,7 @@ class DockerExecutor:
 
     `concurrency` limits how many containers are created, started or removed at the same time; 0 means
     `CONCURRENCY_PER_CPU` for each CPU. `generic_resources` are added to those that the engine reports.
+    Tasks with hooks need the folder `hook_records`.
     """
 
     def __init__(
@@ -43,6 +46,7 @@ class DockerExecutor:
         sockets: SocketMounts | None = None,
         project: ProjectMounts | None = None,
         puller: Puller | None = None,
+        hook_records: Path | None = None,
     ) -> None:
         self._engine = Engine(url)
         self._generic_resources = generic_resources
@@ -59,12 +63,15 @@ class DockerExecutor:
             volume_guard=volume_guard or NoVolumeGuard(),
             sockets=sockets,
             project=project,
+            hooks=Hooks(self._engine, hook_records) if hook_records else None,
         )
 
     def resume(self, task_ids: Collection[str]) -> None:
         self._shared.files.sweep(task_ids)
         if self._shared.project is not None:
             self._shared.project.sweep(task_ids)
+        if self._shared.hooks is not None:
+            self._shared.hooks.sweep(task_ids)
 
     async def run(self) -> None:
         await self._containers.follow()

@@ -2,20 +2,27 @@
 
 import asyncio
 import dataclasses
+import time
 from asyncio import FIRST_COMPLETED
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractContextManager, aclosing, asynccontextmanager, nullcontext, suppress
+from pathlib import Path
 from typing import Any
 
+from core.clock import SECOND
+from core.defaults import grace_period
 from core.errors import FailedPrecondition
 from core.images import engine_name
 from core.logs import logger
 from core.model import ContainerStatus, LogLine, LogOptions, Task
+from core.model.run_options import Hook, RunOptions
+from core.units import format_duration
 from worker.engine.calls import Engine, EngineError
 from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard
 from worker.executor.docker import logs
 from worker.executor.docker.config import (
     SEVERAL_NETWORKS_API,
+    VOLUME_SUBPATH_API,
     container_config,
     endpoint_config,
     ignored_options,
@@ -24,7 +31,10 @@ from worker.executor.docker.config import (
 from worker.executor.docker.containers import Container, ContainerGone, Containers
 from worker.executor.docker.files import TaskFiles
 from worker.executor.docker.health import health_of_state, why_unhealthy
+from worker.executor.docker.hooks import HookError, Hooks
 from worker.executor.docker.images import Images, ignore_error
+from worker.executor.docker.pull_policy import PullPolicy, may_pull
+from worker.executor.docker.run_options import is_about_tuning
 from worker.executor.docker.sockets import SocketMounts, has_binds
 from worker.executor.docker.templates import Templates
 from worker.machine import Observed
@@ -34,9 +44,10 @@ from worker.task_errors import ExitError, TaskError, TemporaryError, UnhealthyEr
 
 _NOT_FOUND = 404
 _CONFLICT = 409
-_VOLUME_SUBPATH_API = (1, 45)
 _EXIT_EVENT_TIMEOUT = 5.0
 """Seconds to wait, after a stop, for the engine's event with the exit code."""
+_NO_IMAGE = ("no such image", "does not match the specified platform", "does not provide the specified platform")
+"""Parts of the engine's errors if it lacks the image, or has it only for another platform."""
 _HOST_RESTARTED = "its host lost power or was restarted"
 
 log = logger("worker.docker")
@@ -60,6 +71,8 @@ class Shared:
     volume_guard: VolumeGuard = dataclasses.field(default_factory=NoVolumeGuard)
     sockets: SocketMounts | None = None
     project: ProjectMounts | None = None
+    hooks: Hooks | None = None
+    pull_policy: PullPolicy = dataclasses.field(default_factory=PullPolicy)
 
 
 class DockerController:
@@ -68,6 +81,7 @@ class DockerController:
         self._task = task
         self._templates = Templates(shared.engine, task)
         self._image = engine_name(task.spec.container.image)
+        self._options = task.spec.container.run_options or RunOptions()
         self._attachments: tuple[Attachment, ...] = ()
         self._observed = Observed()
         self._change: asyncio.Task[None] | None = None
@@ -82,12 +96,19 @@ class DockerController:
         if await self._find() is not None:
             return
         self._attachments = await self._shared.networks.attachments(self._task)
+        spec = self._task.spec.container
+        if self._shared.pull_policy.is_due(spec, time.monotonic_ns()):
+            try:
+                await self._pull()
+            except TaskError as error:  # tasks must still start while the registry is down
+                log.warning("cannot refresh an image", image=spec.image, error=str(error.__cause__))
         async with self._files():
             try:
                 await self._create_on_volumes()
             except _NoImage:
-                spec = self._task.spec.container
-                self._image = await self._shared.images.pull(spec.image, spec.registry_auth)
+                if not may_pull(spec):
+                    raise TaskError(f"image {spec.image} is not on this node, and the pull policy is never") from None
+                await self._pull()
                 await self._create_on_volumes()
 
     async def start(self) -> None:
@@ -98,6 +119,8 @@ class DockerController:
         async with nullcontext() if started else self._files():
             await (self._run_change(self._start) if started else self._start_on_volumes())
         container = await self._running()
+        if self._options.post_start:
+            await self._post_start(container)
         await asyncio.wait((container.healthy, container.unhealthy, container.ended), return_when=FIRST_COMPLETED)
         await self._check(container)
 
@@ -112,6 +135,7 @@ class DockerController:
         container = await self._find()
         if container is not None:
             if container.started and not container.ended.done():
+                await self._pre_stop(container)
                 await self._stop(container)
             # Set this only after `_stop`. Otherwise, `Containers` would also stop the container.
             container.stopped = True
@@ -124,6 +148,8 @@ class DockerController:
         container = await self._find()
         if container is not None:
             await self._remove(container)
+        if self._shared.hooks is not None and (self._options.post_start or self._options.pre_stop):
+            self._shared.hooks.forget(self._task.id)
         await self._remove_files()
 
     async def logs(self, options: LogOptions) -> AsyncGenerator[Sequence[LogLine], None]:
@@ -141,6 +167,47 @@ class DockerController:
             ids = (self._task.service_id, self._shared.node_id, self._task.id)
             async for batch in entries:
                 yield [LogLine._make(ids + entry) for entry in batch]
+
+    async def _pull(self) -> None:
+        spec = self._task.spec.container
+        self._image = await self._shared.images.pull(spec.image, spec.registry_auth, self._options.platform)
+        self._shared.pull_policy.record(spec, time.monotonic_ns())
+
+    async def _post_start(self, container: Container) -> None:
+        """Run the hooks to their end, or until the container is unhealthy. If one fails, stop the container."""
+        running = asyncio.create_task(self._run_hooks(container, "post_start", self._options.post_start))
+        try:
+            await asyncio.wait((running, container.unhealthy), return_when=FIRST_COMPLETED)
+            if running.done():
+                running.result()
+        except HookError as error:
+            await asyncio.wait([container.ended], timeout=_EXIT_EVENT_TIMEOUT if error.was_interrupted else 0)
+            if not (container.ended.done() and container.ended.result()):  # else the container's failure is the cause
+                await self.shutdown()
+                raise
+        finally:
+            running.cancel()
+
+    async def _pre_stop(self, container: Container) -> None:
+        """Run the hooks for at most the grace period. A failure does not prevent the stop."""
+        if not self._options.pre_stop:
+            return
+        limit = grace_period(self._task.spec.container)
+        try:
+            async with asyncio.timeout(limit / SECOND):
+                await self._run_hooks(container, "pre_stop", self._options.pre_stop)
+        except (HookError, TimeoutError) as error:
+            reason = str(error) or f"the pre_stop hook did not end within the grace period of {format_duration(limit)}"
+            log.warning("a pre_stop hook has failed; stopping the container", task=self._task.id)
+            self._observed = dataclasses.replace(self._observed, reason=reason)
+
+    async def _run_hooks(self, container: Container, stage: str, hooks: Sequence[Hook]) -> None:
+        if self._shared.hooks is None:
+            raise HookError(f"this executor cannot run the {stage} hook")
+        binds = self._shared.files.binds(self._task)[: len(self._task.spec.container.secrets)]
+        await self._shared.hooks.run(
+            self._task.id, container.id, stage, hooks, [Path(bind["Source"]) for bind in binds]
+        )
 
     @asynccontextmanager
     async def _files(self) -> AsyncIterator[None]:
@@ -210,7 +277,7 @@ class DockerController:
         await self._shared.volume_guard.before_create(self._task)
         task, engine = await self._templates.task(), self._shared.engine
         if project := self._project():
-            mounts_subpaths = await engine.api_version() >= _VOLUME_SUBPATH_API
+            mounts_subpaths = await engine.api_version() >= VOLUME_SUBPATH_API
             task = await project.before_create(task, await engine.container_root(), mounts_subpaths)
         await self._run_change(lambda: self._create(task))
 
@@ -236,15 +303,18 @@ class DockerController:
         config["Image"] = self._image
         config["HostConfig"]["Mounts"] = [*config["HostConfig"].get("Mounts", ()), *shared.files.binds(task)]
         try:
-            container_id, warnings = await engine.create(task.name, config)
+            container_id, warnings = await engine.create(task.name, config, self._options.platform)
         except EngineError as error:
             if error.status == _CONFLICT:
                 await shared.containers.adopt(task.id, task.name)
                 return
-            if "no such image" in str(error).lower():
+            if any(part in str(error).lower() for part in _NO_IMAGE):
                 raise _NoImage(error.status, str(error)) from error
             raise
-        if ignored := ignored_options(config, warnings):
+        tolerated = [text for text in warnings if is_about_tuning(text, self._options)]
+        if tolerated:
+            log.warning("this node does not support all options of a service", task=task.id, warnings=tolerated)
+        if ignored := ignored_options(config, (text for text in warnings if text not in tolerated)):
             await engine.remove(container_id)
             raise TaskError(f"this node does not support all options of the service: {ignored}")
         shared.containers.add(task.id, container_id)

@@ -19,6 +19,7 @@ from worker.task_errors import TaskError
 
 _SUCCEEDED = "succeeded"
 """Replaces the id in the file, because the engine forgets an exec instance some minutes after its end."""
+_KILLED = 137
 _POLL_SECONDS = 0.1
 _KEPT_BYTES = 1 << 16
 _SHOWN_OUTPUT = 500
@@ -26,7 +27,11 @@ _SHOWN_COMMAND = 80
 
 
 class HookError(TaskError):
-    """A hook has failed, or its result is unknown."""
+    """A hook has failed, or its result is unknown. `was_interrupted` is true if the container may have ended."""
+
+    def __init__(self, message: str, was_interrupted: bool = False) -> None:
+        super().__init__(message)
+        self.was_interrupted = was_interrupted
 
 
 class Hooks:
@@ -37,25 +42,26 @@ class Hooks:
         self._folder = folder
 
     async def run(
-        self, task_id: str, container_id: str, stage: str, hooks: Sequence[Hook], secrets: Collection[bytes]
+        self, task_id: str, container_id: str, stage: str, hooks: Sequence[Hook], secrets: Collection[Path]
     ) -> None:
         """Run those of the hooks that have not run yet, in their order, and wait for their ends.
 
-        Raises HookError for the first that fails. The message has the end of the hook's output, without `secrets`.
+        Raises HookError for the first that fails. The message has the end of the hook's output, without the content
+        of the files `secrets`.
         """
         for number, hook in enumerate(hooks):
             name = f"the {stage} hook `{shlex.join(hook.command)[:_SHOWN_COMMAND]}`"
             try:
                 code, output = await self._run_once(self._folder / task_id, f"{stage}.{number}", container_id, hook)
             except EngineError as error:
-                is_forgotten = error.status == HTTPStatus.NOT_FOUND and "exec instance" in str(error)
-                reason = "ran while the daemon was stopped, and its result is lost" if is_forgotten else ""
-                raise HookError(f"{name} {reason or f'could not run: {error}'}") from error
+                if error.status == HTTPStatus.NOT_FOUND and "exec instance" in str(error):
+                    raise HookError(f"{name} ran while the daemon was stopped, and its result is lost") from error
+                raise HookError(f"{name} could not run: {error}", was_interrupted=True) from error
             except (OSError, ValueError) as error:
                 raise HookError(f"{name} cannot be recorded in {self._folder}: {error}") from error
             if code:
                 text = _shown(output, secrets)
-                raise HookError(f"{name} ended with exit code {code}" + (f": {text}" if text else ""))
+                raise HookError(f"{name} ended with exit code {code}" + (f": {text}" if text else ""), code == _KILLED)
 
     def forget(self, task_id: str) -> None:
         if self._folder.is_dir():
@@ -109,9 +115,12 @@ def _write(record: Path, known: dict[str, str]) -> None:
     new.replace(record)
 
 
-def _shown(output: bytes, secrets: Iterable[bytes]) -> str:
+def _shown(output: bytes, secrets: Iterable[Path]) -> str:
     """Return the end of `output` as one line. The managers store it, so replace the lines of secrets."""
-    lines = {line.strip() for secret in secrets for line in secret.splitlines()} - {b""}
+    try:
+        lines = {line.strip() for secret in secrets for line in secret.read_bytes().splitlines()} - {b""}
+    except OSError:
+        return ""
     for line in sorted(lines, key=len, reverse=True):
         output = output.replace(line, b"***")
     text = " ".join(output.decode(errors="replace").split())

@@ -69,9 +69,9 @@ def host_options(options: RunOptions, api_version: tuple[int, int]) -> dict[str,
     )
 
 
-def is_about_tuning(warning: str, options: RunOptions | None) -> bool:
+def is_about_tuning(warning: str, options: RunOptions) -> bool:
     """Return whether a warning of the engine is about one of `options` without which the container still works."""
-    return options is not None and any(getattr(options, name) and part in warning for name, part in _TUNING.items())
+    return any(getattr(options, name) and part in warning for name, part in _TUNING.items())
 
 
 def _device_requests(options: RunOptions) -> list[dict[str, Any]]:

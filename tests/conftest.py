@@ -7,7 +7,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 pytest_plugins = ["tests.quick"]
-collect_ignore = ["acceptance"]
+collect_ignore = ["acceptance", "compose"]
 """Slow tests, which run only if their folder or file is named, as by `scripts/test --volumes`."""
 
 # Disable Hypothesis's time limits, because tests must also pass on a slow machine.

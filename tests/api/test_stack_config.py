@@ -56,3 +56,13 @@ def test_standard_input_that_is_not_text_is_refused():
     result = config(codecs.BOM_UTF8 + b"\xff")
     assert result.returncode == 1
     assert result.stderr == b"cannot read the compose file from standard input: it is not UTF-8 text\n"
+
+
+def test_project_is_found_without_the_flag_for_files(tmp_path):
+    (tmp_path / "shop").mkdir()
+    (tmp_path / "shop/compose.yaml").write_text("services: {a: {image: '$COMPOSE_PROJECT_NAME:$TAG'}}")
+    (tmp_path / "shop/compose.override.yaml").write_text("services: {a: {user: u}}")
+    (tmp_path / "test.env").write_text("TAG=2")
+    command = [*COMMAND, "stack", "config", "--project-directory", "shop", "--env-file", "test.env"]
+    printed = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert (printed.stdout, printed.stderr) == ("services:\n  a:\n    image: shop:2\n    user: u\n", "")

@@ -32,19 +32,37 @@ def files_options(command: F) -> F:
         "files",
         multiple=True,
         type=click.Path(),
-        help='Path to a Compose file, or "-" for stdin.',
+        help='Path to a Compose file, or "-" for stdin (default: $COMPOSE_FILE, or compose.yaml and its override).',
     )
     profiles = click.option("--profile", "profiles", multiple=True, help="Include services with this profile.")
-    return files(profiles(command))
+    env_files = click.option(
+        "--env-file",
+        "env_files",
+        multiple=True,
+        type=click.Path(),
+        help="Read the variables for the Compose files from this file instead of `.env`.",
+    )
+    directory = click.option(
+        "--project-directory",
+        type=click.Path(),
+        help="Folder at which relative paths begin (default: that of the first Compose file).",
+    )
+    return files(profiles(env_files(directory(command))))
 
 
-def read_stack(files: tuple[str, ...], profiles: tuple[str, ...], interpolate: bool = True) -> Stack:
-    """Return the stack that the Compose files describe. Print warnings to standard error."""
-    paths = [path for text in files for path in text.split(",")]
-    if not paths:
-        raise click.ClickException("specify a Compose file (with --compose-file)")
-    given = read_all(sys.stdin.buffer, "the compose file") if "-" in paths else ""
-    stack = load(paths, os.environ, given, profiles, interpolate)
+def read_stack(given: Mapping[str, Any], name: str = "", interpolate: bool = True) -> Stack:
+    """Return the stack for the values of the flags that `files_options` adds. Print warnings to standard error."""
+    paths = [path for text in given["files"] for path in text.split(",")]
+    stack = load(
+        paths,
+        os.environ,
+        read_all(sys.stdin.buffer, "the compose file") if "-" in paths else "",
+        given["profiles"],
+        interpolate,
+        name=name,
+        directory=given["project_directory"] or "",
+        env_files=given["env_files"],
+    )
     for warning in (*stack.warnings, *check(stack)):
         print_text(warning, err=True)
     return stack

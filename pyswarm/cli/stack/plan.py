@@ -23,10 +23,10 @@ CHANGES = 2
 @files_options
 @deploy_options
 @click.pass_context
-def plan(ctx: click.Context, /, stack: str, files: tuple[str, ...], profiles: tuple[str, ...], **given: Any) -> None:
+def plan(ctx: click.Context, /, stack: str, **given: Any) -> None:
     client: Client = ctx.obj
     options, console = options_of(given), Console()
-    desired = desired_stack(client, read_stack(files, profiles), stack, options.prune, console)
+    desired = desired_stack(client, read_stack(given, stack), stack, options.prune, console)
     lines = plan_stack(client, desired, options, console)
     for line in lines or ["No changes."]:
         print_text(line)

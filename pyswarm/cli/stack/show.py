@@ -63,6 +63,6 @@ def ps(client: Client, /, stack: str, filters: tuple[tuple[str, str], ...], **sh
 @command("config", "Output the final config file, after doing merges and interpolations.")
 @files_options
 @click.option("--skip-interpolation", is_flag=True, help="Skip interpolation and output only merged config.")
-def config(files: tuple[str, ...], profiles: tuple[str, ...], skip_interpolation: bool) -> None:
-    stack = read_stack(files, profiles, interpolate=not skip_interpolation)
+def config(skip_interpolation: bool, **given: Any) -> None:
+    stack = read_stack(given, interpolate=not skip_interpolation)
     click.echo(compose_file(stack, escape=not skip_interpolation), nl=False)

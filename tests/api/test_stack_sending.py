@@ -198,7 +198,7 @@ async def test_another_front_end_gets_all_messages_of_a_stacks_life(cluster: Mem
 
     def with_replicas(number: int) -> DesiredStack:
         file = f"services: {{web: {{image: busybox, deploy: {{replicas: {number}}}}}}}"
-        return desired_stack(client, load(["-"], {}, file, (), True), "shop", options.prune, reporter)
+        return desired_stack(client, load(["-"], {}, file, (), True), "shop", options, reporter)
 
     def run() -> list[str]:
         deploy_stack(client, with_replicas(1), options, reporter)

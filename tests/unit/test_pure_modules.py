@@ -45,6 +45,7 @@ PURE_MODULES = {
     "pyswarm/client/compose": "document fixed_addresses interpolation merge mounts names networks normal output section"
     " services shell_words start_order unsupported",
     "pyswarm/client/deployment": "existing_networks options port_order reporter",
+    "pyswarm/client/project_files": "layout",
     "pyswarm/client/progress": "*",
     "pyswarm/client/texts": "*",
     "pyswarm/common": "spec_changes",

@@ -29,7 +29,7 @@ def deploy(client: Client, /, stack: str, **given: Any) -> None:
     options, console = options_of(given), Console(given["quiet"])
     if given["detach"] and options.wait:
         raise click.UsageError("--timeout and --rollback-on-failure cannot be used with --detach")
-    desired = desired_stack(client, read_stack(given, stack), stack, options.prune, console)
+    desired = desired_stack(client, read_stack(given, stack), stack, options, console)
     if not options.wait and given["detach"] is None:
         click.echo(_IN_BACKGROUND, err=True)
     deploy_stack(client, desired, options, console)

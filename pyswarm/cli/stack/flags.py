@@ -93,6 +93,12 @@ _OPTIONS = (
         help="Use bind mounts such as ./data as paths on the nodes, or copy them to the cluster (default: copy over "
         "SSH, else node).",
     ),
+    click.option(
+        "--leave-data",
+        multiple=True,
+        metavar="PATH",
+        help="Deploy although a mount such as ./data loses access to its present data. The data is not deleted.",
+    ),
     click.option("--build", is_flag=True, help="Build even if the files are unchanged or a registry has the image."),
     click.option("--no-cache", is_flag=True, help="Build without the cache. Implies --build."),
     click.option("--pull", is_flag=True, help="Build on the newest versions of the base images. Implies --build."),
@@ -133,6 +139,7 @@ def options_of(given: Mapping[str, Any]) -> DeployOptions:
         timeout=given["timeout"],
         rollback_on_failure=given["rollback_on_failure"],
         project_paths=given["project_paths"],
+        leave_data=given["leave_data"],
         build=given["build"],
         no_cache=given["no_cache"],
         pull=given["pull"],

@@ -26,12 +26,14 @@ CHANGES = 2
 def plan(ctx: click.Context, /, stack: str, **given: Any) -> None:
     client: Client = ctx.obj
     options, console = options_of(given), Console()
-    desired = desired_stack(client, read_stack(given, stack), stack, options.prune, console)
+    desired = desired_stack(client, read_stack(given, stack), stack, options, console)
     lines = plan_stack(client, desired, options, console)
     for line in lines or ["No changes."]:
         print_text(line)
     # Scripts compare standard output with `No changes.`
     print_plan(client, with_placeholder_ids(desired.services), err=not lines)
+    for note in desired.copied.notes:
+        print_text(note, err=True)
     for service in desired.services:
         _print_socket_notes(service)
     if lines:

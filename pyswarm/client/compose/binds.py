@@ -1,11 +1,12 @@
 """Classifies the bind mounts of a stack."""
 
+import os
 from typing import NamedTuple
 
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import scoped
 from pyswarm.client.compose.normal import SHORT_FORM
-from pyswarm.client.compose.relative_paths import PROJECT_PATH
+from pyswarm.client.compose.relative_paths import HOME_PATH, PROJECT_PATH, absolute
 from pyswarm.client.compose.section import Section
 
 
@@ -22,6 +23,8 @@ class Bind(NamedTuple):
     """Whether the file wrote the source with `./`, `../` or `~`. All other sources mean a path on a node."""
     creates: bool
     """Whether Compose would create the source as a folder if it is missing."""
+    path: str
+    """A path of the project in its shortest form, such as `./data`, `../data` or `~/data`; else `source`."""
     section: Section
     """The mount in the file, for errors that name its line."""
 
@@ -40,9 +43,21 @@ def bind_mounts(stack: Stack, name: str) -> list[Bind]:
             bool(volume.flag("read_only")),
             bool(volume.flag(PROJECT_PATH)),
             bool(volume.flag(SHORT_FORM) or volume.section("bind").flag("create_host_path")),
+            _path(volume, stack),
             volume,
         )
         for key, service in stack.services.items()
         for volume in Section(service, f"services.{key}").sections("volumes")
         if volume.text("type") == "bind"
     ]
+
+
+def _path(volume: Section, stack: Stack) -> str:
+    source = volume.text("source")
+    if not volume.flag(PROJECT_PATH):
+        return source
+    start = "~" if volume.flag(HOME_PATH) else "."
+    path = os.path.relpath(source, absolute(start, stack.folder, stack.variables))
+    if path == ".":
+        return start
+    return path if start == "." and path.partition("/")[0] == ".." else f"{start}/{path}"

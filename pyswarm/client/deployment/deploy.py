@@ -17,6 +17,7 @@ from pyswarm.client.deployment.waiting import wait_for_services
 from pyswarm.client.errors import OperationFailed, fail_if
 from pyswarm.client.lookups import name_of, network_names, objects_of, services_by_name
 from pyswarm.client.progress.stack import ServiceProgress
+from pyswarm.client.project_files.upload import store_archive
 from pyswarm.common.spec_changes import changes, other_versions
 
 
@@ -28,6 +29,8 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
     stack, may_undo = desired.name, options.rollback_on_failure
     builds = StackBuilds(client, desired, options, reporter)
     builds.run()
+    for archive in desired.copied.archives:
+        store_archive(client, archive, reporter.start_progress())
     before = services_by_name(client, stack)
     former = read_record(client, stack)
     known = {collection: _names(client, collection, stack) for collection in SUPPORTING_COLLECTIONS} if may_undo else {}

@@ -16,10 +16,13 @@ from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.existing_networks import check_networks
+from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.port_order import port_holders, published_ports
+from pyswarm.client.deployment.project_paths import convert_project_paths
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
 from pyswarm.client.errors import DAEMON_PREFIX, NOT_FOUND, ApiError
+from pyswarm.client.project_files.mounts import Copied
 
 NOUNS = ("secret", "config")
 
@@ -34,13 +37,12 @@ class DesiredStack(NamedTuple):
     services: list[Json]
     source: Stack
     """The files. Their services have the same order as `services`."""
+    copied: Copied
+    """What the deployment copies from the project."""
 
 
-def desired_stack(client: Client, stack: Stack, name: str, prune: bool, reporter: Reporter) -> DesiredStack:
-    """Return the stack's objects, or raise an error for the first mistake in the files. The cluster is not changed.
-
-    `prune` is true if services that are no longer in the files will be removed.
-    """
+def desired_stack(client: Client, stack: Stack, name: str, options: DeployOptions, reporter: Reporter) -> DesiredStack:
+    """Return the stack's objects, or raise an error for the first mistake in the files. The cluster is not changed."""
     if not name.strip() or name != name.strip("'\""):
         raise InvalidArgument(f"invalid stack name: {name!r}")
     if not stack.services:
@@ -48,7 +50,10 @@ def desired_stack(client: Client, stack: Stack, name: str, prune: bool, reporter
     networks, external = network_bodies(stack, name)
     files = {noun: file_bodies(stack, name, f"{noun}s") for noun in NOUNS}
     services = [service_body(stack, name, key) for key in stack.services]
-    desired = DesiredStack(name, networks, external, files, services, stack)
+    copied = convert_project_paths(client, stack, name, services, options)
+    for warning in copied.warnings:
+        reporter.warn(f"WARNING: {warning}")
+    desired = DesiredStack(name, networks, external, files, services, stack, copied)
     for service in desired.services:
         check_known_fields(client, service)
     _check_external(client, stack, desired)
@@ -58,7 +63,7 @@ def desired_stack(client: Client, stack: Stack, name: str, prune: bool, reporter
     _check_new_networks(client, stack, desired, known_networks)
     existing = client.get("/services")
     _check_existing(stack, desired, existing)
-    _check_ports(stack, name, prune, existing)
+    _check_ports(stack, name, options.prune, existing)
     port_holders(desired.services, {service["Spec"]["Name"]: service for service in existing})  # raises InvalidArgument
     check_services(client, with_placeholder_ids(desired.services), reporter)
     return desired

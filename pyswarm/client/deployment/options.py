@@ -18,6 +18,8 @@ class DeployOptions(NamedTuple):
     """Whether to return to the earlier state after an error. Failures of tasks count only with `wait`."""
     project_paths: Literal["node", "copy"] | None = None
     """Whether bind mounts of `./`, `../` and `~` mean paths on the nodes, or files that the deployment copies."""
+    leave_data: tuple[str, ...] = ()
+    """Paths of the project whose mounts may lose the data that they have in the cluster."""
     build: bool = False
     """Whether to build even if the inputs are unchanged, or if a registry has the service's image."""
     no_cache: bool = False

@@ -1,0 +1,64 @@
+"""Decides what the paths of a stack's project become, from the client's files and the state of the cluster."""
+
+from collections.abc import Collection, Sequence
+from pathlib import Path, PurePosixPath
+
+from core.errors import InvalidArgument
+from core.volumes import Policy
+from pyswarm.client.compose.binds import bind_mounts
+from pyswarm.client.compose.load import Stack
+from pyswarm.client.compose.relative_paths import absolute
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.errors import unless_not_found
+from pyswarm.client.images.upload import IMAGES, check_daemon
+from pyswarm.client.lookups import objects_of
+from pyswarm.client.project_files.deployed import Deployed
+from pyswarm.client.project_files.mounts import ClusterState, Conversion, Copied, refuse_loss
+from pyswarm.client.volumes import VOLUMES
+
+
+def convert_project_paths(
+    client: Client, stack: Stack, name: str, services: Sequence[Json], options: DeployOptions
+) -> Copied:
+    """Read the state of the cluster, and call `converted`. Change nothing in the cluster."""
+    if not options.leave_data and not any(bind.in_project for bind in bind_mounts(stack, name)):
+        return Copied()
+    if copies := options.copies_files(client.is_remote):
+        check_daemon(client)
+    state = ClusterState(
+        objects_of(client, "services", name),
+        unless_not_found(client.get, VOLUMES, {"all": True}) or (),
+        unless_not_found(client.get, "/pyswarm/paths") or (),
+        lambda reference: unless_not_found(client.get, f"{IMAGES}/{reference}") is not None,
+        pins=copies and not Policy(client.get("/swarm")["Spec"].get("VolumePlacement") or Policy.PREFER).waits,
+    )
+    return converted(stack, name, services, state, copies, options.leave_data)
+
+
+def converted(
+    stack: Stack, name: str, services: Sequence[Json], state: ClusterState, copies: bool, leave_data: Collection[str]
+) -> Copied:
+    """Replace the mounts of project paths in `services`, if the deployment `copies` files.
+
+    Raises StackError if a mount cannot be copied, or if it would lose its data and is not in `leave_data`.
+    """
+    all_binds = bind_mounts(stack, name)
+    binds = [bind for bind in all_binds if bind.in_project]
+    sources = {absolute(path, stack.folder, stack.variables): path for path in leave_data}
+    if unknown := sources.keys() - {bind.source for bind in binds}:
+        raise InvalidArgument(f"--leave-data {sources[min(unknown)]}: no service mounts this path of the project")
+    abandoned = {bind.path for bind in binds if bind.source in sources}
+    kept = {bind.source for bind in all_binds if not bind.in_project}
+    deployed = Deployed.of(name, state.services, state.volumes, state.paths, kept)
+    existing = {PurePosixPath(absolute(path, stack.folder, stack.variables)): path for path in deployed.folders}
+    if copies:
+        conversion = Conversion(name, services, binds, state, deployed, existing)
+        conversion.check(abandoned)
+        return conversion.apply()
+    for bind in (bind for bind in binds if bind.path not in abandoned):
+        source = PurePosixPath(bind.source)
+        near = [path for folder, path in existing.items() if source.is_relative_to(folder) or source in folder.parents]
+        volume = deployed.folders[min(near)] if near else ""
+        refuse_loss(bind, deployed.loss_on_node(bind.service, bind.target, volume, Path(source).exists()))
+    return Copied()

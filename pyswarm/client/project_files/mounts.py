@@ -1,0 +1,293 @@
+"""Replaces a stack's bind mounts of project paths by copies and volumes."""
+
+import os
+import stat
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path, PurePosixPath
+from typing import NamedTuple
+
+from core.errors import FailedPrecondition, ResourceExhausted
+from core.images import CLUSTER_REGISTRY, PROJECT_PATH
+from core.project_files import CONTENT_LABEL, FILES_LABEL
+from core.units import format_size
+from core.volumes import PLACEMENT, SHARING, Policy, Sharing
+from core.words import pluralize, shortened
+from pyswarm.client.compose.binds import Bind
+from pyswarm.client.compose.names import labelled
+from pyswarm.client.connection import Json
+from pyswarm.client.project_files.archive import MountPoints, Tree, empty_folder, scan
+from pyswarm.client.project_files.deployed import Deployed, mounts_of
+from pyswarm.client.project_files.layout import Content, Use, hidden_paths, place, unused_paths, volume_name
+from pyswarm.client.project_files.upload import Archive, archive_of
+
+_PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore", ".DS_Store"}
+"""A folder with only such files counts as empty."""
+_DATABASE = b"SQLite format 3\0"
+_ON_NODE = "write an absolute path, which means a path on the node"
+
+
+class ClusterState(NamedTuple):
+    services: Sequence[Json]
+    """The stack's present services."""
+    volumes: Sequence[Json]
+    """All volumes, also those without a home."""
+    paths: Sequence[Json]
+    """The stored paths of nodes."""
+    is_stored: Callable[[str], bool]
+    """Returns whether the cluster has the archive with this reference."""
+    pins: bool
+    """Whether volumes need the placement `pin`, because the default would start their tasks without their data."""
+
+
+class Copied(NamedTuple):
+    archives: Sequence[Archive] = ()
+    """What the cluster must have before a service changes."""
+    notes: Sequence[str] = ()
+    """A line of `stack plan` for each mount."""
+    warnings: Sequence[str] = ()
+
+
+class Conversion:
+    """Changes the mounts in `services`. Raises StackError.
+
+    `binds` are the mounts of project paths. `existing` maps the folders that have a volume to their project paths.
+    """
+
+    def __init__(
+        self,
+        stack: str,
+        services: Sequence[Json],
+        binds: Sequence[Bind],
+        state: ClusterState,
+        deployed: Deployed,
+        existing: Mapping[PurePosixPath, str],
+    ) -> None:
+        self._archives: dict[str, Archive] = {}
+        self._warnings: dict[str, None] = {}
+        self._stack, self._deployed, self._existing, self._is_stored = stack, deployed, existing, state.is_stored
+        self._settings = {PLACEMENT: Policy.PIN.value} if state.pins else {}
+        self._services = {service["Name"]: service for service in services}
+        self._binds = {_use_of(bind): bind for bind in binds}
+        self._paths = {use.source: use.path for use in self._binds} | dict(existing)
+        self._targets = {name: _targets_of(service) for name, service in self._services.items()}
+        self._placed = place(list(self._binds), existing, self._targets)
+        for use, _, _ in self._placed:
+            self._targets[use.service][use.target] = use.content is not Content.FILE
+        self._volumes: dict[PurePosixPath, tuple[dict[str, str], str, str]] = {}
+        self._copies: dict[object, tuple[str, str]] = {}
+
+    def check(self, abandoned: Collection[str]) -> None:
+        """Refuse mounts that would lose data, except those of the `abandoned` paths. This reads no file."""
+        for use, folder, outer in self._placed:
+            if outer is None and use.path not in abandoned:
+                around = [item for item in self._existing if use.source.is_relative_to(item)]
+                new = (self._name(folder), _subpath(use, folder)) if folder is not None else None
+                refuse_loss(
+                    self._binds[use], self._deployed.loss_of(use, new, self._name(max(around)) if around else "")
+                )
+
+    def apply(self) -> Copied:
+        notes = []
+        for use, folder, outer in self._placed:
+            bind = self._binds[outer or use]
+            with _read_errors(bind, is_written=folder is not None):
+                mount, meaning = self._copy(use) if folder is None else self._part_of_volume(use, folder)
+            mount |= {"Target": str(use.target), "ProjectPath": use.path} | (
+                {"ReadOnly": True} if use.read_only else {}
+            )
+            mounts = mounts_of(self._services[use.service])
+            if outer is None:
+                mounts[[PurePosixPath(old["Target"]) for old in mounts].index(use.target)] = mount
+            else:
+                mounts.append(mount)
+            notes.append(bind._replace(source=use.path, target=str(use.target)).plan_line(meaning))
+        return Copied(list(self._archives.values()), notes, list(self._warnings))
+
+    def _name(self, folder: PurePosixPath) -> str:
+        return volume_name(self._stack, self._paths[folder])
+
+    def _copy(self, use: Use) -> tuple[Json, str]:
+        """Return the mount of a copy, and what it means."""
+        root, points = Path(use.source), self._mount_points(use, use.source)
+        if use.content is Content.MISSING and all(item.outer != use for item in self._placed):
+            self._binds[use].section.fail("", f"{root} does not exist: create it, or {_ON_NODE}")
+        key = (root, frozenset(points.items()))
+        if key not in self._copies:
+            tree = empty_folder(root) if use.content is Content.MISSING else scan(root, points)
+            archive = self._archive(use.path, tree.portable().with_mount_points(points))
+            self._copies[key] = archive.reference, f"a copy that is deployed with the stack ({_amount(tree)})"
+        files, meaning = self._copies[key]
+        if not use.read_only:
+            meaning += "; each task has its own, and what it writes is lost when it ends"
+            with root.open("rb") as file:
+                if file.read(len(_DATABASE)) in (_DATABASE, b""):
+                    self._warnings[
+                        f"{use.path} looks like a file for data, but what a task writes to a single file is lost when "
+                        "the task ends. To keep the data, mount a folder; to end this warning, add `:ro`"
+                    ] = None
+        # No node has this source. So a task fails if a client has dropped `Files`.
+        source = f"/{CLUSTER_REGISTRY}/{volume_name(self._stack, use.path)}"
+        return {"Type": "bind", "Source": source, "Files": files}, meaning
+
+    def _part_of_volume(self, use: Use, folder: PurePosixPath) -> tuple[Json, str]:
+        if folder not in self._volumes:
+            self._volumes[folder] = self._volume(folder)
+        labels, files, meaning = self._volumes[folder]
+        subpath = _subpath(use, folder)
+        options = {"NoCopy": True, "Labels": labels} | ({"Subpath": subpath} if subpath else {})
+        mount = {"Type": "volume", "Source": self._name(folder), "VolumeOptions": options}
+        return mount | ({"Files": files} if files else {}), f"{subpath} in {meaning}" if subpath else meaning
+
+    def _volume(self, folder: PurePosixPath) -> tuple[dict[str, str], str, str]:
+        """Return the labels and the first files of a folder's volume, and what they mean."""
+        name, path = self._name(folder), self._paths[folder]
+        uses = [item.use for item in self._placed if item.folder == folder]
+        unused = unused_paths({use: hidden_paths(use, self._targets[use.service]) for use in uses})
+        hidden = [item.relative_to(folder) for item in unused]
+        if name in self._deployed.volumes:
+            labels, meaning = self._filled(folder, hidden)
+        else:
+            labels, meaning = self._first_content(folder, hidden, uses)
+        files = labels.get(FILES_LABEL, "")
+        if files not in self._archives and files and not self._is_stored(files):
+            files = ""
+        labels = labelled(self._stack, {**labels, PROJECT_PATH: path, **self._settings})
+        modes = [self._services[use.service]["Mode"] for use in uses if not use.read_only]
+        if any(map(_has_replicas, modes)):
+            labels[SHARING] = Sharing.ALL.value
+            meaning += "; all replicas run on its node"
+        if everywhere := sorted({use.service for use in uses if _is_global(self._services[use.service]["Mode"])}):
+            self._warnings[
+                f"{everywhere[0]} is global, so each node has a separate volume {name} for {path}. If no service "
+                "writes to the folder, add `:ro` to all its mounts"
+            ] = None
+        return labels, files, f"volume {name}, {meaning}"
+
+    def _first_content(
+        self, folder: PurePosixPath, hidden: Collection[PurePosixPath], uses: Sequence[Use]
+    ) -> tuple[dict[str, str], str]:
+        root, path = Path(folder), self._paths[folder]
+        tree = scan(root, hidden) if root.exists() else empty_folder(root)
+        labels = {CONTENT_LABEL: tree.fingerprint()} if len(tree.entries) > 1 else {}
+        meaning = f"filled once from {path} ({_amount(tree)})" if labels else "which starts empty"
+        for use in (use for use in uses if use.read_only):
+            tree = tree.with_mount_points(self._mount_points(use, folder))
+        if tree != empty_folder(root):
+            labels[FILES_LABEL] = self._archive(path, tree).reference
+        return labels, meaning
+
+    def _filled(self, folder: PurePosixPath, hidden: Collection[PurePosixPath]) -> tuple[dict[str, str], str]:
+        """Return the labels of a volume that has data. Warn if the client has other files than it was filled with."""
+        name, path = self._name(folder), self._paths[folder]
+        known = self._deployed.volumes[name]
+        is_copied = any(item.folder is None and item.use.source == folder for item in self._placed)
+        if not is_copied and not _has_fingerprint(Path(folder), hidden, known.get(CONTENT_LABEL, "")):
+            self._warnings[
+                f"the files in {path} are NOT deployed: they differ from those that have filled volume {name}, and a "
+                f"deployment never overwrites a volume. If they are code or configuration, add `:ro` to the mounts of "
+                f"{path}, and deploy once with `--leave-data {path}`. To fill the volume again, remove the stack and "
+                f"run `pyswarm volume rm {name}`"
+            ] = None
+        return {key: known[key] for key in (CONTENT_LABEL, FILES_LABEL) if key in known}, "which keeps its data"
+
+    def _mount_points(self, use: Use, root: PurePosixPath) -> MountPoints:
+        """Return the outermost of the service's mounts inside `use`, relative to the client's folder `root`."""
+        inside = {target: kind for target, kind in self._targets[use.service].items() if use.target in target.parents}
+        return {
+            use.source.relative_to(root) / target.relative_to(use.target): kind
+            for target, kind in inside.items()
+            if inside.keys().isdisjoint(target.parents)
+        }
+
+    def _archive(self, path: str, tree: Tree) -> Archive:
+        if tree.skipped:
+            names = shortened(", ".join(map(str, tree.skipped)), 200)
+            self._warnings[f"sockets, pipes and devices in {path} are not deployed: {names}"] = None
+        archive = archive_of(self._stack, path, tree)
+        return self._archives.setdefault(archive.reference, archive)
+
+
+def refuse_loss(bind: Bind, loss: str) -> None:
+    if loss:
+        way_out = f"To continue without that data, which is not deleted, add `--leave-data {bind.path}`"
+        bind.section.fail("", f"{loss}. {way_out}")
+
+
+def _subpath(use: Use, folder: PurePosixPath) -> str:
+    return "/".join(use.source.relative_to(folder).parts)
+
+
+def _use_of(bind: Bind) -> Use:
+    with _read_errors(bind, is_written=False):
+        try:
+            mode = os.stat(bind.source).st_mode
+        except FileNotFoundError:
+            content = Content.MISSING
+        else:
+            if not (stat.S_ISDIR(mode) or stat.S_ISREG(mode)):
+                bind.section.fail("", f"{bind.source} is a socket, pipe or device, which cannot be copied: {_ON_NODE}")
+            content = (
+                Content.FILE if stat.S_ISREG(mode) else Content.EMPTY if _is_empty(bind.source) else Content.FOLDER
+            )
+    if "shared" in (propagation := bind.section.section("bind").text("propagation")) or "slave" in propagation:
+        bind.section.fail("", f"the propagation {propagation} has no meaning for a copy of {bind.path}: {_ON_NODE}")
+    source, target = PurePosixPath(bind.source), PurePosixPath(bind.target)
+    return Use(bind.service, bind.path, source, target, bind.read_only, content)
+
+
+def _is_empty(folder: str | Path) -> bool:
+    try:
+        with os.scandir(folder) as entries:
+            return all(entry.name in _PLACEHOLDERS for entry in entries)
+    except PermissionError:  # a database has written it
+        return False
+
+
+def _has_fingerprint(root: Path, hidden: Collection[PurePosixPath], fingerprint: str) -> bool:
+    """Return true also if the client has nothing there. A folder that cannot be read or copied counts as different."""
+    try:
+        if not root.exists() or _is_empty(root):
+            return True
+        tree = scan(root, hidden)
+        if not fingerprint:
+            return len(tree.entries) == 1
+        return fingerprint.startswith(f"{tree.size} ") and fingerprint == tree.fingerprint()
+    except (OSError, ResourceExhausted, FailedPrecondition):
+        return False
+
+
+def _targets_of(service: Json) -> dict[PurePosixPath, bool | None]:
+    """Return whether a folder is mounted at each target; None if this is unknown."""
+    targets = {PurePosixPath(item["Target"]): None if item["Type"] == "bind" else True for item in mounts_of(service)}
+    container = service["TaskTemplate"]["ContainerSpec"]
+    for kind, folder in (("Secrets", "/run/secrets"), ("Configs", "/")):
+        targets |= {PurePosixPath(folder, item["File"]["Name"]): False for item in container.get(kind) or ()}
+    return targets
+
+
+def _is_global(mode: Json) -> bool:
+    return "Global" in mode or "GlobalJob" in mode
+
+
+def _has_replicas(mode: Json) -> bool:
+    counts = (mode.get("Replicated") or {}).get("Replicas"), (mode.get("ReplicatedJob") or {}).get("TotalCompletions")
+    return any(count and count > 1 for count in counts)
+
+
+def _amount(tree: Tree) -> str:
+    files = sum(not stat.S_ISDIR(entry.mode) for entry in tree.entries)
+    return f"{files:,} {pluralize(files, 'file')}, {format_size(tree.size)}"
+
+
+@contextmanager
+def _read_errors(bind: Bind, is_written: bool) -> Iterator[None]:
+    empty = "move the folder away to start with an empty volume, " if is_written else ""
+    try:
+        yield
+    except OSError as error:
+        problem = f"cannot read {error.filename or bind.source}: {error.strerror}"
+        bind.section.fail("", f"{problem}. Make it readable, {empty}or {_ON_NODE}")
+    except ResourceExhausted as error:
+        ways = f"Mount only the subfolders that are needed, put the files into the image, {empty}or {_ON_NODE}"
+        bind.section.fail("", f"{bind.path} cannot be copied: {error.message}. {ways}")

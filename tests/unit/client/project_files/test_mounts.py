@@ -1,0 +1,256 @@
+"""What the paths of a project become when a deployment copies them, and which changes are refused."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from core.project_files import MAX_BYTES
+from pyswarm.client.compose.document import StackError
+from pyswarm.client.compose.load import load
+from pyswarm.client.compose.services import service_body
+from pyswarm.client.deployment.project_paths import converted
+from pyswarm.client.project_files.deployed import mounts_of
+from pyswarm.client.project_files.layout import volume_name
+from pyswarm.client.project_files.mounts import ClusterState
+
+
+class Project:
+    """A project's folder, and the objects that its deployments have left in a cluster."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder / "project"
+        self.home = folder / "home"
+        self.specs, self.volumes, self.stored, self.paths = [], {}, set(), []
+
+    def write(self, *names: str, text: str = "text") -> None:
+        for name in names:
+            (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.folder / name).write_text(text)
+
+    def deploy(self, *leave: str, copies: bool = True, deploy: str = "{}", **services: str) -> dict[str, str]:
+        """Deploy services with these lists of volumes. Return what each `SERVICE:TARGET` gets."""
+        lines = (f"  {key}: {{image: a, deploy: {deploy}, volumes: [{items}]}}\n" for key, items in services.items())
+        self.write("compose.yml", text=f"services:\n{''.join(lines)}")
+        stack = load([str(self.folder / "compose.yml")], {"HOME": str(self.home)})
+        specs = [service_body(stack, "shop", key) for key in stack.services]
+        services = [{"Spec": spec} for spec in self.specs]
+        state = ClusterState(services, list(self.volumes.values()), self.paths, self.stored.__contains__, pins=False)
+        self.result = converted(stack, "shop", specs, state, copies, leave)
+        self.specs = specs
+        self.stored |= {archive.reference for archive in self.result.archives}
+        found = {}
+        for spec in specs:
+            for mount in mounts_of(spec):
+                options, name = mount.get("VolumeOptions") or {}, mount["Source"]
+                if options:
+                    self.volumes[name] = {"Name": name, "Bound": True, "HasData": True, "Labels": options["Labels"]}
+                place = f"{name}/{options.get('Subpath', '')}".rstrip("/") if options else name
+                found[f"{spec['Name'][5:]}:{mount['Target']}"] = "copy" if mount.get("Files") and not options else place
+        return found
+
+    def sent(self) -> dict[str, list[str]]:
+        return {item.path: [str(entry.name) for entry in item.tree.entries[1:]] for item in self.result.archives}
+
+
+@pytest.fixture
+def project(tmp_path):
+    found = Project(tmp_path)
+    found.write("html/index.html", "app.conf", "data/rows", "data/sub/more")
+    return found
+
+
+def test_files_and_read_only_folders_are_copied_and_written_folders_become_volumes(project):
+    found = project.deploy(web="./html:/www:ro, ./app.conf:/conf, ./data:/data, ./new/logs:/logs, /srv:/srv")
+    assert list(found.values()) == ["copy", "copy", "shop.data", "shop.new.logs", "/srv"]
+    assert project.sent() == {"./html": ["index.html"], "./app.conf": [], "./data": ["rows", "sub", "sub/more"]}
+    assert [note.partition(" mounts ")[2] for note in project.result.notes] == [
+        "./html at /www: a copy that is deployed with the stack (1 file, 4B)",
+        "./app.conf at /conf: a copy that is deployed with the stack (1 file, 4B); each task has its own, and what it "
+        "writes is lost when it ends",
+        "./data at /data: volume shop.data, filled once from ./data (2 files, 8B)",
+        "./new/logs at /logs: volume shop.new.logs, which starts empty",
+    ]
+    assert all(mount["VolumeOptions"]["NoCopy"] for mount in mounts_of(project.specs[0])[2:4])
+    assert not project.result.warnings
+
+
+def test_changed_content_changes_only_the_services_that_mount_it(project):
+    services = {"web": "./html:/www:ro", "api": "./app.conf:/conf:ro"}
+    project.deploy(**services)
+    before = project.specs
+    project.write("html/index.html", text="new")
+    project.deploy(**services)
+    assert [old == new for old, new in zip(before, project.specs, strict=True)] == [False, True]
+
+
+def test_clone_elsewhere_without_the_data_changes_nothing(project, tmp_path):
+    project.write("../home/notes/a", "../shared/b")
+    volumes = "./html:/www:ro, ./data:/data, ~/notes:/notes, ../shared:/shared:ro"
+    project.deploy(web=volumes)
+    before, project.folder = project.specs, shutil.copytree(project.folder, tmp_path / "deeper/clone")
+    shutil.copytree(tmp_path / "shared", tmp_path / "deeper/shared")
+    shutil.rmtree(project.folder / "data")
+    project.deploy(web=volumes)
+    assert (project.specs, project.result.warnings) == (before, [])
+    assert [mount["ProjectPath"] for mount in mounts_of(before[0])] == ["./html", "./data", "~/notes", "../shared"]
+
+
+def test_subfolders_share_the_volume_also_read_only(project):
+    found = project.deploy(db="./data:/a", reader="./data:/b:ro, ./data/sub:/c:ro, ./data/new:/d, ./data/rows:/e:ro")
+    assert list(found.values()) == ["shop.data", "shop.data", "shop.data/sub", "shop.data/new", "copy"]
+
+
+def test_written_folder_inside_a_copied_one_is_mounted_there_and_not_copied(project):
+    found = project.deploy(web=".:/app:ro, /app/html", db="./data:/data")
+    assert found == {"web:/app": "copy", "web:/app/html": "", "web:/app/data": "shop.data", "db:/data": "shop.data"}
+    assert mounts_of(project.specs[0])[2]["ReadOnly"]
+    assert project.sent()["."] == ["app.conf", "compose.yml", "data", "html"]
+
+
+def test_hidden_folder_fills_the_volume_only_if_another_mount_shows_it(project):
+    project.deploy(web="./data:/app, /app/sub")
+    assert project.sent() == {"./data": ["rows"]}
+    project.specs, project.volumes = [], {}
+    project.deploy(web="./data:/app, /app/sub", other="./data/sub:/sub")
+    assert project.sent() == {"./data": ["rows", "sub", "sub/more"]}
+
+
+def test_existing_volume_keeps_its_data_if_a_parent_or_only_a_subfolder_is_mounted(project):
+    project.deploy(db="./data/sub:/db")
+    assert project.deploy(db="./data:/all") == {"db:/all": "shop.data", "db:/all/sub": "shop.data.sub"}
+    assert project.sent() == {"./data": ["rows"]}
+    assert project.deploy(db="./data/other:/other") == {"db:/other": "shop.data/other"}
+
+
+@pytest.mark.parametrize("size", [5, MAX_BYTES + 1])
+def test_filled_volume_is_not_sent_again_and_other_content_is_a_warning(project, size):
+    project.deploy(db="./data:/data")
+    before = project.specs
+    os.utime(project.folder / "data/rows", (5, 5))
+    project.deploy(db="./data:/data")
+    assert not project.result.warnings
+    os.truncate(project.folder / "data/rows", size)
+    project.specs = []  # the stack was removed
+    project.deploy(db="./data:/data")
+    assert (project.specs, project.sent()) == (before, {})
+    assert "./data are NOT deployed" in project.result.warnings[0]
+
+
+def test_volume_that_no_task_has_used_gets_the_present_content(project):
+    project.deploy(db="./data:/data")
+    project.volumes["shop.data"]["HasData"] = False
+    project.write("data/new")
+    project.deploy(db="./data:/data")
+    assert "new" in project.sent()["./data"]
+    assert not project.result.warnings
+
+
+def test_archive_that_the_cluster_has_deleted_is_not_named_again(project):
+    project.deploy(db="./data:/data")
+    project.specs, project.stored = [], set()
+    project.deploy(db="./data:/data")
+    assert "Files" not in mounts_of(project.specs[0])[0]
+
+
+def test_replicas_share_the_volume_and_a_global_service_gets_a_warning(project):
+    project.deploy(deploy="{replicas: 3}", web="./html:/www")
+    assert project.volumes["shop.html"]["Labels"]["pyswarm.volume.sharing"] == "all"
+    project.deploy(deploy="{mode: global}", web="./html:/www")
+    assert "each node has a separate volume shop.html" in project.result.warnings[0]
+
+
+def test_single_file_that_looks_like_data_gets_a_warning(project):
+    project.write("app.db", text="SQLite format 3\0rows")
+    project.deploy(web="./app.db:/app.db")
+    assert "./app.db looks like a file for data" in project.result.warnings[0]
+
+
+def test_adding_ro_needs_a_decision_once_and_removing_it_returns_to_the_volume(project):
+    project.deploy(web="./html:/www")
+    with pytest.raises(StackError, match=r"volume shop\.html has what tasks have written.*--leave-data \./html"):
+        project.deploy(web="./html:/www:ro")
+    assert project.deploy("html/", web="./html:/www:ro") == project.deploy(web="./html:/www:ro") == {"web:/www": "copy"}
+    assert project.deploy(web="./html:/www") == {"web:/www": "shop.html"}
+
+
+def test_adding_ro_keeps_the_volume_if_the_client_has_no_files(project):
+    project.write("logs/.gitkeep")
+    assert project.deploy(web="./logs:/logs") == project.deploy(web="./logs:/logs:ro") == {"web:/logs": "shop.logs"}
+
+
+def test_adding_ro_to_the_project_keeps_the_data_of_a_subfolder(project):
+    before = project.deploy(web=".:/app", db="./data:/data")
+    after = project.deploy(".", web=".:/app:ro", db="./data:/data")
+    assert after == {"web:/app": "copy", "web:/app/data": before["db:/data"], "db:/data": before["db:/data"]}
+    assert not project.result.warnings
+
+
+def test_renamed_folder_is_refused(project):
+    project.deploy(db="./data:/data")
+    with pytest.raises(StackError, match=r"volume shop\.data, which belongs to \./data"):
+        project.deploy(db="./db:/data")
+
+
+def test_missing_file_does_not_become_an_empty_volume(project):
+    project.deploy(web="./app.conf:/conf")
+    (project.folder / "app.conf").unlink()
+    with pytest.raises(StackError, match=r"app\.conf is missing"):
+        project.deploy(web="./app.conf:/conf")
+
+
+@pytest.mark.parametrize("later", [{"db": "./data:/data"}, {"renamed": "./data:/other"}])
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_data_on_a_node_is_not_replaced_by_a_volume(project, later, is_removed):
+    project.deploy(copies=False, db="./data:/data")
+    if is_removed:
+        project.specs, project.paths = [], [{"Path": f"{project.folder}/data", "Targets": {"shop_db": "/data"}}]
+    with pytest.raises(StackError, match=f"deployed on a node, and has the data of ./data in {project.folder}/data"):
+        project.deploy(**later)
+    assert list(project.deploy("./data", **later).values()) == list(project.deploy(**later).values()) == ["shop.data"]
+
+
+def test_read_only_path_on_a_node_becomes_a_copy_unless_the_client_lacks_the_files(project):
+    project.write("media/.gitkeep")
+    project.deploy(copies=False, web="./html:/www:ro, ./media:/media:ro")
+    with pytest.raises(StackError, match=r"data of \./media"):
+        project.deploy(web="./html:/www:ro, ./media:/media:ro")
+    assert project.deploy(web="./html:/www:ro") == {"web:/www": "copy"}
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_volume_is_not_replaced_by_a_path_on_a_node(project, is_removed):
+    project.deploy(db="./data:/data")
+    project.specs = [] if is_removed else project.specs
+    with pytest.raises(StackError, match=r"in volume shop\.data. To keep it, add `--project-paths copy`"):
+        project.deploy(copies=False, db="./data:/data")
+    project.deploy("./data", copies=False, db="./data:/data")
+    assert project.deploy(copies=False, db="./data:/data") == {"db:/data": f"{project.folder}/data"}
+
+
+@pytest.mark.parametrize(
+    ("volume", "error"),
+    [
+        ("./typo:/a:ro", "typo does not exist: create it"),
+        ("./pipe:/a", "is a socket, pipe or device"),
+        ("./app.conf/a:/a", "Not a directory"),
+        ("./html:/a:rshared", "propagation rshared"),
+        ("./large:/a:ro", "more than 1GiB, the limit for one mount. Mount only the subfolders"),
+        ("./large:/a", "move the folder away to start with an empty volume"),
+    ],
+)
+def test_path_that_cannot_be_copied_is_refused_with_its_line(project, volume, error):
+    os.mkfifo(project.folder / "pipe")
+    project.write("large/file")
+    os.truncate(project.folder / "large/file", MAX_BYTES + 1)
+    with pytest.raises(StackError, match=f"compose.yml:2.*{error}"):
+        project.deploy(web=volume)
+
+
+def test_different_paths_get_different_valid_names():
+    paths = ("./a/b", "./a.b", "./a b", "../a/b", "~/a/b", ".", "..", "./größe", "./" + "x" * 300)
+    names = {volume_name("shop", path) for path in paths}
+    assert len(names) == len(paths)
+    assert all(name.isascii() and len(name) < 200 and " " not in name for name in names)
+    assert {"shop.a.b", "shop.project-cdb4ee"} <= names  # another name would lose the data of deployed stacks

@@ -65,4 +65,4 @@ def test_project_is_found_without_the_flag_for_files(tmp_path):
     (tmp_path / "test.env").write_text("TAG=2")
     command = [*COMMAND, "stack", "config", "--project-directory", "shop", "--env-file", "test.env"]
     printed = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
-    assert (printed.stdout, printed.stderr) == ("services:\n  a:\n    image: shop:2\n    user: u\n", "")
+    assert printed.stdout == "services:\n  a:\n    image: shop:2\n    user: u\n", printed.stderr

@@ -1,20 +1,25 @@
-"""Reads the archive that `docker save` writes for one image: in Docker's old format, or as an OCI layout."""
+"""Reads an image that an engine has written: the archive of `docker save` in both its formats, or single blobs.
+
+Configs and layers stay unchanged. Manifests are written anew, so that their digests do not depend on the format. Files
+are named after their content, never after a name in an archive.
+"""
 
 import hashlib
 import json
 import posixpath
 import tarfile
-from collections.abc import Iterator, Sequence
+import tempfile
+from collections.abc import Container, Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import IO, Any, NamedTuple
 
 from core.errors import InvalidArgument
-from core.oci import LAYER, MANIFEST, Descriptor, descriptor, digest_of, manifest_of
+from core.images import MAX_MANIFEST, is_digest
+from core.oci import LAYER, MANIFEST, Descriptor, descriptor, manifest_of
 
 _CHUNK = 1 << 20
-_MAX_JSON = 4 << 20
-_COMPRESSIONS = {b"\x1f\x8b\x08": "+gzip", b"\x28\xb5\x2f\xfd": "+zstd"}
-"""Suffixes of a layer's media type, by the layer's first bytes."""
+_MALFORMED = (tarfile.TarError, ValueError, LookupError, TypeError, AttributeError, RecursionError)
 
 
 class SavedImage(NamedTuple):
@@ -26,101 +31,104 @@ class SavedImage(NamedTuple):
     """The files with the manifest, the config and the layers, by their digests."""
 
 
-def read_archive(stream: IO[bytes], folder: Path) -> list[SavedImage]:
-    """Read `stream` once, write its blobs into `folder`, and return each platform for which it has all blobs.
+class BlobFolder:
+    """A temporary folder with blobs. Its methods raise OSError if the disk is full."""
 
-    Configs and layers stay unchanged. The manifests are written anew, so that their digests do not depend on the
-    archive's format. Files are named after their content, never after a name in the archive.
+    def __init__(self, path: Path) -> None:
+        self._path = path
 
-    Raise InvalidArgument if the archive is damaged or has no complete image, and OSError if `folder` is full.
-    """
-    try:
-        files = _Files(stream, folder)
-        listed = files.in_index(files.json("index.json")) if files.has("index.json") else files.in_old_manifest()
-        images = [files.image(config, layers) for config, layers in listed if all(map(files.has, (config, *layers)))]
-    except (tarfile.TarError, ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
-        raise InvalidArgument(f"the engine's archive of the image is damaged: {error!r}") from None
-    # Attestations of a build have the platform `unknown/unknown`.
-    if found := [image for image in images if image.manifest["platform"]["os"] != "unknown"]:
-        return list({image.manifest["digest"]: image for image in found}.values())
-    raise InvalidArgument("the engine's archive of the image lacks layers: pull or build the image again")
+    def path(self, digest: str) -> Path:
+        if not is_digest(digest):
+            raise ValueError(f"{digest[:100]!r} is not a digest")
+        return self._path / digest.removeprefix("sha256:")
 
-
-class _Files:
-    """The regular files of an archive, by their names in the archive."""
-
-    def __init__(self, stream: IO[bytes], folder: Path) -> None:
-        self._folder = folder
-        self._digests: dict[str, str] = {}
-        links = {}
-        with tarfile.open(fileobj=stream, mode="r|", bufsize=_CHUNK) as archive:
-            for member in archive:
-                name = posixpath.normpath(member.name)
-                if member.issym():  # the old format stores a repeated layer once
-                    links[name] = posixpath.normpath(posixpath.join(posixpath.dirname(name), member.linkname))
-                elif member.isfile() and (content := archive.extractfile(member)):
-                    self._digests[name] = self._write(content)
-        self._digests |= {name: self._digests[target] for name, target in links.items() if target in self._digests}
-
-    def has(self, name: str) -> bool:
-        return name in self._digests
-
-    def json(self, name: str) -> Any:
-        return json.loads(self._read(name))
-
-    def in_old_manifest(self) -> Iterator[tuple[str, Sequence[str]]]:
-        """Yield the names of each image's config and layers."""
-        return ((image["Config"], image["Layers"] or ()) for image in self.json("manifest.json"))
-
-    def in_index(self, index: Any) -> Iterator[tuple[str, Sequence[str]]]:
-        """Yield the names of each image's config and layers. An engine saves only the platforms that it has."""
-        for name in filter(self.has, map(_name_of, index["manifests"])):
-            found = self.json(name)
-            if "manifests" in found:
-                yield from self.in_index(found)
-            else:
-                yield _name_of(found["config"]), [_name_of(layer) for layer in found["layers"] or ()]
-
-    def image(self, config_name: str, layer_names: Sequence[str]) -> SavedImage:
-        config = self._read(config_name)
-        layers = [self._layer(self._digests[name]) for name in layer_names]
-        manifest = manifest_of(config, layers)
-        digest = digest_of(manifest)
-        self._path(digest).write_bytes(manifest)
-        settings = json.loads(config)
-        platform = {"os": settings["os"], "architecture": settings["architecture"]}
-        if settings.get("variant"):
-            platform["variant"] = settings["variant"]
-        digests = (digest, self._digests[config_name], *(layer["digest"] for layer in layers))
-        described = descriptor(MANIFEST, digest, len(manifest)) | {"platform": platform}
-        return SavedImage(described, {each: self._path(each) for each in digests})
-
-    def _layer(self, digest: str) -> Descriptor:
-        with self._path(digest).open("rb") as file:
-            start = file.read(4)
-        suffix = next((suffix for magic, suffix in _COMPRESSIONS.items() if start.startswith(magic)), "")
-        return descriptor(LAYER + suffix, digest, self._path(digest).stat().st_size)
-
-    def _read(self, name: str) -> bytes:
-        path = self._path(self._digests[name])
-        if path.stat().st_size > _MAX_JSON:
-            raise ValueError(f"{name} is too large")
-        return path.read_bytes()
-
-    def _write(self, content: IO[bytes]) -> str:
-        """Copy a file into the folder, and return its digest."""
-        partial, checksum = self._folder / "partial", hashlib.sha256()
-        with partial.open("wb") as file:
-            while chunk := content.read(_CHUNK):
+    def write(self, chunks: Iterable[bytes]) -> str:
+        """Store a blob, and return its digest."""
+        checksum = hashlib.sha256()
+        with tempfile.NamedTemporaryFile(dir=self._path, delete=False) as file:
+            for chunk in chunks:
                 checksum.update(chunk)
                 file.write(chunk)
         digest = f"sha256:{checksum.hexdigest()}"
-        partial.replace(self._path(digest))
+        Path(file.name).replace(self.path(digest))
         return digest
 
-    def _path(self, digest: str) -> Path:
-        return self._folder / digest.removeprefix("sha256:")
+    def read(self, digest: str) -> bytes:
+        if self.path(digest).stat().st_size > MAX_MANIFEST:
+            raise ValueError(f"{digest} is too large")
+        return self.path(digest).read_bytes()
+
+    def images(self, document: Any, elsewhere: Container[str] = ()) -> list[SavedImage]:
+        """Return the platforms of a manifest or index whose layers are all in this folder or `elsewhere`.
+
+        Raise InvalidArgument if there is none, or if a manifest is malformed.
+        """
+        try:
+            found = {image.manifest["digest"]: image for image in self._images(document, elsewhere)}
+        except _MALFORMED as error:
+            raise InvalidArgument(f"the image from the engine is damaged: {error!r}") from None
+        if not found:
+            raise InvalidArgument("the image from the engine lacks layers: pull or build the image again")
+        return list(found.values())
+
+    def _images(self, document: Any, elsewhere: Container[str]) -> Iterator[SavedImage]:
+        for item in document.get("manifests", ()):
+            if self.path(item["digest"]).exists():  # an engine may have only some platforms
+                yield from self._images(json.loads(self.read(item["digest"])), elsewhere)
+        if "config" not in document:
+            return
+        config, layers = document["config"]["digest"], document["layers"] or ()
+        digests = [config, *(layer["digest"] for layer in layers)]
+        blobs = {digest: self.path(digest) for digest in digests if self.path(digest).exists()}
+        if config not in blobs or not all(digest in blobs or digest in elsewhere for digest in digests):
+            return
+        settings = json.loads(self.read(config))
+        if settings.get("os", "unknown") == "unknown":  # the attestations of a build
+            return
+        contents = settings["rootfs"].get("diff_ids") or ()
+        manifest = manifest_of(self.read(config), [_layer(*pair) for pair in zip(layers, contents, strict=True)])
+        digest = self.write([manifest])
+        platform = {key: settings[key] for key in ("os", "architecture", "variant") if settings.get(key)}
+        described = descriptor(MANIFEST, digest, len(manifest)) | {"platform": platform}
+        yield SavedImage(described, {digest: self.path(digest), **blobs})
 
 
-def _name_of(described: Descriptor) -> str:
-    return "blobs/" + str(described["digest"]).replace(":", "/")
+def read_archive(stream: IO[bytes], folder: Path) -> list[SavedImage]:
+    """Read the archive of one image once, write its blobs into `folder`, and return its complete platforms.
+
+    Raise InvalidArgument if the archive is damaged or has no complete image, and OSError if `folder` is full.
+    """
+    blobs = BlobFolder(folder)
+    try:
+        digests = _unpack(stream, blobs)
+        if "index.json" in digests:
+            document = json.loads(blobs.read(digests["index.json"]))
+        else:
+            listed = json.loads(blobs.read(digests["manifest.json"]))[0]
+            layers = [digests[name] for name in listed["Layers"] or ()]
+            document = {
+                "config": {"digest": digests[listed["Config"]]},
+                "layers": [descriptor(LAYER, layer, blobs.path(layer).stat().st_size) for layer in layers],
+            }
+    except _MALFORMED as error:
+        raise InvalidArgument(f"the image from the engine is damaged: {error!r}") from None
+    return blobs.images(document)
+
+
+def _unpack(stream: IO[bytes], blobs: BlobFolder) -> dict[str, str]:
+    """Store the archive's files, and return their digests by their names."""
+    digests, links = {}, {}
+    with tarfile.open(fileobj=stream, mode="r|", bufsize=_CHUNK) as archive:
+        for member in archive:
+            name = posixpath.normpath(member.name)
+            if member.issym():  # the old format stores a repeated layer once
+                links[name] = posixpath.normpath(posixpath.join(posixpath.dirname(name), member.linkname))
+            elif member.isfile() and (content := archive.extractfile(member)):
+                digests[name] = blobs.write(iter(partial(content.read, _CHUNK), b""))
+    return digests | {name: digests[target] for name, target in links.items() if target in digests}
+
+
+def _layer(layer: Descriptor, content: str) -> Descriptor:
+    """`content` is the digest without compression. Engines do not always state the true media type."""
+    compression = "" if layer["digest"] == content else "+zstd" if "zstd" in layer["mediaType"] else "+gzip"
+    return descriptor(LAYER + compression, layer["digest"], layer["size"])

@@ -3,6 +3,8 @@
 import re
 from datetime import UTC, datetime
 
+from core.images import is_cluster_image
+
 SHORT_ID = 12
 
 _DAY = 24
@@ -82,16 +84,22 @@ def short_id(identifier: str) -> str:
     return identifier[:SHORT_ID]
 
 
+def short_digest(digest: str) -> str:
+    return short_id(digest.removeprefix("sha256:"))
+
+
 def natural_sort_key(text: str) -> tuple[tuple[str, int], ...]:
     """Return a sort key that puts `web.2` before `web.10`."""
     return tuple((word, int(number or 0)) for word, number in re.findall(r"(\D*)(\d*)", text))
 
 
 def short_image_name(image: str) -> str:
-    """Remove Docker Hub's address, and the digest if there is a tag."""
+    """Remove Docker Hub's address, and the digest if there is a tag. Shorten the digest of a cluster's image."""
     name = image.removeprefix("docker.io/").removeprefix("library/")
-    before, _, _ = name.partition("@")
-    return before if ":" in before.rpartition("/")[2] else name
+    before, _, digest = name.partition("@")
+    if ":" in before.rpartition("/")[2]:
+        return before
+    return f"{before}@{short_digest(digest)}" if digest and is_cluster_image(name) else name
 
 
 def tagged_image_name(image: str) -> str:

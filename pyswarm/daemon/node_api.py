@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from core.errors import AlreadyExists, Unavailable
@@ -162,6 +163,11 @@ class NodeApi(Protocol):
     @property
     def engine_url(self) -> str:
         """unix:///path or tcp://host:port."""
+        ...
+
+    @property
+    def build_folder(self) -> Path:
+        """The folder for the files of builds on this node. It may not exist yet."""
         ...
 
     async def init(self, request: InitRequest) -> str:

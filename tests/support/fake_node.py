@@ -64,6 +64,7 @@ class FakeNode:
         self.engine: Mapping[str, Any] = ENGINE_INFO
         self.known_networks: tuple[KnownNetwork, ...] = ()
         self.engine_url = "unix:///run/no-engine-here.sock"
+        self.build_folder = Path("/dev/null/builds")
         self.asked: list[object] = []
         self.local_images = FolderImages(Path("/dev/null/blobs"))
         """Tests that store blobs replace it."""

@@ -21,10 +21,9 @@ from pyswarm.cli.parsing.options import (
     pretty_option,
 )
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.formatting import ago, ellipsis, local_time, natural_sort_key
+from pyswarm.client.formatting import ago, ellipsis, local_time, natural_sort_key, short_digest
 from pyswarm.client.images.upload import IMAGES
 
-_SHORT_DIGEST = 12
 _USERS_WIDTH = 50
 _HEADINGS = {
     **{name: name.upper() for name in ("Name", "Tags", "Digest", "Platforms", "Size", "Copies", "Pushed")},
@@ -36,7 +35,7 @@ _LISTING = Listing(_HEADINGS, raw={name.lower(): name for name in ("Reference", 
 def _names_of(image: Json) -> list[str]:
     """Return the references for completion, with and without the registry."""
     name = image["Name"]
-    names = [*(f"{name}:{tag}" for tag in image["Tags"]), f"{name}@{_short_digest(image)}"]
+    names = [*(f"{name}:{tag}" for tag in image["Tags"]), f"{name}@{short_digest(image['Digest'])}"]
     return [*names, *(f"{CLUSTER_REGISTRY}/{each}" for each in names)]
 
 
@@ -76,7 +75,7 @@ def _row(image: Json, now: float, is_short: bool) -> Row:
         Reference=image["Reference"],
         Name=f"{CLUSTER_REGISTRY}/{image['Name']}",
         Tags=",".join(image["Tags"]) or "-",
-        Digest=_short_digest(image) if is_short else image["Digest"],
+        Digest=short_digest(image["Digest"]) if is_short else image["Digest"],
         Platforms=_platforms(image),
         Size=format_size(image["Size"]),
         Copies=f"{image['Copies']}/{image['WantedCopies']}",
@@ -85,10 +84,6 @@ def _row(image: Json, now: float, is_short: bool) -> Row:
     )
     row.labels = image["Labels"]
     return row
-
-
-def _short_digest(image: Json) -> str:
-    return str(image["Digest"].removeprefix("sha256:")[:_SHORT_DIGEST])
 
 
 def _platforms(image: Json) -> str:

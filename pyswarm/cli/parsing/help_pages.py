@@ -63,6 +63,11 @@ EXAMPLES = {
         "pyswarm volume target create --secret restic-keys offsite s3:https://s3.example.com/backups",
         "pyswarm volume target create --secret restic-password nas /mnt/nas/backups",
     ],
+    "image push": ["pyswarm image push web:1.2", "pyswarm image push 4f2a9c1e77d0 shop/web:test"],
+    "image ls": ["pyswarm image ls --filter name=shop/"],
+    "image inspect": ["pyswarm image inspect --pretty shop/web"],
+    "image rm": ["pyswarm image rm web:1.2 shop/web@4f2a9c1e77d0"],
+    "image prune": ["pyswarm image prune --keep 0 --min-age 0s --dry-run"],
     "secret create": ["pyswarm secret create db-password password.txt", "pwgen 32 1 | pyswarm secret create key -"],
     "secret update": ["pyswarm secret update db-password new-password.txt"],
     "config create": ["pyswarm config create nginx.conf ./nginx.conf"],
@@ -87,6 +92,7 @@ EXAMPLES = {
     "stack deploy": [
         "pyswarm stack deploy -c docker-compose.yml shop",
         "pyswarm stack deploy -c docker-compose.yml --prune --timeout 5m --rollback-on-failure shop",
+        "pyswarm stack deploy -c docker-compose.yml --pull --builder node shop",
     ],
     "stack logs": ["pyswarm stack logs --follow --tail 10 shop"],
 }
@@ -101,6 +107,7 @@ _EVENTS = (
 FILTERS = {
     "config ls": _DEPENDENCIES,
     "events": _EVENTS,
+    "image ls": _DEPENDENCIES,
     "network ls": "dangling, driver, id, label, name, scope, type",
     "network prune": "label, label!, until",
     "node ls": "id, label, membership, name, node.label, role",

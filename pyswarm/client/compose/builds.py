@@ -91,14 +91,15 @@ def _secrets(build: Section, stack: Stack) -> Iterator[tuple[str, Path | str]]:
             reference.fail("", undefined(source, "secrets", stack.secrets))
         secret = Section(stack.secrets[source], f"secrets.{source}")
         name, variable = reference.text("target") or source, secret.text("environment")
+        variables = stack.variables_at(secret.table.place_of("environment"))
         if "file" in secret:
             yield name, Path(secret.text("file"))
         elif not variable:
             reference.fail("", f"a build cannot read the cluster's secrets: give {source} a `file` or an `environment`")
-        elif variable not in stack.variables:
+        elif variable not in variables:
             secret.fail("environment", f"the variable {variable} is not set")
         else:
-            yield name, stack.variables[variable]
+            yield name, variables[variable]
 
 
 def _settings(build: Section) -> Iterator[str]:
@@ -117,5 +118,7 @@ def _settings(build: Section) -> Iterator[str]:
 
 def _options(build: Section) -> Iterator[str]:
     yield from (f"--{key.replace('_', '-')}" for key in ("no_cache", "pull") if build.flag(key))
+    stages = build.table.get("no_cache_filter") or ()
+    yield from (f"--no-cache-filter={stage}" for stage in ([stages] if isinstance(stages, str) else stages))
     yield from (f"--cache-from={source}" for source in build.texts("cache_from"))
     yield from (f"--ssh={name}={path}" if path else f"--ssh={name}" for name, path in build.mapping("ssh").items())

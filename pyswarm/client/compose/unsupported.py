@@ -21,7 +21,7 @@ from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import NO_NEW_PRIVILEGES
 
 _IGNORED_BY_REASON = {
-    "pyswarm does not build images": "build develop",
+    "`stack deploy` does not watch files; run it again after a change": "develop",
     "`stack deploy` shows no output of containers; use `stack logs`": "attach",
     "a service's spec has no annotations; use `labels`": "annotations",
     "containers in a shared network are found by their own names, without further aliases": "external_links",
@@ -45,6 +45,11 @@ IGNORED_PATHS = {
         f"services.*.networks.*.{key}": "the cluster chooses it"
         for key in ("interface_name", "link_local_ips", "mac_address")
     },
+    "services.*.build.cache_to": "the cache stays in the engine that builds",
+    "services.*.build.isolation": "only Windows containers have this setting",
+    **{f"services.*.build.{key}": "the cluster stores no attestations" for key in ("provenance", "sbom")},
+    **{f"services.*.build.secrets.{key}": "`RUN --mount` sets it" for key in ("uid", "gid", "mode")},
+    "services.*.build.tags": "the cluster names a build after its stack and service",
     "services.*.networks.*.priority": "the cluster chooses the order of a task's networks",
     "services.*.networks.*.gw_priority": "the cluster chooses the network with the default route",
     "services.*.ports.app_protocol": "published ports forward all application protocols alike",
@@ -61,8 +66,8 @@ DEPRECATED = {
 REFUSED = {
     "credential_spec": "Windows containers are not supported",
     "gpus": "reserve them with deploy.resources.reservations.generic_resources",
-    "label_file": "write the labels into `labels`",
     "models": "run the model as a service",
+    "pre_start": "run the command as a service, and wait for it with `depends_on`",
     "provider": "only containers run in a cluster",
     "use_api_socket": "mount the socket with `volumes`",
     "volumes_from": "define the volume in the section `volumes`, and name it in each service that shares it",

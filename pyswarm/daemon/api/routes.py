@@ -9,6 +9,7 @@ from manager.store import Kind
 from pyswarm.daemon.api.handlers import (
     backup,
     blobs,
+    builds,
     discovery,
     events,
     explanations,
@@ -120,6 +121,10 @@ ROUTES: tuple[Route, ...] = (
     ("GET", "/pyswarm/images/{ref:.+}", images.inspect),
     ("DELETE", "/pyswarm/images/{ref:.+}", images.remove),
     ("GET", "/distribution/pyswarm.invalid/{ref:.+}/json", images.distribution),
+    ("POST", "/pyswarm/builds", builds.build),
+    ("POST", "/pyswarm/builds/prune", builds.prune),
+    ("POST", "/pyswarm/builds/pieces/missing", builds.missing),
+    ("PUT", "/pyswarm/builds/pieces/{digest}", builds.upload),
     ("GET", "/events", events.events),
     ("GET", "/pyswarm/watch", watch.watch),
     ("GET", "/pyswarm/stats", stats.stats),
@@ -150,7 +155,7 @@ DISCOVERY_ROUTES: tuple[Route, ...] = (
     ("GET", "/nodes/{ref}", discovery.inspect_node),
 )
 """All calls of the discovery socket."""
-CANCELLED_WITH_CLIENT = (proxy.proxy_request, port_forward.connect)
+CANCELLED_WITH_CLIENT = (proxy.proxy_request, port_forward.connect, builds.build)
 """Besides GET and HEAD requests, only calls of these handlers are cancelled if the client closes its connection."""
 
 ROUTER = router_of((*ROUTES, *PROXY_ROUTES))

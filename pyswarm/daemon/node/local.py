@@ -10,6 +10,7 @@ from collections.abc import AsyncIterable, Awaitable, Iterator, Mapping, Sequenc
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from itertools import count
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
@@ -85,6 +86,10 @@ class LocalNodeApi:
     @property
     def engine_url(self) -> str:
         return self._config.engine
+
+    @property
+    def build_folder(self) -> Path:
+        return self._state.builds
 
     @property
     def manager(self) -> Manager | None:

@@ -71,6 +71,7 @@ def test_shortened_text_with_its_ellipsis_fits_the_limit(text, limit):
 def test_states_are_capitalised_and_image_names_are_normalized():
     assert (capitalised("rEADY"), capitalised("")) == ("Ready", "")
     assert short_image_name("docker.io/library/busybox:1@sha256:abc") == "busybox:1"
+    assert short_image_name(f"pyswarm.invalid/shop/web@sha256:{'ab' * 32}") == "pyswarm.invalid/shop/web@abababababab"
     assert short_image_name("host:5000/busybox@sha256:abc") == "host:5000/busybox@sha256:abc"
     assert tagged_image_name("docker.io/library/busybox") == "busybox:latest"
     assert tagged_image_name("host:5000/busybox") == "host:5000/busybox:latest"

@@ -63,7 +63,7 @@ def test_settings_take_effect_without_a_warning(service, path, value):
         ("extra_hosts: [CAP_CHOWN]", "services.web.extra_hosts: 'CAP_CHOWN' is ignored: write it like name:192.0.2.1"),
         ("tmpfs: /run:exec", "services.web.tmpfs: nothing is mounted at /run, because the option exec is not possible"),
         ("network_mode: bridge", "services.web.network_mode: ignored"),
-        ("build: .", "Ignoring unsupported options: build (standard input:1)"),
+        ("build: {sbom: true}", "services.web.build.sbom: ignored, because the cluster stores no attestations"),
     ],
 )
 def test_values_without_effect_give_a_warning(service, warning):

@@ -1,0 +1,114 @@
+"""Builds on this manager's node. A client first sends the pieces of its folders that the node lacks."""
+
+import asyncio
+import base64
+from collections.abc import Collection, Mapping
+from functools import cache
+from pathlib import Path
+
+from aiohttp import web
+
+from core.errors import InvalidArgument, PyswarmError
+from core.model import Image
+from pyswarm.common.builds.recipe import MAIN, Recipe
+from pyswarm.common.http import JSON, as_json, json_response, read_body
+from pyswarm.daemon.api.handlers.blobs import present_blobs, read_digests, receive_blob
+from pyswarm.daemon.api.node_builds import MAX_PIECE, Folder, Job, NodeBuilds
+from pyswarm.daemon.http.request import NODE, control
+from pyswarm.daemon.http.response import done
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.json_types import Json
+
+
+async def missing(request: web.Request) -> web.Response:
+    """Return in `Missing` those of `Digests` that this node lacks."""
+    pieces, digests = (await _builds(request)).pieces, read_digests(await read_body(request))
+    found = await asyncio.to_thread(lambda: [digest for digest in digests if not pieces.touch(digest)])
+    return json_response({"Missing": found})
+
+
+async def upload(request: web.Request) -> web.Response:
+    """Store the body as a piece, in the same way as a blob. Unused pieces are removed after two weeks."""
+    await receive_blob(request, (await _builds(request)).pieces, MAX_PIECE)
+    return done(201)
+
+
+async def prune(request: web.Request) -> web.Response:
+    """Remove the pieces that no build has used in the last ten minutes."""
+    await asyncio.to_thread((await _builds(request)).remove_pieces, 0)
+    return done(204)
+
+
+async def build(request: web.Request) -> web.StreamResponse:
+    """Run `docker build` on this node, and keep the image's blobs as if they were uploaded.
+
+    Each line of the response is a JSON object with a line of `Output`. The last has an `Error`, or the image's `ID` and
+    its `Manifests`. Closing the connection ends the build. `pyswarm/client/images/builders.py` writes the body.
+    """
+    builds, job = await _builds(request), _read_job(Fields(await read_body(request)))
+    cluster, blobs, loop = control(request), request.app[NODE].images().store, asyncio.get_running_loop()
+    response = web.StreamResponse(headers=JSON)
+    await response.prepare(request)
+    messages: asyncio.Queue[Json] = asyncio.Queue()
+
+    async def sizes_of(digests: Collection[str]) -> Mapping[str, int]:
+        view, _ = await cluster.read_state()
+        return await present_blobs(view, blobs, digests)
+
+    def stored_sizes(digests: Collection[str]) -> Mapping[str, int]:
+        return asyncio.run_coroutine_threadsafe(sizes_of(digests), loop).result()
+
+    def output(line: str) -> None:
+        loop.call_soon_threadsafe(messages.put_nowait, {"Output": line})
+
+    async def run() -> None:
+        try:
+            image_id, manifests = await builds.build(job, blobs, stored_sizes, output)
+            messages.put_nowait({"ID": image_id, "Manifests": manifests})
+        except PyswarmError as error:
+            messages.put_nowait({"Error": error.message})
+
+    async with asyncio.TaskGroup() as group:
+        running = group.create_task(run())
+        try:
+            while "Output" in (message := await messages.get()):
+                await response.write(as_json(message) + b"\n")
+            await response.write(as_json(message) + b"\n")
+        except ConnectionResetError:
+            running.cancel()
+    return response
+
+
+async def _builds(request: web.Request) -> NodeBuilds:
+    await control(request).check_kind(Image)
+    return _builds_in(request.app[NODE].build_folder, request.app[NODE].engine_url)
+
+
+@cache
+def _builds_in(folder: Path, engine_url: str) -> NodeBuilds:
+    return NodeBuilds(folder, engine_url)
+
+
+def _read_job(fields: Fields) -> Job:
+    recipe = Recipe(
+        dockerfile=fields.text("Dockerfile"),
+        dockerfile_name=fields.text("DockerfileName"),
+        ignored=fields.text("Ignored"),
+        urls=fields.labels("URLs"),
+        args=fields.labels("Args"),
+        platform=fields.text("Platform"),
+        flags=fields.texts("Flags"),
+    )
+    folders = {
+        folder.text("Name"): Folder(folder.texts("Listing"), folder.texts("Data"))
+        for folder in fields.children("Folders")
+    }
+    try:
+        secrets = {name: base64.b64decode(text, validate=True) for name, text in fields.labels("Secrets").items()}
+    except ValueError:
+        raise InvalidArgument("the values of Secrets must be in base64") from None
+    job = Job(recipe, folders, secrets, fields.texts("Tags"), fields.maybe_texts("Known"))
+    fields.refuse_others()
+    if not job.tags or MAIN not in {*folders, *recipe.urls}:
+        raise InvalidArgument("a build needs Tags, and a context without a name in Folders or URLs")
+    return job

@@ -1,0 +1,135 @@
+"""Builds images on this node, for clients without a Docker Engine."""
+
+import asyncio
+import hashlib
+import os
+import shutil
+import time
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from itertools import accumulate
+from pathlib import Path
+from typing import NamedTuple
+
+from core.errors import FailedPrecondition
+from core.files import make_private_folder, write_all
+from core.image_archive import SavedImage
+from core.images import MAX_BLOB
+from core.oci import Descriptor
+from pyswarm.common.builds.docker import Docker, Output
+from pyswarm.common.builds.export import StoredSizes, export_image
+from pyswarm.common.builds.listing import MAX_SIZE, parse_listing, write_folder
+from pyswarm.common.builds.recipe import Recipe, Sources
+from worker.images.store import CHUNK, BlobStore
+
+MAX_PIECE = 64 << 20
+_KEPT_SECONDS = 14 * 24 * 3600
+_KEPT_BYTES = 2 * MAX_SIZE
+_IN_USE_SECONDS = 600
+"""A client may still want to build from a piece that it has sent or asked for within this time."""
+
+
+class Folder(NamedTuple):
+    """The digests of a context's pieces (see `pyswarm.common.builds.listing`)."""
+
+    listing: Sequence[str]
+    data: Sequence[str]
+
+
+class Job(NamedTuple):
+    recipe: Recipe
+    folders: Mapping[str, Folder]
+    secrets: Mapping[str, bytes]
+    tags: Sequence[str]
+    known: Collection[str] | None
+    """The ids of images whose blobs are not needed; None if no image's blobs are."""
+
+
+class NodeBuilds:
+    """Runs one build at a time, because a manager has other work. All files are in `folder`."""
+
+    def __init__(self, folder: Path, engine_url: str) -> None:
+        self.pieces = BlobStore(folder / "pieces")
+        self._work = folder / "work"
+        self._engine_url = engine_url
+        self._lock = asyncio.Lock()
+
+    async def build(
+        self, job: Job, blobs: BlobStore, stored_sizes: StoredSizes, output: Output
+    ) -> tuple[str, list[Descriptor]]:
+        """Build an image, and write the blobs that the cluster lacks to `blobs`. Return its id and its manifests.
+
+        `stored_sizes` and `output` are called in other threads.
+        """
+        if self._lock.locked():
+            output("Waiting for another build on this node")
+        async with self._lock:
+            inherited = {name: value for name, value in os.environ.items() if name != "DOCKER_CONTEXT"}
+            docker = Docker({"HOME": str(Path.home()), **inherited, "DOCKER_HOST": self._engine_url})
+            thread = asyncio.create_task(asyncio.to_thread(self._build, docker, job, blobs, stored_sizes, output))
+            try:
+                return await asyncio.shield(thread)
+            except asyncio.CancelledError:
+                docker.cancel()
+                await asyncio.gather(thread, return_exceptions=True)  # the next build uses the same folder
+                raise
+
+    def remove_pieces(self, kept_bytes: int = _KEPT_BYTES) -> None:
+        """Remove the pieces that were unused for long, and the oldest above `kept_bytes`."""
+        now, used_at = time.time(), {}
+        sizes = self.pieces.sizes()
+        for digest in sizes:
+            with suppress(FileNotFoundError):
+                used_at[digest] = self.pieces.path(digest).stat().st_mtime
+        newest = sorted(used_at, key=used_at.__getitem__, reverse=True)
+        totals = accumulate(sizes[digest] for digest in newest)
+        surplus = [digest for digest, total in zip(newest, totals, strict=True) if total > kept_bytes]
+        self.pieces.discard(surplus, now - _IN_USE_SECONDS)
+        self.pieces.discard(newest, now - _KEPT_SECONDS)
+        self.pieces.empty_trash()
+
+    def _build(
+        self, docker: Docker, job: Job, blobs: BlobStore, stored_sizes: StoredSizes, output: Output
+    ) -> tuple[str, list[Descriptor]]:
+        shutil.rmtree(self._work, ignore_errors=True)
+        with ExitStack() as stack:
+            stack.callback(self.remove_pieces)
+            stack.callback(shutil.rmtree, self._work, ignore_errors=True)
+            try:
+                make_private_folder(self._work)
+                folders = {name: self._write(job.tags[0], name, folder) for name, folder in job.folders.items()}
+                secrets = {name: _in_memory(data, stack) for name, data in job.secrets.items()}
+                image_id = docker.build(job.recipe, Sources(folders, secrets), job.tags, output)
+                if job.known is None or image_id in job.known:
+                    return image_id, []
+                images = export_image(docker, image_id, self._work, stored_sizes)
+                _keep(images, blobs, stored_sizes)
+            except OSError as error:
+                raise FailedPrecondition(f"cannot write to {self._work}: {error.strerror}") from None
+        return image_id, [image.manifest for image in images]
+
+    def _write(self, tag: str, name: str, folder: Folder) -> Path:
+        # BuildKit reads only the changed files of a path that it has read before.
+        path = self._work / hashlib.sha256(f"{tag} {name}".encode()).hexdigest()[:16]
+        write_folder(path, parse_listing(b"".join(self._chunks(folder.listing))), self._chunks(folder.data))
+        return path
+
+    def _chunks(self, digests: Iterable[str]) -> Iterator[bytes]:
+        return (chunk for digest in digests for chunk in self.pieces.chunks(digest))
+
+
+def _in_memory(secret: bytes, stack: ExitStack) -> Path:
+    """Return the path of a file that is on no disk, and that only root can read."""
+    descriptor = os.memfd_create("secret")
+    stack.callback(os.close, descriptor)
+    write_all(descriptor, secret)
+    return Path(f"/proc/{os.getpid()}/fd/{descriptor}")
+
+
+def _keep(images: Iterable[SavedImage], blobs: BlobStore, stored_sizes: StoredSizes) -> None:
+    paths = {digest: path for image in images for digest, path in image.blobs.items()}
+    for digest in paths.keys() - stored_sizes(paths).keys():
+        with paths[digest].open("rb") as file, blobs.writer(digest, MAX_BLOB) as writer:
+            while chunk := file.read(CHUNK):
+                writer.write(chunk)
+            writer.commit()

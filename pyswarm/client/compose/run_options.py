@@ -18,7 +18,7 @@ Json = dict[str, Any]
 NO_NEW_PRIVILEGES = frozenset({"no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"})
 """The values in `security_opt` that become Docker's field `Privileges`."""
 _NAMESPACES = [option for option in OPTIONS if option.right == "host"]
-_PLAIN_TMPFS_OPTION = re.compile(r"|rw|noexec|nosuid|nodev|mode=[0-7]+|size=\d+(\.\d+)? ?[kmgtp]?(i?b)?", re.IGNORECASE)
+_PLAIN_TMPFS_OPTION = re.compile(r"|rw|noexec|nosuid|nodev|mode=[0-7]+|size=(?i:\d+(\.\d+)? ?[kmgtp]?(i?b)?)")
 """Engines always set `rw`, `noexec`, `nosuid` and `nodev`."""
 _PULL_POLICIES = {"daily": "every_1d", "weekly": "every_1w", "missing": "", "if_not_present": "", "build": ""}
 _UNLIMITED = -1

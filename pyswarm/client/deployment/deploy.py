@@ -18,6 +18,7 @@ from pyswarm.client.errors import OperationFailed, fail_if
 from pyswarm.client.lookups import name_of, network_names, objects_of, services_by_name
 from pyswarm.client.progress.stack import ServiceProgress
 from pyswarm.client.project_files.upload import store_archive
+from pyswarm.common.rights import gained_rights
 from pyswarm.common.spec_changes import changes, other_versions
 
 
@@ -35,6 +36,7 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
     former = read_record(client, stack)
     known = {collection: _names(client, collection, stack) for collection in SUPPORTING_COLLECTIONS} if may_undo else {}
     headers = prepare_services(client, desired.services, before, builds.services, options, reporter)
+    _warn_of_rights(desired, before, reporter)
     earlier: Specs = {}
     try:
         _create_objects(client, desired, reporter)
@@ -62,6 +64,18 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
             write_record(client, stack, former)
         end = "its earlier state is back" if before else "all its new objects are removed"
         raise OperationFailed(f"{stack} was not deployed: {end}") from None
+
+
+def _warn_of_rights(desired: DesiredStack, existing: Mapping[str, Json], reporter: Reporter) -> None:
+    lines = [
+        f"!   {service['Name']}: {text}"
+        for service in desired.services
+        for text in gained_rights(existing.get(service["Name"], {}).get("Spec"), service)
+    ]
+    if lines:
+        heading = "! WARNING: these services gain access to their nodes, beyond that of a usual container:"
+        rule = "!" * len(heading)
+        reporter.warn("\n".join(["", rule, heading, *lines, rule, ""]))
 
 
 def _how_to_undo(stack: str, existed: bool) -> str:

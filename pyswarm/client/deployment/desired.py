@@ -8,6 +8,7 @@ from core.errors import InvalidArgument
 from core.host_addresses import PortHolders, with_address
 from core.labels import STACK
 from pyswarm.client.compose.document import Table
+from pyswarm.client.compose.implied_mounts import with_implied_mounts
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name, scoped
 from pyswarm.client.compose.networks import is_on_host_network, network_bodies
@@ -47,6 +48,7 @@ def desired_stack(client: Client, stack: Stack, name: str, options: DeployOption
         raise InvalidArgument(f"invalid stack name: {name!r}")
     if not stack.services:
         raise InvalidArgument("the files describe no services: add the section `services`")
+    stack = with_implied_mounts(stack)
     networks, external = network_bodies(stack, name)
     files = {noun: file_bodies(stack, name, f"{noun}s") for noun in NOUNS}
     services = [service_body(stack, name, key) for key in stack.services]

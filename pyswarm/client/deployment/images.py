@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from urllib.parse import quote
 
+from core.run_options import NEVER
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import ApiError
 
@@ -12,6 +13,11 @@ def registry_path(image: str) -> str:
     return f"/distribution/{quote(image, safe='/:@')}/json"
 
 
+def is_never_pulled(template: Json) -> bool:
+    """Return whether nodes use only their own copies of a task template's image, which need not have a digest."""
+    return bool((template["ContainerSpec"].get("RunOptions") or {}).get("PullPolicy") == NEVER)
+
+
 def pin_image(client: Client, template: Json, headers: Mapping[str, str]) -> str:
     """Read the image's digest and platforms from its registry, and write them into a task template.
 
@@ -19,6 +25,8 @@ def pin_image(client: Client, template: Json, headers: Mapping[str, str]) -> str
     """
     container = template["ContainerSpec"]
     image = container["Image"]
+    if is_never_pulled(template):
+        return ""
     try:
         found = client.get(registry_path(image), headers=headers)
     except ApiError:

@@ -9,6 +9,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.sending import prepare_services
 from pyswarm.client.lookups import network_names, objects_of, services_by_name
+from pyswarm.common.rights import gained_rights
 from pyswarm.common.spec_changes import FieldChange, changes, other_versions
 
 
@@ -46,16 +47,22 @@ def _services(client: Client, desired: DesiredStack, existing: Mapping[str, Json
     for service in desired.services:
         if service["Name"] not in existing:
             yield f"+ service {service['Name']}"
+            yield from _rights(None, service)
             continue
         current = client.get(path_to("/services", existing[service["Name"]]["ID"]), {"insertDefaults": False})["Spec"]
         add_ids(service, lambda noun, item: ids[noun].get(item, ""))
         # After a rollback, a service can use an old version of a secret or config, although there is a newer version.
         newer = [f"{noun} {item}: newer data" for noun, item in other_versions(current, service)]
         yield from lines_for(service["Name"], changes(current, service, names), newer)
+        yield from _rights(current, service)
     if prune:
         yield from (
             f"- service {name}" for name in sorted(existing.keys() - {item["Name"] for item in desired.services})
         )
+
+
+def _rights(current: Json | None, desired: Json) -> Iterator[str]:
+    return (f"  ! gains access to its nodes: {text}" for text in gained_rights(current, desired))
 
 
 def lines_for(service: str, found: Sequence[FieldChange], new_data: Sequence[str]) -> Iterator[str]:

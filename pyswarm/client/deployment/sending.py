@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pyswarm.client.compose.names import IMAGE
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.groups import groups_to_send
-from pyswarm.client.deployment.images import pin_image
+from pyswarm.client.deployment.images import is_never_pulled, pin_image
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_calls import send_update
@@ -52,6 +52,8 @@ def prepare_services(
     users: dict[str, list[Json]] = {}
     mode = options.resolve_image
     for service in pulling:
+        if is_never_pulled(service["TaskTemplate"]):
+            continue
         if mode == "always" or not (keep(service) or mode == "never"):
             users.setdefault(image_of(service), []).append(service)
     with ThreadPoolExecutor(_AT_ONCE) as threads:

@@ -32,6 +32,9 @@ def with_own_fields(spec: ServiceSpec, current: ServiceSpec, network_names: Mapp
             return tuple(merged(item, known.get(identity(item))) for item in new) if known else new
         if not is_dataclass(old) or isinstance(old, type):
             return new
+        if isinstance(old, Mount) and old.project_path and not new.project_path and old.volume and new.volume:
+            # Docker's clients before version 26 also drop this field. The mount would become the whole volume.
+            new = replace(new, volume=replace(new.volume, subpath=new.volume.subpath or old.volume.subpath))
         base = new or type(old)()
         values = {}
         for field in fields(old):
@@ -41,3 +44,12 @@ def with_own_fields(spec: ServiceSpec, current: ServiceSpec, network_names: Mapp
         return new if result == base else result
 
     return replace(spec, task=merged(spec.task, current.task))
+
+
+def with_no_new_privileges(spec: ServiceSpec, current: ServiceSpec) -> ServiceSpec:
+    """Return `spec` with this restriction if `current` has it. Only newer versions of Docker's command know it."""
+    container, former = spec.task.container, current.task.container.privileges
+    if container.privileges is None or former is None:
+        return spec
+    privileges = replace(container.privileges, no_new_privileges=former.no_new_privileges)
+    return replace(spec, task=replace(spec.task, container=replace(container, privileges=privileges)))

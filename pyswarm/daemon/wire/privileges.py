@@ -23,6 +23,14 @@ def read_privileges(fields: Fields | None) -> Privileges | None:
     )
 
 
+def omits_no_new_privileges(body: object) -> bool:
+    """Return whether a service's spec has `Privileges` without this field, as from Docker's command before 25."""
+    fields: Fields | None = Fields(body)
+    for key in ("TaskTemplate", "ContainerSpec", "Privileges"):
+        fields = fields and fields.child(key)
+    return fields is not None and not fields.has("NoNewPrivileges")
+
+
 def show_privileges(privileges: Privileges) -> Json:
     """Return the privileges. CredentialSpec is only for Windows, but always present, as in Docker."""
     selinux = privileges.selinux

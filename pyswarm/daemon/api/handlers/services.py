@@ -19,7 +19,7 @@ from manager.volumes import problems
 from pyswarm.common.http import as_json, json_response, read_body
 from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.host_addresses import with_host_addresses
-from pyswarm.daemon.api.own_fields import with_own_fields
+from pyswarm.daemon.api.own_fields import with_no_new_privileges, with_own_fields
 from pyswarm.daemon.api.registry_auth import with_credentials
 from pyswarm.daemon.http.audit import log_change
 from pyswarm.daemon.http.errors import rpc
@@ -28,6 +28,7 @@ from pyswarm.daemon.http.response import done, list_response, merge
 from pyswarm.daemon.wire.endpoint import stated_host_addresses
 from pyswarm.daemon.wire.explanation import show_explanation
 from pyswarm.daemon.wire.json_types import omit_zero
+from pyswarm.daemon.wire.privileges import omits_no_new_privileges
 from pyswarm.daemon.wire.service import (
     has_dependencies,
     read_rebalance,
@@ -103,6 +104,8 @@ def _with_omitted_fields(request: web.Request, spec: ServiceSpec, body: object, 
     """Return `spec` with the current values of the fields that Docker's clients do not know and so omit."""
     if not has_dependencies(body):
         spec = replace(spec, depends_on=current.depends_on)
+    if omits_no_new_privileges(body):
+        spec = with_no_new_privileges(spec, current)
     spec = with_host_addresses(spec, stated_host_addresses(body), current)
     view = request.app[NODE].view()
     networks = (view.network(item.network_id) for item in current.task.networks) if view is not None else ()

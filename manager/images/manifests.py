@@ -42,6 +42,8 @@ async def read_image(name: str, digest: str, read: Read) -> ImageSpec:
         blobs += [manifest, config, *_descriptors(document.get("layers"), f"`layers` of manifest {manifest.digest}")]
         platforms.append(_platform(config.digest, await read(config.digest)))
     runnable = [platform for platform in dict.fromkeys(platforms) if platform != _ATTESTATION]
+    if not runnable:
+        raise InvalidArgument(f"index {digest} has only attestations, and no image")
     return ImageSpec(name, {}, digest, _distinct(blobs), () if Platform() in runnable else tuple(runnable))
 
 

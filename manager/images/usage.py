@@ -34,7 +34,7 @@ def unused_images(view: View, now: int, min_age: int = MIN_AGE, kept_builds: int
     unused = []
     for image in images:
         # Earlier versions of a project's files may contain passwords, so they are not kept without a use.
-        is_build = image.pushed_at > 0 and PROJECT_PATH not in image.spec.labels
+        is_build = bool(image.pushed_at and image.holders) and PROJECT_PATH not in image.spec.labels
         builds[image.spec.name] += is_build
         is_recent = now - last_upload(image) < min_age or (is_build and builds[image.spec.name] <= kept_builds)
         if not is_recent and reference_of(image.spec) not in users:

@@ -11,6 +11,7 @@ from manager.store import Store
 from pyswarm.daemon.metrics import volumes
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from pyswarm.daemon.metrics.containers import SampleCollector
+from pyswarm.daemon.metrics.images import image_metrics
 from pyswarm.daemon.metrics.server import NodeCollector
 from scripts.reference.markdown import code, escaped, table
 from worker.usage.sample import Machine, Sample
@@ -37,6 +38,9 @@ def blocks() -> Iterator[str]:
     yield "## Volumes"
     yield "Every manager serves these metrics. Those of backups and standby copies need a schedule."
     yield _table(map(volumes.family, volumes.HELP))
+    yield "## Images"
+    yield "Every manager serves these metrics of the images that the cluster stores."
+    yield _table(image_metrics(Store()))
     yield "## Containers"
     of_containers = list(SampleCollector(Sample(0, Machine(0, 0, 0, 0), (), 0, Resources()), 0).collect())
     shared = _labels(of_containers[-1])

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from core.images import engine_name, images_of
 from core.model import Image, Service, Task, TaskState
 from manager.control.findings.finding import Finding, Kind, Severity
-from manager.images.holders import copies_of
+from manager.images.holders import FIRST_COPIES, copies_of
 from manager.images.problems import problem_of, remedy_for
 from manager.store import View
 
@@ -15,6 +15,8 @@ def missing_copies(view: View, service: Service, live: Sequence[Task]) -> Iterat
     for reference in dict.fromkeys(images_of(service.spec.task)):
         image = view.named(Image, reference)
         if image is not None and (problem := problem_of(view, image)):
-            is_blocking = not copies_of(view, image) and any(task.status.state < TaskState.READY for task in live)
-            severity = Severity.ERROR if is_blocking else Severity.WARNING
+            copies, is_needed = len(copies_of(view, image)), any(task.status.state < TaskState.READY for task in live)
+            severity = Severity.NOTE if copies >= FIRST_COPIES else Severity.WARNING
+            if is_needed and not copies:
+                severity = Severity.ERROR
             yield Finding(Kind.IMAGE, severity, f"image {engine_name(reference)} {problem}", remedy_for(view, image))

@@ -159,7 +159,9 @@ class NodeCollector(Collector):
         yield GaugeMetricFamily("swarm_manager_leader", "Whether this manager leads", manager.is_leader)
         yield GaugeMetricFamily("swarm_raft_applied_index", "Index of the last applied log entry", manager.store.index)
         from pyswarm.daemon.metrics.cluster import total_metrics
+        from pyswarm.daemon.metrics.images import image_metrics
         from pyswarm.daemon.metrics.volumes import volume_metrics
 
         yield from total_metrics(manager.store)
         yield from volume_metrics(manager.store, time.time_ns())
+        yield from image_metrics(manager.store)

@@ -12,6 +12,7 @@ const AREAS = [
   ["stacks", "Stacks", "/stacks"],
   ["networks", "Networks", "/networks"],
   ["volumes", "Volumes", "/volumes"],
+  ["images", "Images", "/images"],
 ];
 const REDRAW = 5000;
 

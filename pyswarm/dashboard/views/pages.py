@@ -6,6 +6,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.find import find_page
 from pyswarm.dashboard.views.home import home, home_reads
+from pyswarm.dashboard.views.images import images_page
 from pyswarm.dashboard.views.networks import network_page, networks_page
 from pyswarm.dashboard.views.nodes import node_page, nodes_page
 from pyswarm.dashboard.views.parts import Context, Page, cell, link
@@ -22,6 +23,7 @@ _LISTS: Mapping[str, Callable[[Context], Json]] = {
     "stacks": stacks_page,
     "networks": networks_page,
     "volumes": volumes_page,
+    "images": images_page,
     "find": find_page,
 }
 _OBJECTS: Mapping[str, Callable[[Context], Json]] = {

@@ -9,6 +9,7 @@ from pyswarm.client.formatting import natural_sort_key, seconds_of
 from pyswarm.client.texts.findings import WARNING, findings_of, problems_in
 from pyswarm.client.texts.reasons import objections
 from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.dashboard.views.images import name_of
 from pyswarm.dashboard.views.parts import Page, Tone, cell, link
 from pyswarm.dashboard.views.reasons import split_reason, with_commands
 from pyswarm.dashboard.views.tasks import (
@@ -89,8 +90,13 @@ def problem_reads(cluster: Cluster, page: Page, now: float) -> list[str]:
 
 
 def all_problems(cluster: Cluster, now: float) -> list[Problem]:
-    """Return what needs attention: nodes first, then volumes, then services."""
-    return [*_of_nodes(cluster), *problems_of_volumes(cluster.volumes.values()), *_of_services(cluster, now)]
+    """Return what needs attention: nodes first, then volumes and images, then services."""
+    return [
+        *_of_nodes(cluster),
+        *problems_of_volumes(cluster.volumes.values()),
+        *_of_images(cluster),
+        *_of_services(cluster, now),
+    ]
 
 
 def problems_of_services(cluster: Cluster, services: Sequence[Json], now: float) -> list[Problem]:
@@ -107,6 +113,16 @@ def problems_of_volumes(volumes: Iterable[Json]) -> list[Problem]:
         for item in affected
         for first, *others in [item["Problems"]]
     ]
+
+
+def _of_images(cluster: Cluster) -> Iterator[Problem]:
+    """Yield one problem for all images that lack copies, because a node that is down affects most of them."""
+    affected = sorted((item for item in cluster.images.values() if item["Problem"]), key=lambda item: item["Copies"])
+    if affected:
+        first, more = affected[0], len(affected) - 1
+        others = [f"{more} more {'lacks' if more == 1 else 'lack'} copies"] if more else []
+        tone: Tone = "busy" if first["Copies"] else "bad"
+        yield Problem("images", "Images", link("images"), f"{name_of(first)} {first['Problem']}", tone, reasons=others)
 
 
 def _of_nodes(cluster: Cluster) -> Iterator[Problem]:

@@ -141,3 +141,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the standby copy of {{ $labels.volume }} is too old; see `pyswarm volume inspect {{ $labels.volume }}`"
+
+      - alert: SwarmImageCopiesMissing
+        expr: min by (image) ((swarm_image_copies > 0) < swarm_image_copies_wanted)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "a build of the image {{ $labels.image }} has too few copies: {{ $value }}; see `pyswarm image ls`"
+
+      - alert: SwarmImageUnavailable
+        expr: max by (image) (swarm_image_copies) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "a build of the image {{ $labels.image }} has no copy on a node that is up; see `pyswarm image ls`"

@@ -124,6 +124,7 @@ PANELS: Sequence[Panel] = (
             for kind in ("backup", "standby")
         ],
     ),
+    Panel("Size of stored images", "bytes", [("max by (image) (swarm_image_size_bytes)", "{{image}}")]),
 )
 
 

@@ -76,6 +76,12 @@ SERIES = {
         for metric, good, bad in VOLUME_GAUGES
         for volume, values in (("fine", f"{good}x70"), ("db", f"{good}x10 {bad}x60"))
     },
+    **{
+        f'swarm_image_{metric}{{image="{image}",instance="{manager}"}}': values
+        for manager in ("m1", "m2")
+        for image, copies in (("fine", 3), ("few", 1), ("lost", 0))
+        for metric, values in (("copies", f"3x10 {copies}x60"), ("copies_wanted", "3x70"))
+    },
 }
 W2 = {"instance": "10.0.0.2:9377", "node_name": "w2"}
 WEB, EXPLAIN = {"service_name": "blog_web", "stack": "blog"}, "`pyswarm service explain blog_web`"
@@ -94,6 +100,12 @@ LASTING = {
     "SwarmServiceDegraded": {f"blog_web 2/3: some tasks do not run; see {EXPLAIN}": WEB},
     "SwarmTasksWait": {f"tasks of blog_web that wait for a node: 1; {EXPLAIN} shows why": WEB},
     "SwarmUpdatePaused": {f"the update of blog_web is paused; {EXPLAIN} shows why": WEB},
+    "SwarmImageCopiesMissing": {
+        "a build of the image few has too few copies: 1; see `pyswarm image ls`": {"image": "few"}
+    },
+    "SwarmImageUnavailable": {
+        "a build of the image lost has no copy on a node that is up; see `pyswarm image ls`": {"image": "lost"}
+    },
     "SwarmNodeMemory": {"node w2 uses 92% of its memory": W2},
     "SwarmTaskThrottled": {"full on w2 often waits because of its CPU limit": W2 | {"name": "full"}},
     **{

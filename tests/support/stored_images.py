@@ -1,0 +1,34 @@
+"""Stores descriptions of images in a cluster in memory, in place of pushes and of holders' reports."""
+
+from core import oci
+from core.model import Blob, Image, ImageSpec, ImageStatus, Platform
+from manager.images import catalog
+from manager.images.holders import copying
+from manager.images.orders import record_status
+from manager.store import Transaction
+
+
+def image_spec(name: str, build: object, labels: dict[str, str] | None = None, architecture: str = "") -> ImageSpec:
+    """Return an image with a manifest, a layer of its own, and a base layer that all images share."""
+    manifest = Blob(oci.digest_of(f"manifest {build}".encode()), 500, oci.MANIFEST)
+    layers = Blob(oci.digest_of(b"base"), 200 << 20), Blob(oci.digest_of(f"layer {build}".encode()), 1 << 20)
+    platforms = (Platform(architecture, "linux"),) if architecture else ()
+    return ImageSpec(name, labels or {}, manifest.digest, (manifest, *layers), platforms)
+
+
+def push_to(tx: Transaction, spec: ImageSpec, node_id: str, now: int, tag: str = "") -> str:
+    """Store the image with a complete copy on this node, and return its id."""
+    image_id = catalog.add_image(
+        tx, f"{spec.name}-{spec.digest[7:15]}", b"key " + spec.digest.encode(), spec, node_id, now
+    )
+    report_copies(tx, image_id, node_id)
+    catalog.tag_image(tx, image_id, tag, spec.labels, now)
+    return image_id
+
+
+def report_copies(tx: Transaction, image_id: str, *node_ids: str, error: str = "") -> None:
+    """Report the copies of these holders as complete or failed; by default, of all that are copying."""
+    image = tx.get(Image, image_id)
+    assert image is not None
+    for holder in [item for item in image.holders if item.node_id in node_ids] if node_ids else copying(tx, image):
+        record_status(tx, holder.node_id, ImageStatus(image_id, holder.since, not error, error))

@@ -1,0 +1,34 @@
+"""What the pages show about the cluster's images."""
+
+from dataclasses import replace
+
+from core.model import Image, NodeState, NodeStatus
+from manager.images.usage import users_by_image
+from pyswarm.daemon.wire.images import show_image
+from tests.support.dashboard_data import cluster
+from tests.unit.dashboard.test_views import rows, view
+from tests.unit.dashboard.test_volume_views import problems
+from tests.unit.manager.images.test_image_keeper import Cluster
+
+
+def test_images_are_listed_and_missing_copies_are_one_problem():
+    stored = Cluster("m1 w1")
+    for build in (1, 2):
+        stored.copied(newest := stored.push(build))
+    stored.create(stored.using(newest))
+    shown, name = cluster([], [], []), f"web@{stored.image(newest).spec.digest[7:19]}"
+
+    def read() -> None:
+        images = reversed(stored.store.all(Image))
+        shown.images = {image.id: show_image(stored.store, image, users_by_image(stored.store)) for image in images}
+
+    read()
+    assert problems(view(shown, "/")) == {}
+    stored.put_node(replace(stored.node("w1"), status=NodeStatus(NodeState.DOWN)))
+    read()
+    row = rows(view(shown, "/images"), "Images")[name]
+    assert (row["Size"], row["Copies"]) == ("201 MiB", {"text": "1/2", "tone": "busy"})
+    assert (row["Nodes"], row["Used by"]["to"]) == ("host-m1, host-w1 (down)", "/service/web")
+    (problem,) = problems(view(shown, "/")).values()
+    assert problem["text"] == f"{name} has 1 of 2 copies: host-w1 is down"
+    assert "1 more lacks copies" in str(problem["reasons"])

@@ -1,0 +1,306 @@
+"""The leader's decisions about copies and the clean-up, and what the scheduler and the findings make of images."""
+
+import json
+import zlib
+from dataclasses import replace
+
+import pytest
+
+from core.clock import SECOND
+from core.errors import FailedPrecondition, ResourceExhausted
+from core.images import MAX_BLOBS, MIN_AGE, PROJECT_PATH, reference_of
+from core.labels import STACK, STACK_RECORD
+from core.model import (
+    Availability,
+    Blob,
+    Config,
+    ConfigSpec,
+    Image,
+    ImageStatus,
+    Node,
+    NodeSpec,
+    NodeState,
+    NodeStatus,
+    Placement,
+    Platform,
+    Role,
+    TaskState,
+)
+from manager.control.findings import Kind, Severity, of_service
+from manager.images import catalog
+from manager.images.holders import MAX_FAILED
+from manager.images.keeper import CLEAN_UP_DELAY
+from manager.images.orders import record_status
+from manager.images.problems import problem_of
+from manager.images.usage import users_by_image
+from pyswarm.daemon.metrics.images import image_metrics
+from tests.support.small_cluster import SmallCluster, spec
+from tests.support.stage import make_node
+from tests.support.stored_images import image_spec, push_to, report_copies
+
+CLEAN_UP = (MIN_AGE + 2 * CLEAN_UP_DELAY) / SECOND
+
+
+class Cluster(SmallCluster):
+    """Nodes whose names begin with `m` are managers. Images are pushed to the first node."""
+
+    def __init__(self, names: str) -> None:
+        super().__init__()
+        self.first = names.split()[0]
+        for name in names.split():
+            self.add(name)
+
+    def add(self, name: str, **fields) -> None:
+        role = Role.MANAGER if name.startswith("m") else Role.WORKER
+        self.put_node(replace(make_node(name, **fields), role=role))
+        self.settle()
+
+    def set_state(self, name: str, state: NodeState) -> None:
+        self.put_node(replace(self.node(name), status=NodeStatus(state)))
+        self.settle()
+
+    def push(self, build: object = 1, name: str = "web", **fields) -> str:
+        self.wait(1)
+        image_id = self.write(lambda tx: push_to(tx, image_spec(name, build, **fields), self.first, self.now))
+        self.settle()
+        return image_id
+
+    def copied(self, image_id: str, *names: str, error: str = "") -> None:
+        self.write(lambda tx: report_copies(tx, image_id, *names, error=error))
+        self.settle()
+
+    def image(self, image_id: str) -> Image:
+        return self.store.get(Image, image_id)
+
+    def holders(self, image_id: str) -> str:
+        return " ".join(sorted(holder.node_id for holder in self.image(image_id).holders))
+
+    def using(self, image_id: str, **fields):
+        return spec(image=reference_of(self.image(image_id).spec), **fields)
+
+    def stored(self) -> set[str]:
+        return {image.id for image in self.store.all(Image)}
+
+
+@pytest.mark.parametrize(
+    ("nodes", "holders"),
+    [("m1", "m1"), ("m1 a b c", "a b m1"), ("m3 a m1 m2 m4", "m1 m2 m3"), ("m1 a b m2", "a m1 m2")],
+)
+def test_holders_are_managers_first(nodes, holders):
+    cluster = Cluster(nodes)
+    assert cluster.holders(cluster.push()) == holders
+
+
+def test_holders_of_an_earlier_build_are_preferred():
+    cluster = Cluster("m1 x y")
+    cluster.copied(cluster.push(1))
+    cluster.add("a")
+    assert cluster.holders(cluster.push(2)) == "m1 x y"
+
+
+def test_old_down_and_drained_workers_are_avoided():
+    cluster = Cluster("m1 a y z")
+    cluster.put_node(replace(cluster.node("a"), description=replace(cluster.node("a").description, level=4)))
+    cluster.add("b", state=NodeState.DOWN)
+    cluster.add("c", spec=NodeSpec(availability=Availability.DRAIN))
+    assert cluster.holders(cluster.push()) == "m1 y z"
+
+
+def test_holders_are_added_only_after_the_first_copy():
+    cluster = Cluster("m1 a b")
+    cluster.write(lambda tx: catalog.add_image(tx, "new", b"key", image_spec("web", 1), "m1", cluster.now))
+    cluster.settle()
+    assert cluster.holders("new") == "m1"
+
+
+@pytest.mark.parametrize("new_leader", [False, True])
+def test_joining_node_becomes_a_holder(new_leader):
+    cluster = Cluster("m1")
+    image = cluster.push()
+    if new_leader:
+        cluster.change_leader()
+        cluster.settle()
+    for name in "abc":
+        cluster.add(name)
+    assert cluster.holders(image) == "a b m1"
+
+
+@pytest.mark.parametrize("failure", ["down", "full", "removed"])
+def test_holder_is_replaced(failure):
+    cluster = Cluster("m1 m2 m3 a")
+    cluster.copied(image := cluster.push())
+    if failure == "down":
+        cluster.set_state("m2", NodeState.DOWN)
+    elif failure == "full":
+        cluster.copied(image, "m2", error="the disk is full")
+    else:
+        cluster.write(lambda tx: tx.delete(Node, "m2"))
+        cluster.settle()
+    assert cluster.holders(image) == ("a m1 m3" if failure == "removed" else "a m1 m2 m3")
+    assert problem_of(cluster.store, cluster.image(image)) == ""
+    cluster.copied(image)
+    assert cluster.holders(image) == "a m1 m3"
+
+
+def test_last_holder_stays_while_it_is_down():
+    cluster = Cluster("m1")
+    image = cluster.push()
+    cluster.set_state("m1", NodeState.DOWN)
+    cluster.add("a")
+    assert problem_of(cluster.store, cluster.image(image)) == "has no copy that nodes can fetch: host-m1 is down"
+    cluster.set_state("m1", NodeState.READY)
+    assert cluster.holders(image) == "a m1"
+
+
+def test_failing_holders_do_not_spread_over_the_cluster():
+    cluster = Cluster("m1 " + " ".join(f"w{number}" for number in range(30)))
+    image = cluster.push()
+    for _ in range(10):
+        cluster.copied(image, error="no route")
+    assert len(cluster.image(image).holders) <= MAX_FAILED + 2
+
+
+def test_status_for_an_earlier_order_is_ignored():
+    cluster = Cluster("m1 a")
+    before = cluster.image(cluster.push())
+    cluster.write(lambda tx: record_status(tx, "a", ImageStatus(before.id, before.holders[1].since - 1, True)))
+    assert cluster.image(before.id) == before
+
+
+def test_many_large_images_are_repaired_in_entries_that_fit_the_log():
+    cluster = Cluster("m1")
+    blobs = tuple(Blob(f"sha256:{number:064x}", 1) for number in range(MAX_BLOBS))
+    for build in range(40):
+        large = replace(image_spec(f"web{build}", build), blobs=blobs)
+        cluster.write(lambda tx, large=large: push_to(tx, large, "m1", cluster.now))
+    cluster.wait(1)
+    cluster.add("a")
+    cluster.wait(1)
+    assert {cluster.holders(image) for image in cluster.stored()} == {"a m1"}
+
+
+def test_number_of_images_is_limited(monkeypatch):
+    monkeypatch.setattr(catalog, "MAX_IMAGES", 1)
+    cluster = Cluster("m1")
+    assert cluster.push(1) == cluster.push(1)
+    with pytest.raises(ResourceExhausted, match="pyswarm image prune"):
+        cluster.push(2)
+
+
+# The clean-up
+
+
+def test_clean_up_keeps_new_uploads_and_then_five_builds_of_each_name():
+    cluster = Cluster("m1")
+    other, builds = cluster.push(0, "db"), [cluster.push(build) for build in range(8)]
+    cluster.push(0)  # an old build becomes the newest
+    cluster.wait(MIN_AGE / SECOND - 60)
+    assert len(cluster.stored()) == 9
+    cluster.wait(CLEAN_UP)
+    assert cluster.stored() == {other, builds[0], *builds[4:]}
+
+
+def test_clean_up_keeps_no_unused_project_files_and_no_unfinished_push():
+    cluster = Cluster("m1")
+    cluster.push(labels={PROJECT_PATH: "./html"})
+    cluster.write(lambda tx: catalog.add_image(tx, "new", b"key", image_spec("db", 2), "m1", cluster.now))
+    cluster.wait(MIN_AGE / SECOND - 60)
+    assert len(cluster.stored()) == 2
+    cluster.wait(CLEAN_UP)
+    assert cluster.stored() == set()
+
+
+def test_clean_up_keeps_what_specs_tasks_and_the_rollback_of_a_stack_use():
+    cluster = Cluster("m1")
+    recorded, running, _, previous, current = images = [cluster.push(build) for build in range(5)]
+    service = cluster.create(cluster.using(running))
+    cluster.run_agents()
+    for image in images[2:]:
+        cluster.update(service.id, cluster.using(image))
+    for task in cluster.tasks(service.id)[1:-1]:
+        cluster.report(task.id, TaskState.SHUTDOWN)
+    tagged = reference_of(cluster.image(recorded).spec).replace("@", ":1@")
+    data = zlib.compress(json.dumps({"specs": {"web": {"Image": tagged}}}).encode())
+    for name, content in ((f"shop{STACK_RECORD}", data), (f"bad{STACK_RECORD}", b"damaged")):
+        record = Config(name, spec=ConfigSpec(name, {STACK: "shop"}, content))
+        cluster.write(lambda tx, record=record: tx.create(record))
+    cluster.write(lambda tx: catalog.prune_images(tx, cluster.now, 0, 0))
+    users = users_by_image(cluster.store)
+    assert {image.id: users[reference_of(image.spec)] for image in cluster.store.all(Image)} == {
+        recorded: ["the rollback of stack shop"],
+        running: ["a task of service web"],
+        previous: ["the previous spec of service web"],
+        current: ["service web"],
+    }
+    with pytest.raises(FailedPrecondition, match="is used by the rollback of stack shop"):
+        cluster.write(lambda tx: catalog.remove_image(tx, recorded))
+
+
+def test_clean_up_runs_again_after_the_last_user_is_gone():
+    cluster = Cluster("m1")
+    service = cluster.create(cluster.using(cluster.push(labels={PROJECT_PATH: "."})))
+    cluster.wait(3 * CLEAN_UP)
+    cluster.remove_service(service.id)
+    cluster.run_agents()
+    assert cluster.stored()
+    cluster.wait(CLEAN_UP_DELAY / SECOND)
+    assert not cluster.stored()
+
+
+# Scheduling, findings and metrics
+
+
+@pytest.mark.parametrize(
+    ("image", "placement", "nodes"),
+    [
+        ("", "", {"m1", "pi", "graviton"}),
+        ("amd64", "", {"m1"}),
+        ("arm", "", {"pi"}),
+        ("arm64", "arm64", {"graviton"}),
+        ("amd64", "arm64", {""}),
+    ],
+)
+def test_tasks_get_only_new_nodes_with_the_platform_of_the_image(image, placement, nodes):
+    cluster = Cluster("m1 old")
+    cluster.put_node(replace(cluster.node("old"), description=replace(cluster.node("old").description, level=4)))
+    cluster.add("pi", platform=Platform("armv7l", "linux"))
+    cluster.add("graviton", platform=Platform("aarch64", "linux"))
+    wanted = Placement(platforms=(Platform(placement, "linux"),)) if placement else None
+    service = cluster.create(cluster.using(cluster.push(architecture=image), replicas=8, placement=wanted))
+    assert {task.node_id for task in cluster.tasks(service.id)} == nodes
+
+
+@pytest.mark.parametrize(
+    ("down", "state", "severity"),
+    [
+        ("", TaskState.ASSIGNED, None),
+        ("m1", TaskState.ASSIGNED, Severity.NOTE),
+        ("m1 m2", TaskState.ASSIGNED, Severity.WARNING),
+        ("m1 m2 m3", TaskState.RUNNING, Severity.WARNING),
+        ("m1 m2 m3", TaskState.ASSIGNED, Severity.ERROR),
+    ],
+)
+def test_missing_copies_are_a_finding(down, state, severity):
+    cluster = Cluster("m1 m2 m3 w")
+    cluster.copied(image := cluster.push())
+    for name in down.split():
+        cluster.set_state(name, NodeState.DOWN)
+    cluster.copied(image, error="the disk is full")
+    service = cluster.create(cluster.using(image))
+    cluster.report(cluster.tasks(service.id)[0].id, state)
+    found = [item for item in of_service(cluster.store, service, cluster.now) if item.kind is Kind.IMAGE]
+    assert [item.severity for item in found] == ([] if severity is None else [severity])
+    assert all("host-m1 is down" in item.message for item in found)
+
+
+def test_metrics_have_one_sample_for_each_name():
+    cluster = Cluster("m1 a")
+    cluster.copied(cluster.push(1))
+    cluster.push(2)
+    samples = [sample for metric in image_metrics(cluster.store) for sample in metric.samples]
+    assert {sample.name: (sample.labels["image"], sample.value) for sample in samples} == {
+        "swarm_image_builds": ("web", 2),
+        "swarm_image_size_bytes": ("web", (202 << 20) + 1000),
+        "swarm_image_copies": ("web", 1),
+        "swarm_image_copies_wanted": ("web", 2),
+    }

@@ -20,7 +20,9 @@ from manager.orchestrator import (
     UpdateSupervisor,
     VersionReaper,
 )
+from manager.orchestrator.path_keeper import PathKeeper
 from manager.orchestrator.volume_keeper import VolumeKeeper
+from manager.paths.advice import access_of
 from manager.scheduler import Scheduler
 from manager.volumes.placement import VolumePlacement
 
@@ -32,6 +34,7 @@ def new_controllers(ids: IdSource, is_suspect: Callable[[str], bool]) -> Sequenc
         RootRotator(),
         ConstraintEnforcer(),
         VolumeKeeper(ids),
+        PathKeeper(ids),
         ReplicatedOrchestrator(ids),
         GlobalOrchestrator(ids),
         JobOrchestrator(ids),
@@ -40,7 +43,7 @@ def new_controllers(ids: IdSource, is_suspect: Callable[[str], bool]) -> Sequenc
         Starter(),
         StartOrder(),
         Allocator(),
-        Scheduler(is_suspect, homes=VolumePlacement(ids)),
+        Scheduler(is_suspect, homes=VolumePlacement(ids), find_paths=access_of),
         Reaper(),
         VersionReaper(),
         ImageKeeper(),

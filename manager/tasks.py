@@ -22,6 +22,7 @@ from core.model import (
     TaskStatus,
 )
 from core.volumes import without_volume_settings
+from manager.path_access import admits_all, uses_of
 from manager.scheduler.constraint import matches, parse_constraints
 from manager.scheduler.scheduler import NEVER_PLACED
 from manager.store import Event, EventKind, Transaction, View, slot_of
@@ -104,9 +105,11 @@ def is_usable(node: Node | None) -> bool:
     return node is not None and node.status.state is NodeState.READY and node.spec.availability is Availability.ACTIVE
 
 
-def may_have(node: Node | None, service: Service) -> bool:
-    """Return whether a global service may start a task on the node."""
-    return node is not None and is_usable(node) and satisfies(node, service.spec.task)
+def may_have(view: View, node: Node | None, service: Service) -> bool:
+    """Return whether the service may start a task on the node."""
+    if node is None or not is_usable(node) or not satisfies(node, service.spec.task):
+        return False
+    return admits_all(uses_of(view, service), node)
 
 
 def satisfies(node: Node, spec: TaskSpec) -> bool:

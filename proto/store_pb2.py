@@ -26,7 +26,7 @@ from proto import level_pb2 as proto_dot_level__pb2
 from proto import model_pb2 as proto_dot_model__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x11proto/store.proto\x12\npyswarm.v1\x1a\x11proto/level.proto\x1a\x11proto/model.proto\"m\n\nStoreEntry\x12\x13\n\x0bproposed_at\x18\x01 \x01(\x03\x12%\n\x05specs\x18\x02 \x03(\x0b\x32\x16.pyswarm.v1.SharedSpec\x12#\n\x07\x63hanges\x18\x03 \x03(\x0b\x32\x12.pyswarm.v1.Change\"\xc5\x04\n\x06\x43hange\x12%\n\x04kind\x18\x01 \x01(\x0e\x32\x17.pyswarm.v1.Change.Kind\x12&\n\x07\x63luster\x18\x02 \x01(\x0b\x32\x13.pyswarm.v1.ClusterH\x00\x12 \n\x04node\x18\x03 \x01(\x0b\x32\x10.pyswarm.v1.NodeH\x00\x12&\n\x07service\x18\x04 \x01(\x0b\x32\x13.pyswarm.v1.ServiceH\x00\x12 \n\x04task\x18\x05 \x01(\x0b\x32\x10.pyswarm.v1.TaskH\x00\x12$\n\x06secret\x18\x06 \x01(\x0b\x32\x12.pyswarm.v1.SecretH\x00\x12$\n\x06\x63onfig\x18\x07 \x01(\x0b\x32\x12.pyswarm.v1.ConfigH\x00\x12,\n\x07network\x18\x08 \x01(\x0b\x32\x13.pyswarm.v1.NetworkB\x04\xd0\xf3\x18\x03H\x00\x12\x41\n\x12\x61ttached_container\x18\t \x01(\x0b\x32\x1d.pyswarm.v1.AttachedContainerB\x04\xd0\xf3\x18\x03H\x00\x12*\n\x06volume\x18\n \x01(\x0b\x32\x12.pyswarm.v1.VolumeB\x04\xd0\xf3\x18\x05H\x00\x12\x37\n\rbackup_target\x18\x0b \x01(\x0b\x32\x18.pyswarm.v1.BackupTargetB\x04\xd0\xf3\x18\x05H\x00\x12(\n\x05image\x18\x0c \x01(\x0b\x32\x11.pyswarm.v1.ImageB\x04\xd0\xf3\x18\x05H\x00\"*\n\x04Kind\x12\n\n\x06\x43REATE\x10\x00\x12\n\n\x06UPDATE\x10\x01\x12\n\n\x06\x44\x45LETE\x10\x02\x42\x08\n\x06object\"\xbe\x04\n\x13StoreSnapshotRecord\x12&\n\x04spec\x18\x01 \x01(\x0b\x32\x16.pyswarm.v1.SharedSpecH\x00\x12&\n\x07\x63luster\x18\x02 \x01(\x0b\x32\x13.pyswarm.v1.ClusterH\x00\x12 \n\x04node\x18\x03 \x01(\x0b\x32\x10.pyswarm.v1.NodeH\x00\x12&\n\x07service\x18\x04 \x01(\x0b\x32\x13.pyswarm.v1.ServiceH\x00\x12 \n\x04task\x18\x05 \x01(\x0b\x32\x10.pyswarm.v1.TaskH\x00\x12$\n\x06secret\x18\x06 \x01(\x0b\x32\x12.pyswarm.v1.SecretH\x00\x12$\n\x06\x63onfig\x18\x07 \x01(\x0b\x32\x12.pyswarm.v1.ConfigH\x00\x12\x15\n\x05level\x18\x08 \x01(\rB\x04\xd0\xf3\x18\x02H\x00\x12,\n\x07network\x18\t \x01(\x0b\x32\x13.pyswarm.v1.NetworkB\x04\xd0\xf3\x18\x03H\x00\x12\x41\n\x12\x61ttached_container\x18\n \x01(\x0b\x32\x1d.pyswarm.v1.AttachedContainerB\x04\xd0\xf3\x18\x03H\x00\x12*\n\x06volume\x18\x0b \x01(\x0b\x32\x12.pyswarm.v1.VolumeB\x04\xd0\xf3\x18\x05H\x00\x12\x37\n\rbackup_target\x18\x0c \x01(\x0b\x32\x18.pyswarm.v1.BackupTargetB\x04\xd0\xf3\x18\x05H\x00\x12(\n\x05image\x18\r \x01(\x0b\x32\x11.pyswarm.v1.ImageB\x04\xd0\xf3\x18\x05H\x00\x42\x08\n\x06recordb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x11proto/store.proto\x12\npyswarm.v1\x1a\x11proto/level.proto\x1a\x11proto/model.proto\"m\n\nStoreEntry\x12\x13\n\x0bproposed_at\x18\x01 \x01(\x03\x12%\n\x05specs\x18\x02 \x03(\x0b\x32\x16.pyswarm.v1.SharedSpec\x12#\n\x07\x63hanges\x18\x03 \x03(\x0b\x32\x12.pyswarm.v1.Change\"\xf1\x04\n\x06\x43hange\x12%\n\x04kind\x18\x01 \x01(\x0e\x32\x17.pyswarm.v1.Change.Kind\x12&\n\x07\x63luster\x18\x02 \x01(\x0b\x32\x13.pyswarm.v1.ClusterH\x00\x12 \n\x04node\x18\x03 \x01(\x0b\x32\x10.pyswarm.v1.NodeH\x00\x12&\n\x07service\x18\x04 \x01(\x0b\x32\x13.pyswarm.v1.ServiceH\x00\x12 \n\x04task\x18\x05 \x01(\x0b\x32\x10.pyswarm.v1.TaskH\x00\x12$\n\x06secret\x18\x06 \x01(\x0b\x32\x12.pyswarm.v1.SecretH\x00\x12$\n\x06\x63onfig\x18\x07 \x01(\x0b\x32\x12.pyswarm.v1.ConfigH\x00\x12,\n\x07network\x18\x08 \x01(\x0b\x32\x13.pyswarm.v1.NetworkB\x04\xd0\xf3\x18\x03H\x00\x12\x41\n\x12\x61ttached_container\x18\t \x01(\x0b\x32\x1d.pyswarm.v1.AttachedContainerB\x04\xd0\xf3\x18\x03H\x00\x12*\n\x06volume\x18\n \x01(\x0b\x32\x12.pyswarm.v1.VolumeB\x04\xd0\xf3\x18\x05H\x00\x12\x37\n\rbackup_target\x18\x0b \x01(\x0b\x32\x18.pyswarm.v1.BackupTargetB\x04\xd0\xf3\x18\x05H\x00\x12(\n\x05image\x18\x0c \x01(\x0b\x32\x11.pyswarm.v1.ImageB\x04\xd0\xf3\x18\x05H\x00\x12*\n\x04path\x18\r \x01(\x0b\x32\x14.pyswarm.v1.HostPathB\x04\xd0\xf3\x18\x05H\x00\"*\n\x04Kind\x12\n\n\x06\x43REATE\x10\x00\x12\n\n\x06UPDATE\x10\x01\x12\n\n\x06\x44\x45LETE\x10\x02\x42\x08\n\x06object\"\xea\x04\n\x13StoreSnapshotRecord\x12&\n\x04spec\x18\x01 \x01(\x0b\x32\x16.pyswarm.v1.SharedSpecH\x00\x12&\n\x07\x63luster\x18\x02 \x01(\x0b\x32\x13.pyswarm.v1.ClusterH\x00\x12 \n\x04node\x18\x03 \x01(\x0b\x32\x10.pyswarm.v1.NodeH\x00\x12&\n\x07service\x18\x04 \x01(\x0b\x32\x13.pyswarm.v1.ServiceH\x00\x12 \n\x04task\x18\x05 \x01(\x0b\x32\x10.pyswarm.v1.TaskH\x00\x12$\n\x06secret\x18\x06 \x01(\x0b\x32\x12.pyswarm.v1.SecretH\x00\x12$\n\x06\x63onfig\x18\x07 \x01(\x0b\x32\x12.pyswarm.v1.ConfigH\x00\x12\x15\n\x05level\x18\x08 \x01(\rB\x04\xd0\xf3\x18\x02H\x00\x12,\n\x07network\x18\t \x01(\x0b\x32\x13.pyswarm.v1.NetworkB\x04\xd0\xf3\x18\x03H\x00\x12\x41\n\x12\x61ttached_container\x18\n \x01(\x0b\x32\x1d.pyswarm.v1.AttachedContainerB\x04\xd0\xf3\x18\x03H\x00\x12*\n\x06volume\x18\x0b \x01(\x0b\x32\x12.pyswarm.v1.VolumeB\x04\xd0\xf3\x18\x05H\x00\x12\x37\n\rbackup_target\x18\x0c \x01(\x0b\x32\x18.pyswarm.v1.BackupTargetB\x04\xd0\xf3\x18\x05H\x00\x12(\n\x05image\x18\r \x01(\x0b\x32\x11.pyswarm.v1.ImageB\x04\xd0\xf3\x18\x05H\x00\x12*\n\x04path\x18\x0e \x01(\x0b\x32\x14.pyswarm.v1.HostPathB\x04\xd0\xf3\x18\x05H\x00\x42\x08\n\x06recordb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -43,6 +43,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CHANGE'].fields_by_name['backup_target']._serialized_options = b'\320\363\030\005'
   _globals['_CHANGE'].fields_by_name['image']._loaded_options = None
   _globals['_CHANGE'].fields_by_name['image']._serialized_options = b'\320\363\030\005'
+  _globals['_CHANGE'].fields_by_name['path']._loaded_options = None
+  _globals['_CHANGE'].fields_by_name['path']._serialized_options = b'\320\363\030\005'
   _globals['_STORESNAPSHOTRECORD'].fields_by_name['level']._loaded_options = None
   _globals['_STORESNAPSHOTRECORD'].fields_by_name['level']._serialized_options = b'\320\363\030\002'
   _globals['_STORESNAPSHOTRECORD'].fields_by_name['network']._loaded_options = None
@@ -55,12 +57,14 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_STORESNAPSHOTRECORD'].fields_by_name['backup_target']._serialized_options = b'\320\363\030\005'
   _globals['_STORESNAPSHOTRECORD'].fields_by_name['image']._loaded_options = None
   _globals['_STORESNAPSHOTRECORD'].fields_by_name['image']._serialized_options = b'\320\363\030\005'
+  _globals['_STORESNAPSHOTRECORD'].fields_by_name['path']._loaded_options = None
+  _globals['_STORESNAPSHOTRECORD'].fields_by_name['path']._serialized_options = b'\320\363\030\005'
   _globals['_STOREENTRY']._serialized_start=71
   _globals['_STOREENTRY']._serialized_end=180
   _globals['_CHANGE']._serialized_start=183
-  _globals['_CHANGE']._serialized_end=764
-  _globals['_CHANGE_KIND']._serialized_start=712
-  _globals['_CHANGE_KIND']._serialized_end=754
-  _globals['_STORESNAPSHOTRECORD']._serialized_start=767
-  _globals['_STORESNAPSHOTRECORD']._serialized_end=1341
+  _globals['_CHANGE']._serialized_end=808
+  _globals['_CHANGE_KIND']._serialized_start=756
+  _globals['_CHANGE_KIND']._serialized_end=798
+  _globals['_STORESNAPSHOTRECORD']._serialized_start=811
+  _globals['_STORESNAPSHOTRECORD']._serialized_end=1429
 # @@protoc_insertion_point(module_scope)

@@ -83,6 +83,7 @@ class Change(_message.Message):
     VOLUME_FIELD_NUMBER: _builtins.int
     BACKUP_TARGET_FIELD_NUMBER: _builtins.int
     IMAGE_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
     kind: Global___Change.Kind.ValueType
     @_builtins.property
     def cluster(self) -> _model_pb2.Cluster: ...
@@ -106,6 +107,8 @@ class Change(_message.Message):
     def backup_target(self) -> _model_pb2.BackupTarget: ...
     @_builtins.property
     def image(self) -> _model_pb2.Image: ...
+    @_builtins.property
+    def path(self) -> _model_pb2.HostPath: ...
     def __init__(
         self,
         *,
@@ -121,12 +124,13 @@ class Change(_message.Message):
         volume: _model_pb2.Volume | None = ...,
         backup_target: _model_pb2.BackupTarget | None = ...,
         image: _model_pb2.Image | None = ...,
+        path: _model_pb2.HostPath | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "network", b"network", "node", b"node", "object", b"object", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "network", b"network", "node", b"node", "object", b"object", "path", b"path", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "kind", b"kind", "network", b"network", "node", b"node", "object", b"object", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "kind", b"kind", "network", b"network", "node", b"node", "object", b"object", "path", b"path", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_object: _TypeAlias = _typing.Literal["cluster", "node", "service", "task", "secret", "config", "network", "attached_container", "volume", "backup_target", "image"]  # noqa: Y015
+    _WhichOneofReturnType_object: _TypeAlias = _typing.Literal["cluster", "node", "service", "task", "secret", "config", "network", "attached_container", "volume", "backup_target", "image", "path"]  # noqa: Y015
     _WhichOneofArgType_object: _TypeAlias = _typing.Literal["object", b"object"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_object) -> _WhichOneofReturnType_object | None: ...
 
@@ -151,6 +155,7 @@ class StoreSnapshotRecord(_message.Message):
     VOLUME_FIELD_NUMBER: _builtins.int
     BACKUP_TARGET_FIELD_NUMBER: _builtins.int
     IMAGE_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
     level: _builtins.int
     """The first record if the feature level is above 1. Earlier versions of pyswarm refuse a snapshot with this
     record. Otherwise, they would lose the fields that they do not know.
@@ -179,6 +184,8 @@ class StoreSnapshotRecord(_message.Message):
     def backup_target(self) -> _model_pb2.BackupTarget: ...
     @_builtins.property
     def image(self) -> _model_pb2.Image: ...
+    @_builtins.property
+    def path(self) -> _model_pb2.HostPath: ...
     def __init__(
         self,
         *,
@@ -195,12 +202,13 @@ class StoreSnapshotRecord(_message.Message):
         volume: _model_pb2.Volume | None = ...,
         backup_target: _model_pb2.BackupTarget | None = ...,
         image: _model_pb2.Image | None = ...,
+        path: _model_pb2.HostPath | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "record", b"record", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "path", b"path", "record", b"record", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "record", b"record", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "path", b"path", "record", b"record", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image", "path"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 

@@ -58,6 +58,7 @@ from core.model.objects import (
     Config,
     Endpoint,
     FailureStreak,
+    HostPath,
     Image,
     Meta,
     Network,
@@ -71,6 +72,7 @@ from core.model.objects import (
     Task,
     Volume,
 )
+from core.model.paths import HostPathSpec, PathKind, PathOrder, PathState
 from core.model.secrets_and_configs import (
     Reference,
     SecretOrConfig,
@@ -184,6 +186,8 @@ __all__ = [
     "FileTarget",
     "GenericResource",
     "HealthCheck",
+    "HostPath",
+    "HostPathSpec",
     "Image",
     "ImageHolder",
     "ImageOrder",
@@ -225,6 +229,9 @@ __all__ = [
     "NodeVerdict",
     "NodeVolumes",
     "Objection",
+    "PathKind",
+    "PathOrder",
+    "PathState",
     "Placement",
     "Platform",
     "Plugin",

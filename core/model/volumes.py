@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
 
+from core.model.paths import PathOrder, PathState
+
 STANDBY = "standby"
 """The id of a volume's complete standby copy on a node."""
 INCOMING = "incoming"
@@ -224,6 +226,8 @@ class NodeVolumes:
     volumes: tuple[LocalVolume, ...] = ()
     copies: tuple[VolumeCopy, ...] = ()
     jobs: tuple[VolumeJobStatus, ...] = ()
+    paths: tuple[PathState, ...] = ()
+    """Sorted by `path_id`."""
 
     def named(self, name: str) -> LocalVolume | None:
         return next((volume for volume in self.volumes if volume.name == name), None)
@@ -315,6 +319,7 @@ class VolumeOrders:
 
     homes: tuple[VolumeHome, ...] = ()
     jobs: tuple[VolumeJob, ...] = ()
+    paths: tuple[PathOrder, ...] = ()
 
 
 # Requested by users

@@ -30,6 +30,7 @@ from manager.control.remedies import (
 from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
 from manager.orchestrator.ordered import ORDERED
+from manager.paths import advice
 from manager.scheduler.verdicts import verdicts
 from manager.store import Transaction
 from manager.tasks import example_task, host_of, is_dead, is_live
@@ -140,11 +141,13 @@ def dry_run(scratch: Scratch, service_id: str, spec: ServiceSpec, ids: IdSource)
 
 def _verdicts(scratch: Scratch, task: Task) -> tuple[NodeVerdict, ...]:
     found, service = verdicts(scratch.tx, task, scratch.suspects), scratch.tx.service(task.service_id)
-    if service is None or not task.spec.container.mounts:
+    if service is None or not (task.spec.container.mounts or task.spec.container.run_options):
         return found
     return tuple(
-        replace(item, objections=item.objections + problems.objections_to(scratch.tx, service, task, item.node_id))
+        replace(item, objections=item.objections + volumes + paths)
         for item in found
+        for volumes in (problems.objections_to(scratch.tx, service, task, item.node_id),)
+        for paths in (advice.objections_to(scratch.tx, service, task, item.node_id),)
     )
 
 

@@ -13,6 +13,7 @@ from core.model import (
     BackupTarget,
     Cluster,
     Config,
+    HostPath,
     Image,
     Network,
     Node,
@@ -28,6 +29,7 @@ from manager.control.cluster import without_keys
 from manager.control.filters import Selection
 from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
 from manager.control.validation.checks import check_size
+from manager.paths import commands as paths
 from manager.store import STORED, Transaction, View
 from manager.store.kinds import without_key
 from manager.volumes import commands
@@ -100,6 +102,7 @@ _ALL: tuple[ControlKind[Any], ...] = (
         BackupTarget, writes=_checked_writes(BackupTarget, commands.check_target, commands.check_target_unused)
     ),
     ControlKind(Image, public=without_key),
+    ControlKind(HostPath, writes=Writes(paths.check_spec, paths.adopt, paths.forget)),
 )
 CONTROLLED: Mapping[type[Any], ControlKind[Any]] = {item.kind: item for item in _ALL}
 

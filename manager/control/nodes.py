@@ -8,6 +8,7 @@ from core.model import ManagerStatus, Node, NodeSpec, NodeState, Reachability, R
 from core.words import shortened
 from manager.ca.cluster import with_removed_node
 from manager.control.lookup import find_node
+from manager.paths.advice import folders_on
 from manager.store import Transaction, View
 from manager.volumes.problems import homed_on
 from raft import Member
@@ -65,8 +66,8 @@ def check_demotion(view: View, node_id: str, members: Sequence[Member]) -> None:
 def remove_node(tx: Transaction, ref: str, force: bool, members: Sequence[Member], now: int) -> None:
     """Remove a node. Its certificates are refused from now on, and its running tasks become orphaned.
 
-    Raise FailedPrecondition for a manager, and unless `force` is set, for a ready node and the home of a volume. A
-    manager that failed to join has no description, and can be removed.
+    Raise FailedPrecondition for a manager, and unless `force` is set, for a ready node and the home of a volume or
+    folder. A manager that failed to join has no description, and can be removed.
     """
     node = find_node(tx, ref)
     is_member = any(member.node_id == node.id for member in members)
@@ -81,6 +82,11 @@ def remove_node(tx: Transaction, ref: str, force: bool, members: Sequence[Member
         names = shortened(", ".join(sorted(volume.spec.name for volume in volumes)), _LONGEST_LIST)
         raise FailedPrecondition(
             f"node {ref} has the data of these volumes: {names}. Move, restore or forget them first, or add --force"
+        )
+    if (folders := folders_on(tx, node.id)) and not force:
+        raise FailedPrecondition(
+            f"node {ref} has the data of these folders: {shortened(', '.join(folders), _LONGEST_LIST)}. Run "
+            "`pyswarm path adopt` or `pyswarm path forget` first, or add --force"
         )
     forget_node(tx, node, now)
 

@@ -27,6 +27,7 @@ from manager.control.proxied_ports import check_proxied_ports
 from manager.control.references import check_references
 from manager.orchestrator.start_conditions import wait_reason
 from manager.orchestrator.update_status import HALTED, is_unfinished, state_of
+from manager.paths.commands import check_limit
 from manager.store import Transaction, View
 
 
@@ -49,6 +50,7 @@ def create_service(tx: Transaction, service_id: str, spec: ServiceSpec, now: int
     check_fixed_addresses(tx, spec)
     check_proxied_ports(tx, spec)
     check_references(tx, spec)
+    check_limit(tx, spec)
     job = JobStatus(last_execution=now) if spec.mode.is_job else None
     reason = wait_reason(tx, spec)
     tx.create(Service(service_id, spec=_with_labels_for_tasks(spec), job_status=job, wait_reason=reason, changed_by=by))
@@ -72,6 +74,7 @@ def update_service(tx: Transaction, service_id: str, version: int, spec: Service
     check_fixed_addresses(tx, spec)
     check_proxied_ports(tx, spec, service)
     check_references(tx, spec)
+    check_limit(tx, spec)
     if spec.mode.is_job:
         tx.update(_run_again(with_spec(service, _with_labels_for_tasks(spec), None, by), now))
     elif spec != service.spec:

@@ -60,7 +60,11 @@ def register(tx: Transaction, node_id: str, description: NodeDescription, addr: 
     if node is None:
         raise NotFound(f"node {node_id} is not in the cluster; join it again")
     state = NodeState.DOWN if description.engine_error else NodeState.READY
-    _update(tx, node, replace(node, status=NodeStatus(state, description.engine_error, addr), description=description))
+    registered = replace(node, status=NodeStatus(state, description.engine_error, addr), description=description)
+    if node.status.state is NodeState.DOWN and node.volumes is not None:
+        # After a reboot, a filesystem may not be mounted. So tasks wait for the node's next report about paths.
+        registered = replace(registered, volumes=replace(node.volumes, paths=()))
+    _update(tx, node, registered)
 
 
 def is_registered(node: Node | None, description: NodeDescription, addr: str) -> bool:

@@ -5,16 +5,17 @@ from dataclasses import replace
 
 from core.codec import decode
 from core.errors import InvalidArgument
-from core.model import Cluster, Node, NodeVolumes, Volume
+from core.model import Cluster, HostPath, Node, NodeVolumes, Volume
+from core.paths import MAX_PATHS
 from core.volumes import is_name
-from manager.store import Event, View
+from manager.store import Event, EventKind, View
 from manager.store.kinds import STORED
 from manager.volumes.runs import MAX_SNAPSHOTS
 from proto import model_pb2
 
 MAX_REPORT = 400 << 10
 """In bytes. The node's object must fit into an entry of the Raft log."""
-MAX_ERROR = 500
+MAX_ERROR, MAX_PATH_ERROR = 500, 200
 """In characters."""
 _nodes_of = STORED[Volume].indexes["node"]
 
@@ -26,6 +27,9 @@ def read_volumes(message: model_pb2.NodeVolumes) -> NodeVolumes:
     for job in message.jobs:
         job.error = job.error[:MAX_ERROR]
         del job.snapshots[:-MAX_SNAPSHOTS]
+    del message.paths[MAX_PATHS:]
+    for path in message.paths:
+        path.error = path.error[-MAX_PATH_ERROR:]
     # Volumes with a marker file come first, so the others are dropped first.
     while message.ByteSize() > MAX_REPORT and message.volumes and not message.volumes[-1].volume_id:
         del message.volumes[-1]
@@ -51,5 +55,10 @@ def concerned_nodes(view: View, event: Event) -> Iterator[str]:
             yield item.id
             for volume in view.find(Volume, "node", item.id):
                 yield from _nodes_of(volume)
+    elif isinstance(item, HostPath):
+        if event.kind is not EventKind.UPDATE or not isinstance(old, HostPath) or old.since != item.since:
+            yield from (node.id for node in view.nodes())
+        else:
+            yield from (old.node_id, item.node_id)
     elif isinstance(item, Cluster) and isinstance(old, Cluster) and item.level != old.level:
         yield from (node.id for node in view.nodes())

@@ -3,8 +3,9 @@
 from collections.abc import Sequence
 
 from core.ids import IdSource
-from core.model import Node, Service, ServiceMode, Task, TaskState
+from core.model import HostPath, Node, Service, ServiceMode, Task, TaskState
 from manager.orchestrator.restart import may_replace, restart
+from manager.path_access import admits_all, changed_paths, is_checked, users_of, uses_of
 from manager.store import Event, EventKind, Transaction
 from manager.tasks import (
     in_order,
@@ -69,8 +70,11 @@ class GlobalOrchestrator:
             elif spec_changed(event):
                 self._add_service(tx, item)
         elif isinstance(item, Node):
-            if node_changed(event):
+            if node_changed(event) or (self._services and changed_paths(tx, event)):
                 self._pairs.extend((service_id, item.id) for service_id in self._services)
+        elif isinstance(item, HostPath):
+            for use in users_of(tx, item.spec.name):
+                self._add_service(tx, use.service)
         elif isinstance(item, Task) and event.kind is not EventKind.DELETE and self._has_ended(item):
             self._tasks.add(item.id)
 
@@ -88,7 +92,7 @@ class GlobalOrchestrator:
         service = tx.service(task.service_id) if task is not None else None
         if task is None or service is None or not is_wanted(task):
             return
-        if not may_have(tx.node(task.node_id), service):
+        if not may_have(tx, tx.node(task.node_id), service):
             want(tx, task, TaskState.SHUTDOWN)
             return
         time = restart(tx, service, task, self._ids, now)
@@ -109,13 +113,13 @@ class GlobalOrchestrator:
         # Check ended tasks again, because the restart delay of the previous spec may no longer apply.
         self._tasks.extend(task.id for task in wanted if is_dead(task))
         live = [task for task in wanted if is_live(task)]
-        if must_leave(node) or not satisfies(node, service.spec.task):
+        if must_leave(node) or not satisfies(node, service.spec.task) or _lacks_paths(tx, service, node, live):
             for task in live:
                 want(tx, task, TaskState.SHUTDOWN)
         elif not any(is_dirty(tx, task, service) for task in live):
             for task in live[1:]:
                 want(tx, task, TaskState.SHUTDOWN)
-            if not wanted and may_have(node, service):
+            if not wanted and may_have(tx, node, service):
                 self._fill(tx, service, node_id, tasks, now)
 
     def _fill(self, tx: Transaction, service: Service, node_id: str, tasks: Sequence[Task], now: int) -> None:
@@ -124,3 +128,12 @@ class GlobalOrchestrator:
             tx.create(new_task(service, 0, node_id, self._ids, now, TaskState.RUNNING))
         elif is_dirty(tx, last, service) or may_replace(tx, service, last, now):
             tx.create(successor(service, last, self._ids, now))
+
+
+def _lacks_paths(tx: Transaction, service: Service, node: Node, live: Sequence[Task]) -> bool:
+    """Return whether the node needs a new task, but only other nodes have the task's paths. Other tasks stay."""
+    uses = uses_of(tx, service)
+    if not is_checked(uses) or admits_all(uses, node):
+        return False
+    needs_new = any(task.status.state < TaskState.ASSIGNED or is_dirty(tx, task, service) for task in live)
+    return needs_new and any(admits_all(uses, other) for other in tx.nodes())

@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 from heapq import heappop, heappush
 
 from core.ids import IdSource
-from core.model import Node, Service, ServiceMode, Task, TaskState
+from core.model import HostPath, Node, Service, ServiceMode, Task, TaskState
 from manager.orchestrator.restart import is_filled, may_still_run, replace_task, restart
+from manager.path_access import changed_paths, users_of
 from manager.store import Event, EventKind, Slot, Transaction, slot_of
 from manager.tasks import (
     in_order,
@@ -100,7 +101,9 @@ class JobOrchestrator:
         elif isinstance(item, Task):
             if item.service_id in self._runs and (is_dead(item) or event.kind is EventKind.DELETE):
                 self._slots.add((item.service_id, slot_of(item)))
-        elif isinstance(item, Node) and node_changed(event):
+        elif isinstance(item, HostPath):
+            self._services.extend(use.service.id for use in users_of(tx, item.spec.name) if use.is_global)
+        elif isinstance(item, Node) and (node_changed(event) or (self._runs and changed_paths(tx, event))):
             tasks = tx.tasks_of_node(item.id)
             self._slots.extend((task.service_id, slot_of(task)) for task in tasks if task.service_id in self._runs)
             is_global = [key for key, run in self._runs.items() if run.mode is ServiceMode.GLOBAL_JOB]
@@ -131,7 +134,9 @@ class JobOrchestrator:
             if is_wanted(task) and task.status.state is not TaskState.COMPLETE:
                 self._process_task(tx, service, task, completed, now)
         if isinstance(slot, str):
-            if not is_filled(tx, service, _tasks_of_run(tx, service, slot), now) and may_have(tx.node(slot), service):
+            if not is_filled(tx, service, _tasks_of_run(tx, service, slot), now) and may_have(
+                tx, tx.node(slot), service
+            ):
                 tx.create(new_task(service, 0, slot, self._ids, now, TaskState.READY))
             return
         run.busy.discard(slot)
@@ -148,7 +153,7 @@ class JobOrchestrator:
         if completed and (is_dead(task) or task.desired_state is TaskState.READY):
             want(tx, task, TaskState.SHUTDOWN)
         elif is_dead(task):
-            if is_global and not may_have(node, service):
+            if is_global and not may_have(tx, node, service):
                 want(tx, task, TaskState.SHUTDOWN)
             elif (time := restart(tx, service, task, self._ids, now)) is not None:
                 self._timers.set((service.id, slot_of(task)), time)

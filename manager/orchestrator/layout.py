@@ -13,7 +13,7 @@ from core.model import Node, Service
 from manager.scheduler.constraint import label_of
 from manager.scheduler.spread import labels_of
 from manager.store import Slot, View
-from manager.tasks import in_order, is_live, is_usable, satisfies
+from manager.tasks import in_order, is_live, may_have
 
 _Path = tuple[str, ...]
 """A node's labels for the spread preferences, then its id."""
@@ -60,11 +60,7 @@ class Layout:
         labels = labels_of(placement)
         self._max_replicas = placement.max_replicas if placement else 0
         self._depths = range(len(labels) + 1)
-        self._paths = {
-            node.id: _path(node, labels)
-            for node in view.nodes()
-            if is_usable(node) and satisfies(node, service.spec.task)
-        }
+        self._paths = {node.id: _path(node, labels) for node in view.nodes() if may_have(view, node, service)}
         self._places: dict[int, _Place] = {}
         self._counts: Counter[_Path] = Counter()
         self._movable: dict[str, set[int]] = defaultdict(set)

@@ -1,10 +1,18 @@
-"""Tasks with bound volumes. The scheduler places them one at a time, because each may decide a volume's home."""
+"""Tasks with bound volumes or with paths of the nodes.
 
+The scheduler places them one at a time, because each may decide a volume's home.
+"""
+
+from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
 from core.model import Node, Task, VolumeClaim
+from manager.scheduler.requirements import PathAccess
 from manager.store import Transaction, View
 from manager.worklist import Worklist
+
+FindPaths = Callable[[View, Task], PathAccess | None]
+"""Returns None for a task that needs no path."""
 
 
 class Route(NamedTuple):

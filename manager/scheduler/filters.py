@@ -144,6 +144,13 @@ FILTERS = (
         advise=advice.on_networks,
     ),
     Filter(
+        name="paths",
+        concerns=lambda wanted: wanted.path_nodes is not None,
+        accepts=lambda wanted, node: node.id in (wanted.path_nodes or ()),
+        objection="mounted path not available on {nodes}",
+        advise=lambda wanted, node: iter(["lacks a path that the task mounts: see `pyswarm path ls`"]),
+    ),
+    Filter(
         name="host ports",
         concerns=lambda wanted: bool(wanted.host_ports),
         accepts=lambda wanted, node: all(map(node.host_ports.is_free, wanted.host_ports)),

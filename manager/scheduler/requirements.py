@@ -46,6 +46,16 @@ _ANYWHERE = Placement()
 _MAX_CACHED = 10_000
 
 
+class PathAccess(NamedTuple):
+    """The nodes on which a task may use the sources of its bind mounts."""
+
+    node_ids: frozenset[str]
+    reason: str = ""
+    """Why the task waits; empty if one of the nodes takes tasks."""
+    is_pending: bool = False
+    """Whether the wait is a normal step of a start."""
+
+
 class Requirements(NamedTuple):
     """Services with equal requirements share one index of suitable nodes."""
 
@@ -68,6 +78,8 @@ class Requirements(NamedTuple):
     """The feature level that the node's agent needs. An agent with a lower level would ignore part of the task."""
     engine_features: tuple[str, ...] = ()
     network_features: tuple[str, ...] = ()
+    path_nodes: frozenset[str] | None = None
+    """The ids of the nodes that have the task's paths. They change, so `requirements_of` does not set them."""
 
 
 ANYTHING = Requirements()

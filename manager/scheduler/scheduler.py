@@ -6,15 +6,15 @@ from functools import partial
 from itertools import islice
 
 from core.clock import SECOND
-from core.model import Cluster, Network, Node, Service, Task, TaskState, TaskStatus, Volume, VolumeClaim
-from manager.scheduler.bound import BoundTasks, Homes, Route
+from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskState, TaskStatus, Volume, VolumeClaim
+from manager.scheduler.bound import BoundTasks, FindPaths, Homes, Route
 from manager.scheduler.failures import Failures
 from manager.scheduler.filters import READY, filters_for, objection_of
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.nodes import Nodes
 from manager.scheduler.pool import Pool
 from manager.scheduler.queue import Group, Queue, key_of
-from manager.scheduler.requirements import RequirementsCache, features_of, special_features
+from manager.scheduler.requirements import PathAccess, RequirementsCache, features_of, special_features
 from manager.scheduler.spread import spread, spread_by_labels, stay
 from manager.store import Event, EventKind, Transaction, View
 
@@ -31,12 +31,20 @@ _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 class Scheduler:
     """Implements `manager.orchestrator.Controller`.
 
-    `is_suspect` returns whether the connection to a node is broken. Without `homes`, volumes are ignored.
+    `is_suspect` returns whether the connection to a node is broken. Without `homes`, volumes and paths are
+    ignored.
     """
 
     def __init__(
-        self, is_suspect: Callable[[str], bool], max_tasks: int = MAX_TASKS, homes: Homes | None = None
+        self,
+        is_suspect: Callable[[str], bool],
+        max_tasks: int = MAX_TASKS,
+        homes: Homes | None = None,
+        find_paths: FindPaths = lambda view, task: None,
     ) -> None:
+        self._find_paths = find_paths
+        self._paths: dict[tuple[str, int], PathAccess | None] = {}
+        """The results of `find_paths` in this step, by service and spec version."""
         self._homes = homes
         self._is_suspect = is_suspect
         self._max_tasks = max_tasks
@@ -53,6 +61,7 @@ class Scheduler:
         return now
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        self._paths.clear()
         for event in events:
             self._observe(event, tx, now)
         if self._read_tasks(tx):
@@ -120,7 +129,7 @@ class Scheduler:
                 self._note_failure(item, now)
         elif isinstance(item, Service) and deleted:
             self._failures.forget(item.id)
-        elif isinstance(item, Volume | Service | Cluster):
+        elif isinstance(item, Volume | HostPath | Service | Cluster):
             self._bound.wake()
         elif isinstance(item, Network) and not deleted and (features := features_of(item.spec)):
             self._features[item.id] = features
@@ -134,7 +143,7 @@ class Scheduler:
             if task.desired_state is TaskState.SHUTDOWN:
                 self._unwanted.add(task.id)
         elif task.status.state is TaskState.PENDING:
-            if task.spec.container.mounts and self._homes is not None:
+            if (task.spec.container.mounts or task.spec.container.run_options) and self._homes is not None:
                 self._bound.due.add(task.id)
             else:
                 self._queue.add(task)
@@ -201,30 +210,45 @@ class Scheduler:
         return placed
 
     def _schedule_bound(self, task_id: str, tx: Transaction, now: int) -> None:
-        """Assign a task with bound volumes, or store why it waits. Pass any other task on to the queue."""
+        """Assign a task with bound volumes or paths, or store why it waits. Pass any other task on to the queue."""
         task, homes = tx.task(task_id), self._homes
         self._bound.waiting.pop(task_id, None)
         if task is None or homes is None or not _waits(task):
             return
-        if not homes.concerns(tx, task):
+        has_volumes, paths = homes.concerns(tx, task), self._paths_of(tx, task)
+        if not has_volumes and paths is None:
             self._queue.add(task)
             return
         group = self._queue.group_for(task)
-        found = self._node_for(homes, homes.route(tx, task, now), task, group, tx, now)
+        if paths is not None:
+            group.requirements = group.requirements._replace(path_nodes=paths.node_ids)
+        if paths is not None and paths.reason:
+            route = Route(reason=paths.reason)
+        else:
+            route = homes.route(tx, task, now) if has_volumes else Route()
+        found = self._node_for(homes, route, task, group, tx, now)
         if isinstance(found, NodeInfo):
-            claims = homes.claim(tx, task, found.node, now)
+            claims = homes.claim(tx, task, found.node, now) if has_volumes else ()
             self._nodes.place(_assign(tx, task, found, group, now, claims), found, group.requirements)
-            if self._bound.waiting:
+            if claims and self._bound.waiting:
                 self._bound.wake()  # waiting tasks may share a volume that has a new home
             return
         self._bound.waiting[task_id] = None
-        if task.status.err != found:
-            tx.change(task, status=replace(task.status, timestamp=now, err=found))
+        is_pending = paths is not None and paths.is_pending
+        status = replace(task.status, message=found, err="") if is_pending else replace(task.status, err=found)
+        if status != task.status:
+            tx.change(task, status=replace(status, timestamp=now))
+
+    def _paths_of(self, tx: Transaction, task: Task) -> PathAccess | None:
+        key = task.service_id, task.spec_version
+        if key not in self._paths:
+            self._paths[key] = self._find_paths(tx, task)
+        return self._paths[key]
 
     def _node_for(
         self, homes: Homes, route: Route, task: Task, group: Group, tx: Transaction, now: int
     ) -> NodeInfo | str:
-        """Return the node for a task with bound volumes, or the reason why the task waits."""
+        """Return the node for a task with bound volumes or paths, or the reason why the task waits."""
         if route.reason:
             return route.reason
         if (home := self._nodes.get(route.node_id)) is not None:
@@ -314,8 +338,12 @@ class Scheduler:
             task = tx.task(task_id)
             if task is None or key_of(task) != group.key or not _waits(task):
                 group.discard(task_id)
-            elif task.spec.container.mounts and self._homes is not None and self._homes.concerns(tx, task):
-                group.discard(task_id)  # one of its volumes was bound while it waited
+            elif (
+                task.spec.container.mounts
+                and self._homes is not None
+                and (self._homes.concerns(tx, task) or self._paths_of(tx, task))
+            ):
+                group.discard(task_id)  # one of its volumes or paths got a home while it waited
                 self._bound.due.add(task_id)
             else:
                 yield task

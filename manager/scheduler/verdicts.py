@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable
 
 from core.model import Node, NodeVerdict, Objection, Task
+from manager.path_access import admits_all, uses_of
 from manager.scheduler.advice import name_of
 from manager.scheduler.filters import filters_for
 from manager.scheduler.node_info import NodeInfo
@@ -51,7 +52,9 @@ def could_replace(view: View, task: Task, other: Task, suspects: Collection[str]
 def objections_on(view: View, task: Task, node: Node) -> tuple[Objection, ...]:
     """Return why the node cannot run `task` beside its present tasks."""
     (verdict,) = _verdicts([node], view.tasks_of_node(node.id), (), task, view)
-    return verdict.objections
+    if admits_all(uses_of(view, view.service(task.service_id), task.spec), node):
+        return verdict.objections
+    return (*verdict.objections, Objection("paths", ("lacks a path that the task mounts",)))
 
 
 def _verdict(info: NodeInfo, service_id: str, requirements: Requirements) -> NodeVerdict:

@@ -14,6 +14,7 @@ from core.model import (
     BackupTarget,
     Cluster,
     Config,
+    HostPath,
     Image,
     MountType,
     Network,
@@ -22,9 +23,12 @@ from core.model import (
     Service,
     StoreObject,
     Task,
+    TaskSpec,
     Volume,
 )
 from core.model.secrets_and_configs import with_data
+from core.run_options import host_devices
+from core.socket_mounts import normal_path
 from manager.store.fast_replace import changed
 
 Kind = type[StoreObject]
@@ -86,6 +90,18 @@ def _volumes_of_service(service: Service) -> Iterable[str]:
     return [TEMPLATED if TEMPLATED in source else source for source in sources]
 
 
+def paths_in(spec: TaskSpec) -> list[str]:
+    """Return the paths on the node that a task needs: the sources of its bind mounts, and its devices."""
+    binds = [normal_path(mount.source) for mount in spec.container.mounts if mount.type is MountType.BIND]
+    return binds + devices_in(spec)
+
+
+def devices_in(spec: TaskSpec) -> list[str]:
+    options = spec.container.run_options
+    sources = (normal_path(device.source) for device in host_devices(options)) if options is not None else ()
+    return [source for source in sources if source.startswith("/dev/")]
+
+
 def _nodes_of_volume(volume: Volume) -> Iterable[str]:
     target = volume.transfer.to_node if volume.transfer is not None and volume.transfer.is_active else ""
     return filter(None, (volume.node_id, target, volume.standby.place, *(item.node_id for item in volume.removals)))
@@ -116,6 +132,7 @@ _ALL: tuple[StoredKind[Any], ...] = (
         name=lambda service: service.spec.name,
         indexes={
             "volume": _volumes_of_service,
+            "path": lambda service: paths_in(service.spec.task),
             "image": lambda service: images_of(service.spec.task),
             "network": lambda service: [reference.network_id for reference in service.spec.task.networks],
         },
@@ -151,6 +168,7 @@ _ALL: tuple[StoredKind[Any], ...] = (
         },
         watched=without_key,
     ),
+    StoredKind(HostPath, "path", name=lambda path: path.spec.name, ignores_case=False, finds_prefixes=False),
 )
 STORED: Mapping[type[Any], StoredKind[Any]] = {item.kind: item for item in _ALL}
 KINDS: Mapping[str, Kind] = {item.key: item.kind for item in _ALL}

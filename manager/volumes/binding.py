@@ -18,6 +18,7 @@ from core.model import (
     Volume,
 )
 from core.volumes import MOVE_ON_DRAIN, SINCE, Policy, Sharing, settings_of
+from manager.path_access import is_only_place
 from manager.store import View
 from manager.store.kinds import TEMPLATED
 from manager.store.level import level_of
@@ -224,7 +225,11 @@ def must_be_replaced(view: View, task: Task) -> bool:
     node = view.node(task.node_id)
     if not task.node_id or not must_leave(node):
         return False
-    if node is None or not task.volumes or not is_live(task):
+    if node is None or not is_live(task):
+        return True
+    if node.spec.availability is not Availability.DRAIN and is_only_place(view, task):
+        return False
+    if not task.volumes:
         return True
     volumes = [volume for claim in task.volumes if (volume := view.get(Volume, claim.volume_id)) is not None]
     if node.spec.availability is Availability.DRAIN and not any(leaves_with_drain(view, each) for each in volumes):

@@ -16,6 +16,7 @@ from core.model import (
 )
 from core.model.volumes import INCOMING, STANDBY
 from core.volumes import own_labels, settings_of
+from manager.path_access import orders_of
 from manager.store import View
 from manager.volumes.binding import users_of
 from manager.volumes.transfers import job_id, sender_kind, status_of
@@ -29,6 +30,7 @@ def orders_for(view: View, node_id: str) -> VolumeOrders:
     return VolumeOrders(
         homes=tuple(home for volume in volumes if (home := _home(volume, node_id)) is not None),
         jobs=tuple(job for volume in volumes for place, job in _jobs(view, volume) if place == node_id),
+        paths=orders_of(view, node_id),
     )
 
 

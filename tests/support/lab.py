@@ -35,7 +35,20 @@ CONFIG = LabConfig(
 )
 
 _CALLS = (
-    *("ca", "config", "info", "join-token", "leave", "metrics", "network", "node", "secret", "service", "stack"),
+    *(
+        "ca",
+        "config",
+        "info",
+        "join-token",
+        "leave",
+        "metrics",
+        "network",
+        "node",
+        "path",
+        "secret",
+        "service",
+        "stack",
+    ),
     *("stats", "swarm", "unlock", "unlock-key", "update", "volume"),
 )
 HOST_NETWORK = ("--network", "host")

@@ -6,6 +6,7 @@ from contextlib import ExitStack, suppress
 from typing import Any
 
 from core.errors import PyswarmError
+from pyswarm.client.errors import unless_not_found
 from pyswarm.tools.dev import OWN_FOLDER, Host
 from tests.support.engine_api import EngineApi
 from tests.support.lab import ENGINE_SOCKET, Cluster, ignoring_errors, new_hosts
@@ -101,6 +102,8 @@ def _clean(cluster: Cluster, new: State) -> None:
     for engine in engines:
         for volume in engine.request("GET", "/volumes")["Volumes"] or ():
             engine.request("DELETE", f"/volumes/{volume['Name']}")
+    for path in api.get("/pyswarm/paths"):
+        unless_not_found(api.delete, "/pyswarm/paths", {"path": path["Path"]})
     for host in cluster.hosts:
         if any(host.path(OWN_FOLDER).iterdir()):
             host.run("find", OWN_FOLDER, "-mindepth", "1", "-delete")

@@ -12,6 +12,7 @@ from core.model import (
     AttachedContainer,
     BackupTarget,
     Cluster,
+    HostPath,
     Image,
     Network,
     Node,
@@ -30,7 +31,7 @@ from pyswarm.daemon.wire.kinds import SHOWN
 
 WITHOUT_EVENTS = {Cluster, Task, AttachedContainer}
 """Kinds that users do not create, and that have no entry in the API's table."""
-WITH_OWN_HANDLERS = {Node, Service, Network, Volume, Image}
+WITH_OWN_HANDLERS = {Node, Service, Network, Volume, Image, HostPath}
 
 
 def missing_parts(kind: Any) -> Iterator[str]:

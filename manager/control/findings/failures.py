@@ -102,7 +102,9 @@ def _slots(view: View, service: Service) -> Iterator[list[Task]]:
             and task.job_iteration == iteration
             and not is_dirty(view, task, service)
         ]
-        if current and (isinstance(slot, int) or any(map(is_wanted, current)) or may_have(view.node(slot), service)):
+        if current and (
+            isinstance(slot, int) or any(map(is_wanted, current)) or may_have(view, view.node(slot), service)
+        ):
             yield in_order(current) if len(current) > 1 else current
 
 

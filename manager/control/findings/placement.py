@@ -8,9 +8,11 @@ from core.words import pluralize, shortened
 from manager.control.findings.finding import Finding, Kind, Severity, severity_of_wait
 from manager.orchestrator.ordered import ORDERED, waits_for_slot
 from manager.orchestrator.start_conditions import is_blocked
+from manager.path_access import is_only_place
+from manager.paths.advice import access_of
 from manager.scheduler.verdicts import could_replace
 from manager.store import View
-from manager.tasks import host_of, is_live, may_have, neighbours, satisfies
+from manager.tasks import example_task, host_of, is_live, may_have, neighbours, satisfies
 from manager.volumes.homes import hostname_of
 from manager.volumes.placement import WAITS
 
@@ -49,12 +51,20 @@ def lost_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[F
         tasks = f"{stranded} of {len(live)} {pluralize(len(live), 'task')} of {name}"
         yield Finding(Kind.NODE, Severity.ERROR, f"{tasks} cannot be replaced, because the node with the data is down")
     if service.spec.mode not in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB):
+        kept = next((task for task in live if is_on_down_node(view, task) and is_only_place(view, task)), None)
+        if kept is not None and (paths := access_of(view, kept)) is not None:
+            yield Finding(Kind.NODE, Severity.ERROR, f"the tasks of {name} cannot be replaced: {paths.reason}")
         return
     nodes = list(view.nodes())
-    has_run = service.spec.mode.is_job and bool(view.tasks_of_service(service.id))
-    if not (live or has_run or any(may_have(node, service) for node in nodes)):
+    has_run = service.spec.mode.is_job and any(view.tasks_of_service(service.id))
+    if not (live or has_run or any(may_have(view, node, service) for node in nodes)):
         message = f"{name} has no task, because no node is ready, active and meets its constraints"
-        yield Finding(Kind.PLACEMENT, Severity.ERROR, message)
+        paths = access_of(view, example_task(service))
+        if paths is not None and paths.reason:
+            severity = Severity.PROGRESS if paths.is_pending else Severity.ERROR
+            yield Finding(Kind.PLACEMENT, severity, f"{name} has no task: {paths.reason}")
+        else:
+            yield Finding(Kind.PLACEMENT, Severity.ERROR, message + (" and has its paths" if paths else ""))
     down = sorted(
         hostname_of(node) + (f" ({node.status.message})" if node.status.message else "")
         for node in nodes

@@ -3,9 +3,9 @@
 import re
 from collections.abc import Sequence
 
-from core import socket_mounts
+from core import paths, socket_mounts
 from core.errors import InvalidArgument
-from core.model import FailureAction, ServiceDependency, ServiceMode, ServiceSpec, UpdateConfig
+from core.model import FailureAction, MountType, ServiceDependency, ServiceMode, ServiceSpec, UpdateConfig
 from manager.control.validation.checks import check_count, check_duration, check_size
 from manager.control.validation.ports import validate_endpoint
 from manager.control.validation.task import validate_task_spec
@@ -56,6 +56,7 @@ def validate_service_spec(spec: ServiceSpec) -> None:
     _validate_dependencies(spec.name, spec.depends_on)
     _validate_order(spec)
     _validate_socket_label(spec)
+    paths.check_labels(spec.labels, [item.target for item in spec.task.container.mounts if item.type is MountType.BIND])
     check_size(spec)
     validate_templates(spec)
 

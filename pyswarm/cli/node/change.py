@@ -58,7 +58,7 @@ def update(
     volumes = volumes_on(client, node_id) if node_id else []
     _update_node(client, reference, change)
     click.echo(reference)
-    if volumes:
+    if node_id:
         print_drain(client, node_id, volumes)
     if volumes and move_volumes and not detach:
         wait_for_drain(client, volumes)

@@ -101,8 +101,8 @@ _DEPENDENCIES = "id, label, name"
 _SERVICES = "id, label, mode, name, runtime"
 _TASKS = "desired-state, id, label, name, node, runtime, service"
 _EVENTS = (
-    "backup-target, config, container, daemon, event, image, label, network, node, plugin, scope, secret, service, "
-    "type, volume"
+    "backup-target, config, container, daemon, event, image, label, network, node, path, plugin, scope, secret, "
+    "service, type, volume"
 )
 FILTERS = {
     "config ls": _DEPENDENCIES,

@@ -1,4 +1,4 @@
-"""Puts together the parts that keep a node's volumes."""
+"""Puts together the parts that keep a node's volumes, and check the paths that services mount."""
 
 import asyncio
 import shutil
@@ -7,11 +7,13 @@ from contextlib import AbstractAsyncContextManager
 
 from core.clock import WallClock
 from core.model import Task, VolumeJobKind, VolumeOrders
+from core.paths import PATHS
 from core.volumes import HOMES, RESTIC, RSYNC
 from pyswarm.daemon.node.state import StateDir
 from worker.bulk.port import BulkPort
 from worker.executor.docker.pauses import PausingEngine
 from worker.images import Puller
+from worker.paths import PathWatch
 from worker.volumes.backups import Backups
 from worker.volumes.claim_guard import ClaimGuard
 from worker.volumes.docker import DockerVolumes
@@ -42,14 +44,16 @@ class VolumeServices:
             VolumeJobKind.REMOVE: Removal(self.storage, find_task).run,
         }
         self._reconciler = VolumeReconciler(self.storage, jobs, clock)
+        self._paths = PathWatch()
         self.volume_guard = ClaimGuard(self.storage, self._reconciler, find_task)
 
     @property
     def features(self) -> tuple[str, ...]:
-        return (HOMES, *(program for program in (RSYNC, RESTIC) if shutil.which(program)))
+        return (HOMES, PATHS, *(program for program in (RSYNC, RESTIC) if shutil.which(program)))
 
     def offer(self, orders: VolumeOrders, send: Send) -> None:
-        self._reconciler.offer(orders, send)
+        self._paths.offer(orders.paths, send)
+        self._reconciler.offer(orders, self._paths.report_volumes)
 
     def user_removal(self, name: str) -> AbstractAsyncContextManager[None]:
         return self._reconciler.user_removal(name)
@@ -59,6 +63,7 @@ class VolumeServices:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._engine.recover())
             group.create_task(self._reconciler.run())
+            group.create_task(self._paths.run())
 
     async def close(self) -> None:
         await self.storage.close()

@@ -4,7 +4,19 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from core.model import BackupTarget, Config, Image, Network, Node, Secret, Service, ServiceMode, StoreObject, Volume
+from core.model import (
+    BackupTarget,
+    Config,
+    HostPath,
+    Image,
+    Network,
+    Node,
+    Secret,
+    Service,
+    ServiceMode,
+    StoreObject,
+    Volume,
+)
 from manager.store import STORED
 from pyswarm.daemon.wire.backup_targets import read_target_spec, show_target
 from pyswarm.daemon.wire.json_types import Json
@@ -78,5 +90,6 @@ _ALL: tuple[WireKind[Any], ...] = (
     WireKind(Volume, event_values=_of_volume, is_in_engine=True),
     WireKind(BackupTarget, Codec(read_target_spec, show_target)),
     WireKind(Image, event_values=_of_image, is_in_engine=True),
+    WireKind(HostPath, event_values=lambda path: {"node": path.node_id if path.is_home else ""}),
 )
 SHOWN: Mapping[type[Any], WireKind[Any]] = {item.kind: item for item in _ALL}

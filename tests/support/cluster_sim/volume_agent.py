@@ -8,6 +8,7 @@ from core.clock import MILLISECOND
 from core.model import (
     LocalState,
     LocalVolume,
+    MountType,
     NodeVolumes,
     Task,
     VolumeClaim,
@@ -41,7 +42,8 @@ class _Job:
 
 def names_of(task: Task) -> list[str]:
     """Return the names of the task's volumes."""
-    return [mount.source.replace("{{.Task.Slot}}", str(task.slot)) for mount in task.spec.container.mounts]
+    mounts = (mount for mount in task.spec.container.mounts if mount.type is MountType.VOLUME)
+    return [mount.source.replace("{{.Task.Slot}}", str(task.slot)) for mount in mounts]
 
 
 class VolumeAgent:

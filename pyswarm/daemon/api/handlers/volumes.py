@@ -8,6 +8,7 @@ from core.errors import NotFound
 from core.model import LocalState, Node, Service, Volume, VolumeAction, VolumeCommand, VolumeSpec
 from manager.control.filters import filter_volumes
 from manager.control.validation import validate_service_spec
+from manager.paths import advice
 from manager.store import View, lookup
 from manager.store.level import level_for, level_of
 from manager.volumes import binding, homes, problems
@@ -95,9 +96,10 @@ async def of_spec(request: web.Request) -> web.Response:
 
 
 async def of_node(request: web.Request) -> web.Response:
-    """Return in `Drain` what a drain of the node means for its volumes."""
+    """Return in `Drain` what a drain of the node means for its volumes and for the paths that services mount."""
     view, _ = await control(request).read_state()
-    return json_response({"Drain": problems.of_drain(view, lookup(view, Node, request.match_info["ref"]))})
+    node = lookup(view, Node, request.match_info["ref"])
+    return json_response({"Drain": [*problems.of_drain(view, node), *advice.of_drain(view, node)]})
 
 
 async def _respond_volume(request: web.Request, ref: str) -> web.Response:

@@ -1,0 +1,150 @@
+"""Checks the paths that services mount, and creates the folders that the managers order."""
+
+import asyncio
+import os
+import stat
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import replace
+from hashlib import sha256
+from pathlib import Path
+
+from core.model import NodeVolumes, PathKind, PathOrder, PathState
+from core.paths import PLACEHOLDERS
+
+INTERVAL = 3.0
+"""Seconds between two checks."""
+TIMEOUT = 2.0
+"""Seconds after which a check counts as failed. A call on a lost network filesystem may never return."""
+_NETWORK_TYPES = frozenset(
+    "nfs nfs4 cifs smb3 ceph glusterfs lustre gpfs beegfs gfs2 ocfs2 afs 9p virtiofs vboxsf fuse.glusterfs fuse.ceph "  # noqa: SIM905
+    "fuse.ceph-fuse fuse.sshfs fuse.s3fs fuse.rclone fuse.juicefs fuse.seaweedfs fuse.mfs fuse.gcsfuse".split()
+)
+_INT63 = 2**63 - 1
+
+
+class PathWatch:
+    """Adds the states of paths to the node's report about volumes."""
+
+    def __init__(self) -> None:
+        self._orders: tuple[PathOrder, ...] = ()
+        self._send: Callable[[NodeVolumes], None] | None = None
+        self._volumes: NodeVolumes | None = None
+        self._states: dict[str, PathState] = {}
+        self._checks: dict[PathOrder, asyncio.Future[PathState]] = {}
+        self._wake = asyncio.Event()
+
+    def offer(self, orders: tuple[PathOrder, ...], send: Callable[[NodeVolumes], None]) -> None:
+        if send != self._send:
+            self._volumes = None  # a new session must not get a report that belongs to earlier orders
+        self._orders, self._send = orders, send
+        self._wake.set()
+
+    def report_volumes(self, report: NodeVolumes) -> None:
+        self._volumes = report
+        self._report()
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        while True:
+            self._wake.clear()
+            await self._check(self._orders)
+            self._report()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(INTERVAL if self._orders else None):
+                    await self._wake.wait()
+
+    async def _check(self, orders: tuple[PathOrder, ...]) -> None:
+        blocked = {order: check for order, check in self._checks.items() if not check.done()}
+        new = {order: _in_thread(order) for order in orders if order not in blocked}
+        self._checks = blocked | new
+        if new:
+            await asyncio.wait(new.values(), timeout=TIMEOUT)
+        states = {}
+        for order in orders:
+            check = self._checks[order]
+            state = check.result() if check.done() else _failed(order, f"gets no response from {order.path}")
+            states[order.path_id] = _keep_content(self._states.get(order.path_id), state)
+        self._states = states
+
+    def _report(self) -> None:
+        if self._send is not None and self._volumes is not None:
+            self._send(replace(self._volumes, paths=tuple(self._states.values())))
+
+
+def _in_thread(order: PathOrder) -> "asyncio.Future[PathState]":
+    """Start a check in a thread of its own, so that a blocked check delays neither others nor the daemon's end."""
+    future: Future[PathState] = Future()
+    future.set_running_or_notify_cancel()
+    threading.Thread(target=lambda: future.set_result(check_path(order)), daemon=True).start()
+    return asyncio.wrap_future(future)
+
+
+def _keep_content(before: PathState | None, state: PathState) -> PathState:
+    """Keep the kind of a folder that has become empty. Each change of a report is a write to the Raft log."""
+    filled = replace(state, kind=PathKind.CONTENT)
+    return filled if state.kind is PathKind.EMPTY and filled == before else state
+
+
+def check_path(order: PathOrder) -> PathState:
+    """Return the state of the path, after creating it if the order says so. This call may block."""
+    path = Path(order.path)
+    try:
+        for folder in (*reversed(path.parents), path) if order.creates else ():
+            if not folder.exists():
+                _create(folder)
+    except (OSError, ValueError) as error:
+        return _failed(order, f"cannot create {path}: {getattr(error, 'strerror', error)}")
+    try:
+        found = path.stat()
+        kind = PathKind.EMPTY if _is_empty(path, found) else PathKind.CONTENT
+        is_network, device = _filesystem_type(path) in _NETWORK_TYPES, _device(found)
+    except (FileNotFoundError, NotADirectoryError):
+        return PathState(order.path_id, order.since)
+    except (OSError, ValueError) as error:
+        return _failed(order, f"cannot read {path}: {getattr(error, 'strerror', error)}")
+    is_folder = stat.S_ISDIR(found.st_mode)
+    return PathState(order.path_id, order.since, kind, is_folder, is_network, device, found.st_ino & _INT63)
+
+
+def _create(folder: Path) -> None:
+    """Create a folder as the Docker Engine would, whatever the daemon's umask is."""
+    folder.mkdir(exist_ok=True)
+    folder.chmod(0o755)
+
+
+def _failed(order: PathOrder, error: str) -> PathState:
+    return PathState(order.path_id, order.since, PathKind.UNKNOWN, error=error)
+
+
+def _is_empty(path: Path, found: os.stat_result) -> bool:
+    if not stat.S_ISDIR(found.st_mode):
+        return stat.S_ISREG(found.st_mode) and not found.st_size
+    try:
+        with os.scandir(path) as entries:
+            return all(entry.name in PLACEHOLDERS for entry in entries)
+    except PermissionError:
+        return False  # root may not list a database's folder on NFS with `root_squash`
+
+
+def _device(found: os.stat_result) -> int:
+    """Return a number for the filesystem. Clones of a virtual machine have equal device and inode numbers."""
+    digest = sha256(Path("/proc/sys/kernel/random/boot_id").read_bytes() + str(found.st_dev).encode()).digest()
+    return int.from_bytes(digest[:8]) & _INT63
+
+
+def _filesystem_type(path: Path) -> str:
+    descriptor = os.open(path, os.O_PATH)
+    try:
+        info = Path(f"/proc/self/fdinfo/{descriptor}").read_text().split()
+    finally:
+        os.close(descriptor)
+    return filesystem_type(Path("/proc/self/mountinfo").read_text(errors="replace"), info[info.index("mnt_id:") + 1])
+
+
+def filesystem_type(mountinfo: str, mount_id: str) -> str:
+    """Return the type of a mount in the text of /proc/self/mountinfo; empty if it is not listed."""
+    lines = (line for line in mountinfo.splitlines() if line.startswith(f"{mount_id} "))
+    return next(lines, "").partition(" - ")[2].partition(" ")[0]

@@ -45,7 +45,7 @@ class SshAddress:
 def parse_address(text: str) -> SshAddress:
     """Parse an address with or without `ssh://`. Raises InvalidArgument."""
     found = _ADDRESS.fullmatch(text.removeprefix(SCHEME))
-    if found is None and re.fullmatch(r"[^:@/]*:[^/]*@.*", text.removeprefix(SCHEME)):
+    if found is None and re.fullmatch(r"[^:@/]*:(?!//).*@.*", text.removeprefix(SCHEME)):
         raise InvalidArgument("an SSH address cannot contain a password: leave it out, and ssh asks for it")
     if found is None or not 0 < int(found["port"] or 1) < 65536:
         raise InvalidArgument(

@@ -1,0 +1,249 @@
+"""The command through real SSH servers, with daemons in this process."""
+
+import asyncio
+import json
+import signal
+from contextlib import AsyncExitStack, closing
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import aiohttp
+import pytest
+
+from core.errors import PyswarmError
+from pyswarm.client.connection import Client
+from pyswarm.daemon.api.app import make_app
+from pyswarm.daemon.http.server import Server
+from pyswarm.daemon.node_api import JoinRequest
+from tests.support.fake_node import FakeNode
+from tests.support.lab import PYSWARM, ignoring_errors
+from tests.support.ports import free_port
+from tests.support.pyswarm_cli import on_a_terminal
+from tests.support.ssh import GROUP, MEMBER, OTHER_USER, PASSWORD, Laptop
+from tests.support.waiting import eventually, wait_for
+
+pytestmark = [pytest.mark.root, pytest.mark.programs("ssh", "/usr/sbin/sshd")]
+
+NO_FORWARDING = "DisableForwarding yes"
+both_ways = pytest.mark.parametrize("setting", ["DisableForwarding no", NO_FORWARDING])
+
+
+class Hosts:
+    """Hosts that each have an SSH server and a daemon's socket. Unless told otherwise, all serve the same manager."""
+
+    def __init__(self, laptop: Laptop, folder: Path, manager: FakeNode) -> None:
+        self.laptop = laptop
+        self.manager = manager
+        self.daemons: dict[str, Server] = {}
+        self.sshd = {}
+        self._folder = folder
+
+    async def add(self, name: str, *settings: str, node: FakeNode | None = None) -> str:
+        """Return the new host's address."""
+        self.sshd[name] = self.laptop.local_sshd(name, *settings)
+        await self.start_daemon(name, node)
+        return f"ssh://root@{name}{self._folder}/{name}.sock"
+
+    async def start_daemon(self, name: str, node: FakeNode | None = None) -> None:
+        self.daemons[name] = Server(make_app(node or self.manager), self._folder / f"{name}.sock", GROUP)
+        await self.daemons[name].start()
+
+    async def stop_daemon(self, name: str) -> None:
+        await self.daemons.pop(name).stop()
+
+    def tunnels(self, pattern: str = "") -> list[Path]:
+        """Return the folders of the laptop's tunnels, or the files in them that match `pattern`."""
+        return list(self._folder.glob(f"pyswarm-*/{pattern}"))
+
+    async def run(self, *arguments: str, **more):
+        return await asyncio.to_thread(self.laptop.run, *arguments, **more)
+
+
+@pytest.fixture
+def folder():
+    """Return a folder with a short path that other users can enter, unlike tmp_path."""
+    with TemporaryDirectory() as name:
+        Path(name).chmod(0o755)
+        yield Path(name)
+
+
+@pytest.fixture
+async def hosts(tmp_path, folder, node, cluster):
+    hosts = Hosts(Laptop(tmp_path), folder, node)
+    hosts.laptop.environment["TMPDIR"] = str(folder)
+    yield hosts
+    for name in list(hosts.daemons):
+        await hosts.stop_daemon(name)
+    await eventually(
+        "no ssh process and no folder is left", lambda: not hosts.laptop.processes() and not hosts.tunnels()
+    )
+
+
+@both_ways
+async def test_member_of_the_group_deploys_with_one_login_and_others_are_refused(hosts, tmp_path, setting):
+    m1 = await hosts.add("m1", setting)
+    member, other = (("-H", m1.replace("root@", f"{user}@")) for user in (MEMBER, OTHER_USER))
+    (tmp_path / "compose.yml").write_text("services: {web: {image: nginx}, db: {image: postgres}}")
+    deployed = await hosts.run(*member, "stack", "deploy", "--detach", "-c", "compose.yml", "shop", cwd=tmp_path)
+    assert (deployed.exit, hosts.sshd["m1"].logins) == (0, 1), deployed.stderr
+    assert f"by {MEMBER} on " in (await hosts.run(*member, "service", "history", "--since", "1", "shop_web")).stdout
+    refused = await hosts.run(*other, "service", "ls")
+    assert refused.exit == 1
+    assert refused.stderr.startswith(f"cannot use the daemon on {OTHER_USER}@m1: permission denied")
+    assert f"`usermod -aG {GROUP} {OTHER_USER}`" in refused.stderr
+
+
+async def test_key_that_may_only_run_dial_stdio_is_enough(hosts):
+    m1 = await hosts.add("m1")
+    forced = f"pyswarm -H unix://{m1.removeprefix('ssh://root@m1')} system dial-stdio"
+    (hosts.sshd["m1"].folder / "authorized_keys").write_text(f'restrict,command="{forced}" {hosts.laptop.public_key}')
+    assert "Leader" in (await hosts.run("node", "ls", environment={"PYSWARM_HOST": m1})).stdout
+
+
+async def test_ssh_asks_for_the_host_key_and_the_password_once(hosts):
+    m1 = await hosts.add("m1", "PubkeyAuthentication no")
+    hosts.laptop.known_hosts.write_text("")
+    async with on_a_terminal([PYSWARM, "-H", m1, "node", "ls"], hosts.laptop.environment) as terminal:
+        await terminal.shows("Are you sure you want to continue connecting")
+        terminal.press(b"yes\n")
+        await terminal.shows("password:")
+        terminal.press(f"{PASSWORD}\n".encode())
+        assert (await terminal.ended(), "Leader" in terminal.text, terminal.text.count("password:")) == (0, True, 1)
+
+
+async def test_ctrl_c_at_the_password_prompt_ends_the_command_and_removes_its_folder(hosts):
+    m1 = await hosts.add("m1", "PubkeyAuthentication no")
+    async with on_a_terminal([PYSWARM, "-H", m1, "node", "ls"], hosts.laptop.environment) as terminal:
+        await terminal.shows("password:")
+        assert [folder.stat().st_mode & 0o777 for folder in hosts.tunnels()] == [0o700]
+        terminal.press(b"\x03")
+        assert await terminal.ended() == 130
+    assert hosts.tunnels() == []
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
+async def test_killed_command_leaves_no_process_and_no_folder(hosts, number):
+    with hosts.laptop.start("-H", await hosts.add("m1"), "events") as events:
+        await eventually("the tunnel is open", lambda: hosts.tunnels("pyswarm.sock"))
+        events.send_signal(number)
+        await eventually("all is removed", lambda: not hosts.laptop.processes() and not hosts.tunnels())
+
+
+async def test_errors_have_the_words_of_ssh_and_say_what_to_do(hosts):
+    async def error(host: str) -> str:
+        refused = await hosts.run("-H", host, "version")
+        assert (refused.exit, refused.stdout) == (1, "")
+        return refused.stderr
+
+    m1 = await hosts.add("m1")
+    await hosts.stop_daemon("m1")
+    assert "cannot use the daemon on root@m1: Cannot connect to the pyswarm daemon" in await error(m1)
+    hosts.laptop.local_sshd("m1", "SetEnv PATH=/none")
+    assert "pyswarm is not installed there" in await error(m1)
+    hosts.laptop.local_sshd("m1", "PubkeyAuthentication no", "PasswordAuthentication no")
+    assert "Permission denied (keyboard-interactive).\nCheck the user name" in await error(m1)
+    hosts.laptop.known_hosts.write_text("")
+    assert "Host key verification failed.\nRun `ssh root@m1` once in a terminal" in await error(m1)
+    hosts.laptop.known_hosts.write_text(f"m1 {hosts.laptop.public_key}")
+    assert "Host key verification failed.\nThe host key has changed." in await error(m1)
+
+
+async def test_changed_host_key_stops_node_add_before_any_host_is_changed(hosts):
+    m1, w1, w2 = [await hosts.add(name) for name in ("m1", "w1", "w2")]
+    lines = hosts.laptop.known_hosts.read_text().splitlines(keepends=True)
+    hosts.laptop.known_hosts.write_text("".join([*lines[:2], f"w2 {hosts.laptop.public_key}"]))
+    refused = await hosts.run("-H", m1, "node", "add", w1, w2)
+    assert refused.exit == 1
+    assert refused.stderr.startswith("w1: logging in\nw2: logging in\ncannot log in to root@w2: ")
+    assert "The host key has changed" in refused.stderr
+
+
+async def test_users_own_settings_for_logins_do_not_disturb(hosts):
+    m1 = await hosts.add("m1")
+    sharing = ("ControlMaster auto", f"ControlPath {hosts.laptop.folder}/shared", "ControlPersist 1h")
+    forward = ("LocalForward /none/local /none/remote", "ExitOnForwardFailure yes")
+    hosts.laptop.configure("m1", *sharing, *forward, "RemoteCommand false", "RequestTTY force")
+    long_folder = hosts.laptop.folder / ("x" * 100)
+    long_folder.mkdir()
+    assert "Leader" in (await hosts.run("-H", m1, "node", "ls", environment={"TMPDIR": str(long_folder)})).stdout
+
+
+async def test_completion_logs_in_but_never_prompts(hosts):
+    words = {"_PYSWARM_COMPLETE": "bash_complete", "COMP_WORDS": "pyswarm --context shop node rm s", "COMP_CWORD": "-1"}
+    await hosts.run("context", "create", "shop", await hosts.add("m1"))
+    assert (await hosts.run(environment=words)).stdout == "plain,self\n"
+    hosts.laptop.local_sshd("m1", "PubkeyAuthentication no")
+    async with on_a_terminal([PYSWARM], hosts.laptop.environment | words) as terminal:
+        assert (await terminal.ended(), terminal.text.strip()) == (0, "")
+
+
+async def test_context_skips_hosts_that_are_no_working_managers_and_remembers_the_one_that_is(hosts):
+    worker = FakeNode()
+    await worker.join(JoinRequest(remote_addrs=("10.231.0.1:2377",)))
+    hosts.laptop.configure("silent", "ProxyCommand sh -c 'while read -r line; do :; done'")
+    addresses = [await hosts.add("stopped"), await hosts.add("worker", node=worker), await hosts.add("m1")]
+    await hosts.stop_daemon("stopped")
+    await hosts.run("context", "create", "shop", "ssh://silent", *addresses)
+    for _ in range(2):
+        assert "Leader" in (await hosts.run("--context", "shop", "node", "ls")).stdout
+    assert [server.logins for server in hosts.sshd.values()] == [1, 1, 2]
+
+    await hosts.stop_daemon("m1")
+    hosts.laptop.configure("silent", "ProxyCommand false")
+    refused = await hosts.run("--context", "shop", "node", "ls")
+    assert refused.exit == 1
+    for reason in ("cannot log in to silent", "on root@stopped: Cannot connect", "not a swarm manager", "on root@m1"):
+        assert reason in refused.stderr
+
+
+async def test_context_refuses_a_host_that_now_manages_another_cluster(hosts):
+    await hosts.run("context", "create", "shop", await hosts.add("m1"), "ssh://off")
+    assert (await hosts.run("--context", "shop", "node", "ls")).exit == 0
+    (last,) = hosts.laptop.folder.glob(".config/pyswarm/contexts/shop.last")
+    last.write_text(last.read_text().strip() + "-before")
+    assert "it now belongs to another cluster" in (await hosts.run("--context", "shop", "node", "ls")).stderr
+    await hosts.run("context", "update", "shop")
+    assert (await hosts.run("--context", "shop", "node", "ls")).exit == 0
+
+
+@both_ways
+async def test_client_continues_after_a_restart_of_the_daemon_without_a_second_login(hosts, monkeypatch, setting):
+    monkeypatch.setenv("PATH", hosts.laptop.environment["PATH"])
+    with closing(Client(await hosts.add("m1", setting))) as client:
+        assert await asyncio.to_thread(client.is_up)
+        await hosts.stop_daemon("m1")
+        await asyncio.to_thread(wait_for, "the client finds no daemon", ignoring_errors(lambda: not client.is_up()))
+        await hosts.start_daemon("m1")
+        assert await asyncio.to_thread(client.is_up)
+    assert hosts.sshd["m1"].logins == 1
+
+
+async def test_limit_of_sessions_is_explained(hosts, monkeypatch):
+    monkeypatch.setenv("PATH", hosts.laptop.environment["PATH"])
+    with (
+        closing(Client(await hosts.add("m1", NO_FORWARDING, "MaxSessions 2"))) as client,
+        await asyncio.to_thread(client.open_raw),
+        await asyncio.to_thread(client.open_raw),
+        pytest.raises(PyswarmError, match="raise MaxSessions"),
+    ):
+        await asyncio.to_thread(client.get, "/nodes")
+    assert hosts.sshd["m1"].logins == 1
+
+
+async def test_dashboard_continues_with_another_manager(hosts):
+    await hosts.run("context", "create", "shop", await hosts.add("m1"), await hosts.add("m2"))
+    port = free_port()
+    base = f"http://127.0.0.1:{port}"
+    async with AsyncExitStack() as stack:
+        dashboard = stack.enter_context(hosts.laptop.start("--context", "shop", "dashboard", "--port", str(port)))
+        stack.callback(dashboard.terminate)
+        token = (await asyncio.to_thread(dashboard.stdout.readline)).strip().partition("#")[2]
+        session = await stack.enter_async_context(aiohttp.ClientSession())
+        key = (await (await session.post(f"{base}/session", json={"token": token})).json())["key"]
+        tab = await stack.enter_async_context(session.ws_connect(f"{base}/live", headers={"Origin": base}))
+        await tab.send_json({"key": key, "page": "/"})
+        await tab.receive()
+        await hosts.stop_daemon("m1")
+        await hosts.run("--context", "shop", "service", "create", "--detach", "--name", "created-later", "nginx")
+        while "created-later" not in json.dumps(await tab.receive_json()):
+            pass

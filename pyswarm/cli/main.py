@@ -9,6 +9,7 @@ import click
 
 from core.errors import PyswarmError
 from core.text import printable
+from pyswarm.cli.output.hints import set_hint_flags, with_hint_flags
 from pyswarm.cli.parsing.commands import Group, Lazy
 from pyswarm.cli.parsing.usage import ERROR, explain
 from pyswarm.common.socket_path import CONTEXT_VARIABLE, DEFAULT_SOCKET, HOST_VARIABLE
@@ -64,14 +65,18 @@ _COMMANDS_WITHOUT_DAEMON = ("completion", "context", "metrics")
 
 
 @click.pass_context
-def _connect(ctx: click.Context, /, **_: object) -> None:
+def _connect(ctx: click.Context, /, host: str, context: str | None) -> None:
     """Give the subcommand its client. A remote client logs in at its first call."""
-    from pyswarm.cli.parsing.host import local_client, selected_client
+    from pyswarm.cli.parsing.host import has_host_flag, local_client, selected_client
 
     name = ctx.invoked_subcommand or ""
     if name not in _COMMANDS_WITHOUT_DAEMON:
         ctx.obj = local_client(ctx, name) if name in _LOCAL_COMMANDS else selected_client(ctx)
         ctx.call_on_close(ctx.obj.close)
+        if context:
+            set_hint_flags("--context", context)
+        elif ctx.obj.is_remote and has_host_flag(ctx):
+            set_hint_flags("-H", host)
 
 
 def _print_version(ctx: click.Context, param: click.Parameter, requested: bool) -> None:
@@ -123,6 +128,7 @@ def main() -> NoReturn:
     if isinstance(sys.stdout, io.TextIOWrapper):
         # On terminals without UTF-8, the `…` of a shortened error is written as `\u2026`.
         sys.stdout.reconfigure(errors="backslashreplace")
+    set_hint_flags()
     try:
         status = cli.main(prog_name="pyswarm", standalone_mode=False)
     except click.ClickException as error:
@@ -141,5 +147,5 @@ def main() -> NoReturn:
 
 
 def _fail(message: str, status: int) -> NoReturn:
-    click.echo(printable(message), err=True)
+    click.echo(printable(with_hint_flags(message)), err=True)
     sys.exit(status)

@@ -284,12 +284,14 @@ def path_to(collection: str, reference: str) -> str:
 
 
 def _how_to_start(socket_path: str) -> str:
+    remote = "To use another machine, add `-H ssh://USER@HOST`, or see `pyswarm context`."
     if sys.platform != "linux":
-        return (
-            "The daemon runs only on Linux. To use another machine, add `-H ssh://USER@HOST`, or see `pyswarm context`."
-        )
+        return f"The daemon runs only on Linux. {remote}"
     if socket_path == DEFAULT_SOCKET:
-        return "To start it, run `systemctl start pyswarm` as root, or `pyswarm daemon` if there is no systemd unit."
+        return (
+            "To start it, run `systemctl start pyswarm` as root, or `pyswarm daemon` if there is no systemd unit.\n"
+            f"{remote}"
+        )
     return (
         f"To start it there, run `pyswarm daemon --socket {shlex.quote(socket_path)}` as root. Without --host and "
         f"{HOST_VARIABLE}, `pyswarm` connects to {DEFAULT_SOCKET}."

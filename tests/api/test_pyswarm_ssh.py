@@ -93,6 +93,18 @@ async def test_member_of_the_group_deploys_with_one_login_and_others_are_refused
     assert f"`usermod -aG {GROUP} {OTHER_USER}`" in refused.stderr
 
 
+async def test_suggested_commands_repeat_the_flag_that_selects_the_cluster(hosts, tmp_path):
+    m1 = await hosts.add("m1")
+    await hosts.run("context", "create", "shop", m1)
+    (tmp_path / "compose.yml").write_text(
+        "{services: {web: {image: a, networks: [b]}}, networks: {b: {external: true}}}"
+    )
+    for flag, variables in ((f"-H {m1} ", {}), ("--context shop ", {}), ("", {"PYSWARM_HOST": m1})):
+        deploy = (*flag.split(), "stack", "deploy", "-c", "compose.yml", "shop")
+        refused = await hosts.run(*deploy, cwd=tmp_path, environment=variables)
+        assert refused.stderr.endswith(f": pyswarm {flag}network create b\n")
+
+
 async def test_key_that_may_only_run_dial_stdio_is_enough(hosts):
     m1 = await hosts.add("m1")
     forced = f"pyswarm -H unix://{m1.removeprefix('ssh://root@m1')} system dial-stdio"

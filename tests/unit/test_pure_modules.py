@@ -46,6 +46,8 @@ PURE_MODULES = {
     " services shell_words start_order unsupported",
     "pyswarm/client/deployment": "existing_networks options port_order reporter",
     "pyswarm/client/project_files": "layout",
+    "pyswarm/client/hosts": "facts",
+    "pyswarm/client/ssh": "address failures",
     "pyswarm/client/progress": "*",
     "pyswarm/client/texts": "*",
     "pyswarm/common": "spec_changes",

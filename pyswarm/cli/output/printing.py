@@ -9,6 +9,7 @@ import click
 
 from core.text import printable
 from pyswarm.cli.output.api_fields import api_field
+from pyswarm.cli.output.hints import with_hint_flags
 from pyswarm.cli.output.template import Row, Template, dump_json, row_field
 from pyswarm.cli.parsing.commands import for_each
 from pyswarm.client.connection import Client, Json, path_to
@@ -70,7 +71,7 @@ def print_listing(listing: Listing, rows: Sequence[Row], template: str, quiet: b
 
 def print_text(text: str, err: bool = False) -> None:
     """Escape control characters, because the text may contain user input."""
-    click.echo(printable(text), err=err)
+    click.echo(printable(with_hint_flags(text)), err=err)
 
 
 def print_warnings(texts: Iterable[str]) -> None:
@@ -148,7 +149,7 @@ def inspect_each(
     errors = for_each(references, lambda reference: found.append(get(reference)))
     if is_pretty or template == "pretty":
         for item in found:
-            print_text("\n".join(pretty(item)))
+            click.echo(printable("\n".join(pretty(item))))
     else:
         print_inspected(found, template)
     fail_if(errors)

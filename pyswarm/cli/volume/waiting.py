@@ -62,5 +62,5 @@ def _wait(poll: Callable[[], Report]) -> None:
                 return
             time.sleep(INTERVAL)
     except KeyboardInterrupt:
-        click.echo(_CONTINUES)
+        print_text(_CONTINUES)
         raise

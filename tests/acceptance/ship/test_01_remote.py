@@ -4,7 +4,6 @@ import os
 import signal
 import subprocess
 from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
 
@@ -46,7 +45,7 @@ def test_01_member_of_the_group_deploys_with_one_login_and_others_are_refused(la
                 end(running)
 
 
-def test_02_context_uses_another_manager_and_ctrl_c_leaves_no_ssh_process(laptop, tmp_path: Path):
+def test_02_context_uses_another_manager_and_ctrl_c_leaves_no_ssh_process(laptop, tmp_path):
     with new_hosts(managers=3, workers=0) as cluster, ExitStack() as stack:
         cluster.form(*SLOW_HEARTBEAT)
         servers = [stack.enter_context(laptop.sshd(host)) for host in cluster.hosts]
@@ -68,7 +67,7 @@ def test_02_context_uses_another_manager_and_ctrl_c_leaves_no_ssh_process(laptop
         wait_for("ssh has ended", lambda: not laptop.processes())
 
         cluster.host("m1").poweron()
-        cluster.wait_ready(3, "m2")
+        wait_for("m1 is back", lambda: cluster.nodes("m2")["m1"]["ManagerStatus"]["Reachability"] == "reachable")
         cluster.pyswarm("m3", "node", "demote", "m2")
         wait_for("m2 is a worker", lambda: not cluster.api("m2").get("/info")["Swarm"]["ControlAvailable"])
         assert manager() == "m3"

@@ -23,11 +23,12 @@ MAX_NAME = 255
 PREFIX = "pyswarm.volume."
 PLACEMENT = PREFIX + "placement"
 SHARING = PREFIX + "sharing"
+GROUP = PREFIX + "group"
 BACKUP = PREFIX + "backup"
 BACKUP_MODE = PREFIX + "backup-mode"
 BACKUP_BEFORE = PREFIX + "backup-before"
 STANDBY = PREFIX + "standby"
-_LABELS = (PLACEMENT, SHARING, BACKUP, BACKUP_MODE, BACKUP_BEFORE, STANDBY)
+_LABELS = (PLACEMENT, SHARING, GROUP, BACKUP, BACKUP_MODE, BACKUP_BEFORE, STANDBY)
 MOVE_ON_DRAIN = "pyswarm.move-volumes"
 """If a drained node has this label with the value `true`, all its volumes move to other nodes."""
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from core.ids import IdSource
 from core.model import Node, Service, Task, TransferStep, Volume, VolumeClaim
+from core.volumes import GROUP
 from manager.scheduler.bound import Route
 from manager.store import Transaction, View
 from manager.tasks import is_dead, is_live
@@ -50,10 +51,12 @@ class VolumePlacement:
                 return _to_home(tx, [volume])
             if obstacle in ("", advice.LOST):
                 return Route(volume.node_id, may_leave=True)
-        return Route()
+        usable_others = (volume for volume in _of_same_group(tx, bindings) if not advice.obstacle_of(tx, volume))
+        return next((Route(volume.node_id, may_leave=True) for volume in usable_others), Route())
 
     def explain(self, view: View, task: Task, node: Node, objection: str) -> str:
-        volumes = (binding.volume for binding in _bindings(view, task))
+        bindings = _bindings(view, task)
+        volumes = [*(binding.volume for binding in bindings), *_of_same_group(view, bindings)]
         name = next(volume.spec.name for volume in volumes if volume is not None and volume.node_id == node.id)
         return (
             f"{WAITS}volume {name} is on {homes.hostname_of(node)}, which cannot take the task ({objection}). "
@@ -121,6 +124,13 @@ def with_owner(view: View, volume: Volume, task: Task) -> Volume:
 def _bindings(view: View, task: Task) -> list[Binding]:
     service = view.service(task.service_id)
     return bindings_of(view, service, task.slot, task.spec) if service is not None else []
+
+
+def _of_same_group(view: View, bindings: list[Binding]) -> list[Volume]:
+    """Return the volumes with a home that share a group with one of these."""
+    groups = {binding.mounted.labels.get(GROUP) for binding in bindings} - {None, ""}
+    found = (volume for volume in (view.all(Volume) if groups else ()) if volume.labels.get(GROUP) in groups)
+    return sorted((volume for volume in found if _is_settled(view, volume)), key=lambda volume: volume.spec.name)
 
 
 def _is_settled(view: View, volume: Volume) -> bool:

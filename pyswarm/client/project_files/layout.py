@@ -72,6 +72,19 @@ def place(
     return [*placed, *(inner for item in placed for inner in _inner_volumes(item, data, targets[item.use.service]))]
 
 
+def groups_of(placed: Iterable[Placed]) -> list[set[PurePosixPath]]:
+    """Return the sets of folders whose volumes need the same home, because services mount several of them."""
+    by_service: dict[str, set[PurePosixPath]] = {}
+    for use, folder, _ in placed:
+        if folder is not None:
+            by_service.setdefault(use.service, set()).add(folder)
+    groups: list[set[PurePosixPath]] = []
+    for folders in by_service.values():
+        joined = folders.union(*(group for group in groups if group & folders))
+        groups = [*(group for group in groups if not group & folders), joined]
+    return [group for group in groups if len(group) > 1]
+
+
 def hidden_paths(use: Use, targets: Iterable[PurePosixPath]) -> set[PurePosixPath]:
     """Return the client's paths that the mounts at `targets` hide from the service."""
     return {use.source / target.relative_to(use.target) for target in targets if use.target in target.parents}

@@ -11,14 +11,14 @@ from core.errors import FailedPrecondition, ResourceExhausted
 from core.images import CLUSTER_REGISTRY, PROJECT_PATH
 from core.project_files import CONTENT_LABEL, FILES_LABEL
 from core.units import format_size
-from core.volumes import PLACEMENT, SHARING, Policy, Sharing
+from core.volumes import GROUP, PLACEMENT, SHARING, Policy, Sharing
 from core.words import pluralize, shortened
 from pyswarm.client.compose.binds import Bind
 from pyswarm.client.compose.names import labelled
 from pyswarm.client.connection import Json
 from pyswarm.client.project_files.archive import MountPoints, Tree, empty_folder, scan
 from pyswarm.client.project_files.deployed import Deployed, mounts_of
-from pyswarm.client.project_files.layout import Content, Use, hidden_paths, place, unused_paths, volume_name
+from pyswarm.client.project_files.layout import Content, Use, groups_of, hidden_paths, place, unused_paths, volume_name
 from pyswarm.client.project_files.upload import Archive, archive_of
 
 _PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore", ".DS_Store"}
@@ -80,12 +80,16 @@ class Conversion:
     def check(self, abandoned: Collection[str]) -> None:
         """Refuse mounts that would lose data, except those of the `abandoned` paths. This reads no file."""
         for use, folder, outer in self._placed:
-            if outer is None and use.path not in abandoned:
-                around = [item for item in self._existing if use.source.is_relative_to(item)]
-                new = (self._name(folder), _subpath(use, folder)) if folder is not None else None
-                refuse_loss(
-                    self._binds[use], self._deployed.loss_of(use, new, self._name(max(around)) if around else "")
-                )
+            if outer is not None or use.path in abandoned:
+                continue
+            old = self._deployed.mounts.get((use.service, use.target), {})
+            is_empty_copy = folder is None and use.content is Content.MISSING
+            if is_empty_copy and old.get("Files") == self._copy(use)[0]["Files"]:
+                continue
+            around = [item for item in self._existing if use.source.is_relative_to(item)]
+            covering = self._name(max(around)) if around else ""
+            new = (self._name(folder), _subpath(use, folder)) if folder is not None else None
+            refuse_loss(self._binds[use], self._deployed.loss_of(use, new, covering))
 
     def apply(self) -> Copied:
         notes = []
@@ -111,7 +115,10 @@ class Conversion:
         """Return the mount of a copy, and what it means."""
         root, points = Path(use.source), self._mount_points(use, use.source)
         if use.content is Content.MISSING and all(item.outer != use for item in self._placed):
-            self._binds[use].section.fail("", f"{root} does not exist: create it, or {_ON_NODE}")
+            # Compose creates a folder even in place of a file, where it is always a mistake.
+            if not self._binds[use].creates or use.source.suffix or use.target.suffix or root.is_symlink():
+                self._binds[use].section.fail("", f"{root} does not exist: create it, or {_ON_NODE}")
+            self._warnings[f"{root} does not exist, so {use.service} gets an empty folder at {use.target}"] = None
         key = (root, frozenset(points.items()))
         if key not in self._copies:
             tree = empty_folder(root) if use.content is Content.MISSING else scan(root, points)
@@ -128,7 +135,10 @@ class Conversion:
                     ] = None
         # No node has this source. So a task fails if a client has dropped `Files`.
         source = f"/{CLUSTER_REGISTRY}/{volume_name(self._stack, use.path)}"
-        return {"Type": "bind", "Source": source, "Files": files}, meaning
+        # Tasks share the files, so `Z` would lock all but one out.
+        relabels = self._binds[use].section.section("bind").text("selinux")
+        options = {"BindOptions": {"SELinux": "z"}} if relabels else {}
+        return {"Type": "bind", "Source": source, "Files": files, **options}, meaning
 
     def _part_of_volume(self, use: Use, folder: PurePosixPath) -> tuple[Json, str]:
         if folder not in self._volumes:
@@ -153,6 +163,8 @@ class Conversion:
         if files not in self._archives and files and not self._is_stored(files):
             files = ""
         labels = labelled(self._stack, {**labels, PROJECT_PATH: path, **self._settings})
+        if group := next((group for group in groups_of(self._placed) if folder in group), None):
+            labels[GROUP] = min(map(self._name, group))
         modes = [self._services[use.service]["Mode"] for use in uses if not use.read_only]
         if any(map(_has_replicas, modes)):
             labels[SHARING] = Sharing.ALL.value
@@ -168,7 +180,7 @@ class Conversion:
         self, folder: PurePosixPath, hidden: Collection[PurePosixPath], uses: Sequence[Use]
     ) -> tuple[dict[str, str], str]:
         root, path = Path(folder), self._paths[folder]
-        tree = scan(root, hidden) if root.exists() else empty_folder(root)
+        tree = scan(root, hidden) if os.path.lexists(root) else empty_folder(root)
         labels = {CONTENT_LABEL: tree.fingerprint()} if len(tree.entries) > 1 else {}
         meaning = f"filled once from {path} ({_amount(tree)})" if labels else "which starts empty"
         for use in (use for use in uses if use.read_only):
@@ -219,11 +231,15 @@ def _subpath(use: Use, folder: PurePosixPath) -> str:
 
 
 def _use_of(bind: Bind) -> Use:
+    if "{{" in bind.path + bind.target:
+        bind.section.fail("", f"a path that is copied cannot have a template: use a named volume, or {_ON_NODE}")
     with _read_errors(bind, is_written=False):
         try:
             mode = os.stat(bind.source).st_mode
         except FileNotFoundError:
             content = Content.MISSING
+        except PermissionError:  # it is inside a database's folder, which may have a volume already
+            content = Content.FOLDER
         else:
             if not (stat.S_ISDIR(mode) or stat.S_ISREG(mode)):
                 bind.section.fail("", f"{bind.source} is a socket, pipe or device, which cannot be copied: {_ON_NODE}")

@@ -161,6 +161,24 @@ def test_replicas_share_the_volume_and_a_global_service_gets_a_warning(project):
     assert "each node has a separate volume shop.html" in project.result.warnings[0]
 
 
+def test_volumes_that_services_mount_together_form_a_group(project):
+    project.deploy(one="./a:/a, ./d:/d", two="./b:/b, ./c:/c", both="./c:/c, ./d:/d", alone="./e:/e")
+    groups = [volume["Labels"].get("pyswarm.volume.group") for volume in project.volumes.values()]
+    assert groups == ["shop.a"] * 4 + [None]
+
+
+def test_missing_read_only_folder_is_empty_with_a_warning_unless_it_had_files(project):
+    project.deploy(web="./html:/www:ro, ./extras:/extras:ro")
+    assert project.sent()["./extras"] == []
+    assert "shop_web gets an empty folder at /extras" in project.result.warnings[0]
+    before = project.specs
+    project.deploy(web="./html:/www:ro, ./extras:/extras:ro")
+    assert project.specs == before
+    shutil.rmtree(project.folder / "html")
+    with pytest.raises(StackError, match="html is missing"):
+        project.deploy(web="./html:/www:ro")
+
+
 def test_single_file_that_looks_like_data_gets_a_warning(project):
     project.write("app.db", text="SQLite format 3\0rows")
     project.deploy(web="./app.db:/app.db")
@@ -232,7 +250,10 @@ def test_volume_is_not_replaced_by_a_path_on_a_node(project, is_removed):
 @pytest.mark.parametrize(
     ("volume", "error"),
     [
-        ("./typo:/a:ro", "typo does not exist: create it"),
+        ("./typo.conf:/a:ro", "typo.conf does not exist: create it"),
+        ("{type: bind, source: ./typo, target: /a, read_only: true}", "typo does not exist"),
+        ("./dangling:/a", "cannot read .*dangling"),
+        ("'./data-{{.Task.Slot}}:/a'", "cannot have a template"),
         ("./pipe:/a", "is a socket, pipe or device"),
         ("./app.conf/a:/a", "Not a directory"),
         ("./html:/a:rshared", "propagation rshared"),
@@ -242,6 +263,7 @@ def test_volume_is_not_replaced_by_a_path_on_a_node(project, is_removed):
 )
 def test_path_that_cannot_be_copied_is_refused_with_its_line(project, volume, error):
     os.mkfifo(project.folder / "pipe")
+    (project.folder / "dangling").symlink_to("unplugged")
     project.write("large/file")
     os.truncate(project.folder / "large/file", MAX_BYTES + 1)
     with pytest.raises(StackError, match=f"compose.yml:2.*{error}"):

@@ -393,3 +393,16 @@ def test_rebalance_leaves_a_task_that_runs_away_from_its_data():
     before = cluster.tasks(web.id)
     assert cluster.rebalance(web.id, 1, UpdateOrder.STOP_FIRST).rebalance.completed_at
     assert cluster.tasks(web.id) == before
+
+
+@pytest.mark.parametrize(("settings", "homes"), [({}, 2), ({"group": "shop"}, 1)])
+def test_new_volumes_of_a_group_get_the_same_home(cluster, settings, homes):
+    for name in ("one", "two"):
+        cluster.deploy(using(mount(name, **settings), name=name))
+    assert len({cluster.volume(name).node_id for name in ("one", "two")}) == homes
+
+
+def test_group_yields_to_a_constraint(cluster):
+    for name in "ab":
+        cluster.deploy(using(mount(name, group="shop"), name=name, placement=on(name)))
+    assert [cluster.volume(name).node_id for name in "ab"] == ["a", "b"]

@@ -20,6 +20,20 @@ configs: {ss: {file: ./data}}
 """
 POINTERS = ("Init", "MaxAttempts", "Replicas", "StopGracePeriod", "Window")
 """Fields for which zero or false differs from a missing value."""
+ADDITIONS = {
+    'volumes: ["/a:/b:rw,z"]': {
+        "Mounts": [{"Type": "bind", "Source": "/a", "Target": "/b", "BindOptions": {"SELinux": "z"}}]
+    },
+    'entrypoint: ""': {"Command": [""]},
+    "domainname: x": {"RunOptions": {"Domainname": "x"}},
+    "privileged: true": {"RunOptions": {"Privileged": True}},
+    "userns_mode: host": {"RunOptions": {"UsernsMode": "host"}},
+    "pid: host": {"RunOptions": {"Pid": "host"}},
+    "ipc: host": {"RunOptions": {"Ipc": "host"}},
+    'devices: ["/a:/b"]': {"RunOptions": {"Devices": ["/a:/b:rwm"]}},
+    "shm_size: 64m": {"RunOptions": {"ShmSize": 64 << 20}},
+}
+"""The fields of the container for the forms that Docker's command ignores."""
 
 
 def compose_file() -> str:
@@ -81,4 +95,6 @@ def test_service_is_sent_as_docker_sends_it(sent, number):
     docker, ours = (services[f"s_s{number}"] for services in sent)
     for port in (ours.get("EndpointSpec") or {}).get("Ports") or ():
         assert port.pop("HostIP", "") in FORMS[number]  # Docker's command drops the address
+    if (form := FORMS[number]) in ADDITIONS:
+        docker["TaskTemplate"]["ContainerSpec"] |= ADDITIONS[form]
     assert stated(ours) == stated(docker)

@@ -50,13 +50,15 @@ async def test_changed_settings_of_an_existing_network_are_reported(
         assert "network s_default exists and is not internal" in refused.stderr
 
 
-async def test_no_new_privileges_applies_and_other_security_options_get_a_warning(
+async def test_no_new_privileges_applies_and_other_security_options_are_named_as_rights(
     pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
 ):
     assert (await deploy(pyswarm, tmp_path, "security_opt: ['no-new-privileges:true']")).stderr == ""
     (service,) = cluster.store.services()
     assert service.spec.task.container.privileges.no_new_privileges
-    assert "security_opt" in (await deploy(pyswarm, tmp_path, "security_opt: ['apparmor:strict']")).stderr
+    assert (
+        "security_opt: apparmor=strict" in (await deploy(pyswarm, tmp_path, "security_opt: ['apparmor:strict']")).stderr
+    )
 
 
 async def test_fixed_address_outside_a_subnet_gets_a_warning(

@@ -8,39 +8,20 @@ from core.volumes import check_labels, own_labels
 from pyswarm.client.compose.document import StackError
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, labelled, object_name, undefined
+from pyswarm.client.compose.run_options import is_plain_tmpfs
 from pyswarm.client.compose.section import Section
 
 Json = dict[str, Any]
 
-_OPTIONS = ("bind", "volume", "tmpfs", "image")
-_TMPFS_OPTIONS = ("size", "mode", "rw", "noexec", "nosuid", "nodev")
-"""The tmpfs options that all engines support. Engines always set `rw`, `noexec`, `nosuid` and `nodev`, so
-pyswarm does not send these."""
-
 
 def mounts(service: Section, stack: Stack, name: str) -> list[Json]:
-    """Return the mounts of a service in the stack called `name`.
-
-    A tmpfs with `unknown_options` is left out, and `unsupported.py` warns the user.
-    """
+    """Return the mounts of a service in the stack called `name`. A tmpfs with other options is one of `run_options`."""
     found = [_mount(volume, stack, name) for volume in service.sections("volumes")]
-    try:
-        return found + [_tmpfs(text) for text in service.texts("tmpfs") if not unknown_options(text)]
-    except (InvalidArgument, ValueError) as error:
-        service.fail("tmpfs", str(error))
-
-
-def unknown_options(text: str) -> list[str]:
-    """Return the tmpfs options that engines before version 27 do not support. `text` is like `/tmp:exec,size=64m`."""
-    options = text.partition(":")[2].split(",")
-    return [option for option in options if option and option.partition("=")[0] not in _TMPFS_OPTIONS]
+    return found + [_tmpfs(text) for text in service.texts("tmpfs") if is_plain_tmpfs(text)]
 
 
 def _mount(volume: Section, stack: Stack, name: str) -> Json:
     kind = volume.text("type") or "volume"
-    for other in _OPTIONS:
-        if other in volume and other != kind:
-            volume.fail(other, f"these options are not possible with type {kind}")
     source = volume.text("source")
     if kind in ("bind", "image", "npipe") and not source:
         volume.fail("", f"the source of a {kind} mount is missing")
@@ -52,6 +33,8 @@ def _mount(volume: Section, stack: Stack, name: str) -> Json:
         mount["BindOptions"] = {"Propagation": options.text("propagation")}
         if options.flag("create_host_path"):
             mount["BindOptions"]["CreateMountpoint"] = True
+        if options.text("selinux"):
+            mount["BindOptions"]["SELinux"] = options.text("selinux")
         if options.text("recursive") == "readonly":
             options.fail(
                 "recursive", "readonly is not supported: use `disabled` to leave out the mounts below the source"
@@ -104,11 +87,11 @@ def _labels(definition: Section) -> dict[str, str]:
 
 
 def _tmpfs(text: str) -> Json:
-    """Convert a path like `/tmp` or `/tmp:size=64m,mode=1777`. Raises InvalidArgument."""
+    """Convert a path like `/tmp` or `/tmp:size=64m,mode=1777`."""
     path, _, options = text.partition(":")
     mount: Json = {"Type": "tmpfs", "Source": "", "Target": path}
     given = dict(option.partition("=")[::2] for option in options.split(",") if option)
     if given.keys() & {"size", "mode"}:
         size, mode = given.get("size", "0"), given.get("mode", "0")
-        mount["TmpfsOptions"] = {"SizeBytes": parse_size(size), "Mode": int(mode, 8) if mode.isdigit() else 0}
+        mount["TmpfsOptions"] = {"SizeBytes": parse_size(size), "Mode": int(mode, 8)}
     return mount

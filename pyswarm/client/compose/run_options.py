@@ -5,11 +5,11 @@ import io
 import re
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
 from core.run_options import ALWAYS, OPTIONS, Kind, Option, is_cdi_name
-from core.units import parse_size
+from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.section import Section
 from pyswarm.client.inputs.security_options import parse_security_option
 
@@ -24,21 +24,34 @@ _PULL_POLICIES = {"daily": "every_1d", "weekly": "every_1w", "missing": "", "if_
 _UNLIMITED = -1
 
 
-def run_options(service: Section, folder: Path) -> Json:
-    """Return the options that the service sets. The paths of files start at `folder`. Raises StackError."""
-    found = {}
+class Converted(NamedTuple):
+    options: Json
+    warnings: list[str]
+
+
+def run_options(service: Section, stack: Stack) -> Converted:
+    """Return the options that the service sets. Raises StackError for an invalid value.
+
+    `docker stack` accepts any value, because it ignores these keys. So in a file that is written for it, an invalid
+    value is left out with a warning.
+    """
+    found = Converted({}, [])
     for option in OPTIONS:
-        try:
-            if option.name == "security_opt":
-                texts = [text for text in service.texts(option.name) if text not in NO_NEW_PRIVILEGES]
-                value: Any = [parse_security_option(text, folder) for text in texts]
-            else:
-                value = (_BY_NAME.get(option.name) or _BY_KIND[option.kind])(service, option.name)
-            if value and option not in ignored_namespaces(service):
-                _check(option, value)
-                found[option.field] = value
-        except InvalidArgument as error:
-            service.fail(_key_in_file(service, option), error.message)
+        value = (_BY_NAME.get(option.name) or _BY_KIND[option.kind])(service, option.name)
+        if not value or option in ignored_namespaces(service):
+            continue
+        items = []
+        for item in value if isinstance(value, list) else [value]:
+            try:
+                items.append(_checked(option, item, stack.folder))
+            except InvalidArgument as error:
+                key = _key_in_file(service, option)
+                place = service.table.place_of(key)
+                if not stack.sources[place.file].readings.like_docker:
+                    service.fail(key, error.message)
+                found.warnings.append(f"{place}: {service.path}.{key}: a value is ignored: {error.message}\n")
+        if items:
+            found.options[option.field] = items if isinstance(value, list) else items[0]
     return found
 
 
@@ -52,10 +65,12 @@ def is_plain_tmpfs(text: str) -> bool:
     return all(map(_PLAIN_TMPFS_OPTION.fullmatch, text.partition(":")[2].split(",")))
 
 
-def _check(option: Option, value: Any) -> None:
+def _checked(option: Option, item: Any, folder: Path) -> Any:
+    if option.name == "security_opt":
+        item = parse_security_option(item, folder)
     if option.kind is not Kind.HOOKS:
-        for item in value if isinstance(value, list) else [value]:
-            option.check(item)
+        option.check(item)
+    return item
 
 
 def _key_in_file(service: Section, option: Option) -> str:
@@ -142,7 +157,7 @@ def _microseconds(service: Section, key: str) -> int | None:
 
 def _per_device(service: Section, key: str) -> list[str]:
     return [
-        f"{item.text('path')}:{parse_size(item.text('rate') or item.text('weight'))}"
+        f"{item.text('path')}:{item.size('rate') or item.whole('weight') or 0}"
         for item in service.section("blkio_config").sections(key.removeprefix("blkio_"))
     ]
 
@@ -159,6 +174,7 @@ _BY_KIND: dict[Kind, _Read] = {
 _BY_NAME: dict[str, _Read] = {
     "devices": _devices,
     "gpus": _gpus,
+    "security_opt": lambda service, key: [text for text in service.texts(key) if text not in NO_NEW_PRIVILEGES],
     "pull_policy": _pull_policy,
     "annotations": _pairs,
     "storage_opt": _pairs,

@@ -10,14 +10,13 @@ from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.mounts import mounts
 from pyswarm.client.compose.names import IMAGE, labelled, object_name, undefined
 from pyswarm.client.compose.networks import attachments, is_on_host_network
+from pyswarm.client.compose.run_options import NO_NEW_PRIVILEGES, run_options
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.start_order import dependencies, must_complete
 from pyswarm.client.formatting import tagged_image_name
 
 Json = dict[str, Any]
 
-NO_NEW_PRIVILEGES = frozenset({"no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"})
-"""The only supported values in `security_opt`. Docker's command ignores this key."""
 _RESTART = re.compile(r"(no|always|unless-stopped|on-failure)(?::([0-9]+))?")
 _CONDITIONS = {"always": "any", "unless-stopped": "any", "on-failure": "on-failure", "no": "none"}
 _READABLE_BY_ALL = 0o444
@@ -70,7 +69,7 @@ def _container(service: Section, stack: Stack, name: str, image: str) -> Json:
         {
             "Image": tagged_image_name(image),
             "Labels": labelled(name, service.mapping("labels")),
-            "Command": service.texts("entrypoint"),
+            "Command": [""] if service.table.get("entrypoint") == [] else service.texts("entrypoint"),
             "Args": service.texts("command"),
             "Hostname": service.text("hostname"),
             "Env": _environment(service),
@@ -97,6 +96,7 @@ def _container(service: Section, stack: Stack, name: str, image: str) -> Json:
             "CapabilityDrop": dropped,
             "Ulimits": _ulimits(service.section("ulimits")),
             "OomScoreAdj": service.whole("oom_score_adj"),
+            "RunOptions": run_options(service, stack).options,
         }
     ) | _present({"StopGracePeriod": service.duration("stop_grace_period")})
 
@@ -174,7 +174,7 @@ def _resources(service: Section, deploy: Section) -> Json:
     limit = {
         "NanoCPUs": limits.cpus("cpus") or service.cpus("cpus"),
         "MemoryBytes": limits.size("memory") or service.size("mem_limit"),
-        "Pids": limits.whole("pids") or service.whole("pids_limit"),
+        "Pids": max(0, limits.whole("pids") or service.whole("pids_limit") or 0),  # -1 is unlimited too
     }
     reservation = {
         "NanoCPUs": reservations.cpus("cpus"),
@@ -185,8 +185,6 @@ def _resources(service: Section, deploy: Section) -> Json:
             for item in [resource.section("discrete_resource_spec")]
         ],
     }
-    if "devices" in reservations:
-        reservations.fail("devices", "a cluster reserves devices as generic resources: use generic_resources")
     found = {"Limits": _filled(limit), "Reservations": _filled(reservation)}
     stated = {"Limits": "limits" in resources, "Reservations": "reservations" in resources}
     return {key: value for key, value in found.items() if value or stated[key]}

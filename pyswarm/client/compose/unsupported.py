@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from core.volumes import own_labels
 from pyswarm.client.compose.document import StackError, Table
 from pyswarm.client.compose.fixed_addresses import ignored_addresses
+from pyswarm.client.compose.implied_mounts import OF_CONTAINER
 from pyswarm.client.compose.load import SECTIONS, Stack
-from pyswarm.client.compose.mounts import unknown_options
 from pyswarm.client.compose.names import is_external
 from pyswarm.client.compose.networks import (
     MODES,
@@ -17,26 +17,16 @@ from pyswarm.client.compose.networks import (
     links_of,
     networks_of,
 )
+from pyswarm.client.compose.run_options import ignored_namespaces, run_options
 from pyswarm.client.compose.section import Section
-from pyswarm.client.compose.services import NO_NEW_PRIVILEGES
 
 _IGNORED_BY_REASON = {
     "`stack deploy` does not watch files; run it again after a change": "develop",
     "`stack deploy` shows no output of containers; use `stack logs`": "attach",
-    "a service's spec has no annotations; use `labels`": "annotations",
     "containers in a shared network are found by their own names, without further aliases": "external_links",
-    "a service's only CPU settings are a limit and a reservation": (
-        "cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpuset"
-    ),
-    "a service's only memory settings are a limit and a reservation": "mem_swappiness memswap_limit oom_kill_disable",
-    "a service cannot get the host's devices; `cap_add` grants capabilities": "device_cgroup_rules devices privileged",
-    "each task has its own cgroup and namespaces": "cgroup cgroup_parent cgroupns_mode ipc pid userns_mode uts",
-    "each node pulls the image for its own platform when it needs it": "platform pull_policy pull_refresh_after",
-    "tasks have no lifecycle hooks": "post_start pre_stop",
-    "the cluster chooses it": "mac_address",
-    "a service's spec has no such setting": "blkio_config domainname runtime storage_opt",
-    "a service's spec has no such setting; mount a tmpfs at `/dev/shm`": "shm_size",
-    "only `no-new-privileges` is supported; it is used, without a warning": "security_opt",
+    "only Windows containers have this setting": "cpu_count cpu_percent credential_spec",
+    "Compose has no such key; use `cgroup`": "cgroupns_mode",
+    "a task's MAC address follows from its IP address": "mac_address",
 }
 IGNORED = {key: reason for reason, keys in _IGNORED_BY_REASON.items() for key in keys.split()}
 """Keys of a service, with the reasons. One warning lists all that a stack has."""
@@ -53,7 +43,6 @@ IGNORED_PATHS = {
     "services.*.networks.*.priority": "the cluster chooses the order of a task's networks",
     "services.*.networks.*.gw_priority": "the cluster chooses the network with the default route",
     "services.*.ports.app_protocol": "published ports forward all application protocols alike",
-    "services.*.volumes.bind.selinux": "the mounts of a service are not relabelled for SELinux",
     "services.*.volumes.volume.labels": "a volume's labels come from the section `volumes`",
     "networks.*.ipam.options": "the cluster's address management has no options",
     "secrets.*.driver_opts": "pyswarm has no drivers for secrets",
@@ -64,13 +53,9 @@ DEPRECATED = {
     "port.",
 }
 REFUSED = {
-    "credential_spec": "Windows containers are not supported",
-    "gpus": "reserve them with deploy.resources.reservations.generic_resources",
     "models": "run the model as a service",
     "pre_start": "run the command as a service, and wait for it with `depends_on`",
     "provider": "only containers run in a cluster",
-    "use_api_socket": "mount the socket with `volumes`",
-    "volumes_from": "define the volume in the section `volumes`, and name it in each service that shares it",
 }
 
 
@@ -81,9 +66,10 @@ def check(stack: Stack) -> Iterator[str]:
         for key in service:
             if key in REFUSED:
                 raise StackError(service.places[key], f"services.{name}.{key}", f"not possible here: {REFUSED[key]}")
-            if key != "security_opt" or not NO_NEW_PRIVILEGES.issuperset(service[key]):
-                used.setdefault(key, []).append(str(service.places[key]))
+            used.setdefault(key, []).append(str(service.places[key]))
         yield from _ignored_values(service, f"services.{name}", stack)
+        yield from run_options(Section(service, f"services.{name}"), stack).warnings
+        yield from _ignored_sharing(Section(service, f"services.{name}"))
         yield from _ignored_network_keys(Section(service, f"services.{name}"), stack)
     for definition in (definition_of(stack, key) for key in stack.networks):
         for option in bridge_options(definition):
@@ -143,6 +129,19 @@ def _ignored_network_keys(service: Section, stack: Stack) -> Iterator[str]:
             yield _ignored(service, "links", f"{alias} also stands for another service: use the name {target}")
 
 
+def _ignored_sharing(service: Section) -> Iterator[str]:
+    """Yield warnings for what the service would share with other containers, which may be on other nodes."""
+    for option in ignored_namespaces(service):
+        reason = f"tasks share no namespace with other containers; write {option.example}, or remove the key"
+        yield _ignored(service, option.name, reason)
+    start = f"{service.table.place_of('volumes_from')}: {service.path}.volumes_from"
+    for text in service.texts("volumes_from"):
+        if text.startswith(OF_CONTAINER):
+            yield f"{start}: {text!r} is ignored, because that container may be on another node: name its volumes\n"
+        else:
+            yield f"{start}: shares only the named volumes and paths in the `volumes` of {text.partition(':')[0]}\n"
+
+
 def _ignored_values(service: Table, path: str, stack: Stack) -> Iterator[str]:
     for owner in (Section(service, path), Section(service, path).section("deploy")):
         labels = owner.section("labels")
@@ -163,10 +162,4 @@ def _ignored_values(service: Table, path: str, stack: Stack) -> Iterator[str]:
             yield (
                 f"{service.places['extra_hosts']}: {path}.extra_hosts: {host!r} is ignored: write it like "
                 "name:192.0.2.1\n"
-            )
-    for text in service.get("tmpfs") or ():
-        if options := unknown_options(text):
-            yield (
-                f"{service.places['tmpfs']}: {path}.tmpfs: nothing is mounted at {text.partition(':')[0]}, because the "
-                f"option {options[0]} is not possible here\n"
             )

@@ -54,7 +54,7 @@ def error_of(text: str) -> str:
         ("restart: sometimes", "web.restart: must be no, always, unless-stopped or on-failure, not 'sometimes'"),
         ("env_file: nosuch.env", "web.env_file: cannot read"),
         ("tty: perhaps", "web.tty: must be true or false, not 'perhaps'"),
-        ("volumes_from: [db]", "web.volumes_from: not possible here: define the volume in the section `volumes`"),
+        ("provider: {type: a}", "web.provider: not possible here: only containers run in a cluster"),
     ],
 )
 def test_error_in_a_service_names_the_key_and_the_remedy(service, message):

@@ -61,7 +61,6 @@ def test_settings_take_effect_without_a_warning(service, path, value):
             "services.web.ports: ignored, because the service uses the nodes' own network",
         ),
         ("extra_hosts: [CAP_CHOWN]", "services.web.extra_hosts: 'CAP_CHOWN' is ignored: write it like name:192.0.2.1"),
-        ("tmpfs: /run:exec", "services.web.tmpfs: nothing is mounted at /run, because the option exec is not possible"),
         ("network_mode: bridge", "services.web.network_mode: ignored"),
         ("build: {sbom: true}", "services.web.build.sbom: ignored, because the cluster stores no attestations"),
     ],
@@ -82,14 +81,12 @@ def test_ports_are_ignored_on_an_external_network_named_host():
 @pytest.mark.parametrize(
     ("service", "rest", "warning"),
     [
-        ("annotations: {a: b}", "", "Ignoring unsupported options: annotations (standard input:1)"),
+        ("cpu_count: 2", "", "Ignoring unsupported options: cpu_count (standard input:1)"),
         ("networks: {default: {priority: 5}}", "", ":1: services.web.networks.default.priority: ignored, because"),
         ("networks: {default: {gw_priority: 5}}", "", "services.web.networks.default.gw_priority: ignored"),
         ("networks: [default], network_mode: host", "", "services.web.networks: ignored"),
         ("ports: [81, {target: 80, app_protocol: http}]", "", "services.web.ports[1].app_protocol: ignored"),
-        ("volumes: ['/a:/a', '/b:/b:ro,Z']", "", ":1: services.web.volumes[1].bind.selinux: ignored, because"),
         ("volumes: ['/a:/a:rslave,cached']", "", "services.web.volumes: the option cached is ignored"),
-        ("volumes: [{type: bind, source: /a, target: /a, bind: {selinux: z}}]", "", "bind.selinux: ignored"),
         ("volumes: [{type: bind, source: /a, target: /a, bind: {recursive: writable}}]", "", "recursive: ignored"),
         ("volumes: [{type: volume, target: /a, volume: {nocopy: true}}]", "", "volume.nocopy: ignored"),
         ("volumes: [{type: volume, target: /a, volume: {labels: {a: b}}}]", "", "volume.labels: ignored"),

@@ -12,5 +12,7 @@ USUAL_USER = 1000
 
 CONTENT_LABEL = "pyswarm.first-content"
 """A label of volumes: a fingerprint of the files that have filled the volume. It is missing if there were none."""
+SINGLE_FILE_LABEL = "pyswarm.single-file"
+"""A label of volumes that stand for a file, not for a folder. The file is in the volume's root."""
 FILES_LABEL = "pyswarm.first-files"
 """A label of volumes: the reference of the archive with these files."""

@@ -47,22 +47,22 @@ def test_changed_content_rolls_its_services_and_a_rollback_returns_to_the_earlie
 
 
 def test_written_folder_is_filled_once_and_shared(cluster, project):
-    project.write({"data/rows": "first", "data/sub/more": "more"})
-    project.service("db", "./data:/data", "./missing:/etc/empty")
+    project.write({"data/rows": "first", "data/sub/more": "more", "acme.json": ""})
+    project.service("db", "./data:/data", "./missing:/etc/empty", "./acme.json:/acme.json")
     project.service("reader", "./data/sub:/sub:ro")
     project.deploy()
     assert project.shell("db", "cat /data/rows; stat -c ' %u %a' /etc/empty") == "first 0 755\n"
-    project.shell("db", "rm /data/rows; echo written >/data/sub/more")
+    project.shell("db", "rm /data/rows; echo written >/data/sub/more; echo key >/acme.json")
     assert (
         project.shell("reader", "cat /sub/more; touch /sub/x 2>/dev/null || echo read-only") == "written\nread-only\n"
     )
 
     tasks = project.tasks()
     project.write({"data/rows": "second"})
-    assert "the files in ./data are NOT deployed" in project.deploy()
+    assert "./data is NOT deployed" in project.deploy()
     assert project.tasks() == tasks
     assert "--project-paths copy" in project.run("deploy", "--project-paths", "node", check=False)
     cluster.pyswarm("m1", "stack", "rm", "shop")
     project.deploy()
-    assert project.shell("db", "ls /data; cat /data/sub/more") == "sub\nwritten\n"
+    assert project.shell("db", "ls /data; cat /data/sub/more /acme.json") == "sub\nwritten\nkey\n"
     assert (project.folder / "data/sub/more").read_text() == "more"

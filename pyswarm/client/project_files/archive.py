@@ -121,6 +121,12 @@ def empty_folder(root: Path) -> Tree:
     return Tree(root, [Entry(PurePosixPath(), stat.S_IFDIR | 0o755)])
 
 
+def folder_with(file: Path) -> Tree:
+    """Return a folder that contains only this file. Raises the errors of `scan`."""
+    folder = empty_folder(file.parent)
+    return folder._replace(entries=[*folder.entries, scan(file).entries[0]._replace(name=PurePosixPath(file.name))])
+
+
 def measure(chunks: Iterable[bytes]) -> tuple[str, int]:
     """Return the digest and the size."""
     content, size = hashlib.sha256(), 0

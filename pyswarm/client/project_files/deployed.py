@@ -54,6 +54,10 @@ class Deployed(NamedTuple):
     def is_copied(self, path: str) -> bool:
         return any(_is_copy(mount) and mount["ProjectPath"] == path for mount in self.mounts.values())
 
+    def is_in_volume(self, path: str) -> bool:
+        mounted = (mount for mount in self.mounts.values() if mount.get("Source") in self.volumes)
+        return path in self.folders or any(mount.get("ProjectPath") == path for mount in mounted)
+
     def loss_of(self, use: Use, new: tuple[str, str] | None, covering: str) -> str:
         """Return which data the mount would leave behind, and how to keep it; empty if there is none.
 

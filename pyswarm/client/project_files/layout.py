@@ -21,6 +21,7 @@ class Content(Enum):
     EMPTY = "an empty folder"
     FOLDER = "a folder"
     FILE = "a file"
+    DATA_FILE = "a file that tasks write, which is treated like a written folder"
 
     @property
     def is_nothing(self) -> bool:
@@ -63,7 +64,7 @@ def place(
 
     def has_volume(use: Use) -> bool:
         is_kept = use.content.is_nothing and _around(use.source, existing)
-        return use.content is not Content.FILE and bool(is_kept or _around(use.source, written))
+        return use.source in written if use.content is Content.FILE else bool(is_kept or _around(use.source, written))
 
     placed = [Placed(use, folder_of(use.source) if has_volume(use) else None) for use in uses]
     copied = {item.use.source for item in placed if item.folder is None}

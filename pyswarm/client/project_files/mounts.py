@@ -9,14 +9,14 @@ from typing import NamedTuple
 
 from core.errors import FailedPrecondition, ResourceExhausted
 from core.images import CLUSTER_REGISTRY, PROJECT_PATH
-from core.project_files import CONTENT_LABEL, FILES_LABEL
+from core.project_files import CONTENT_LABEL, FILES_LABEL, SINGLE_FILE_LABEL
 from core.units import format_size
 from core.volumes import GROUP, PLACEMENT, SHARING, Policy, Sharing
 from core.words import pluralize, shortened
 from pyswarm.client.compose.binds import Bind
 from pyswarm.client.compose.names import labelled
 from pyswarm.client.connection import Json
-from pyswarm.client.project_files.archive import MountPoints, Tree, empty_folder, scan
+from pyswarm.client.project_files.archive import MountPoints, Tree, empty_folder, folder_with, scan
 from pyswarm.client.project_files.deployed import Deployed, mounts_of
 from pyswarm.client.project_files.layout import Content, Use, groups_of, hidden_paths, place, unused_paths, volume_name
 from pyswarm.client.project_files.upload import Archive, archive_of
@@ -68,12 +68,14 @@ class Conversion:
         self._stack, self._deployed, self._existing, self._is_stored = stack, deployed, existing, state.is_stored
         self._settings = {PLACEMENT: Policy.PIN.value} if state.pins else {}
         self._services = {service["Name"]: service for service in services}
-        self._binds = {_use_of(bind): bind for bind in binds}
+        self._binds = {_use_of(bind, deployed.is_in_volume(bind.path)): bind for bind in binds}
         self._paths = {use.source: use.path for use in self._binds} | dict(existing)
         self._targets = {name: _targets_of(service) for name, service in self._services.items()}
         self._placed = place(list(self._binds), existing, self._targets)
+        self._files = {use.source for use in self._binds if use.content in (Content.FILE, Content.DATA_FILE)}
+        self._files |= {item for item in existing if SINGLE_FILE_LABEL in deployed.volumes.get(self._name(item), ())}
         for use, _, _ in self._placed:
-            self._targets[use.service][use.target] = use.content is not Content.FILE
+            self._targets[use.service][use.target] = use.source not in self._files
         self._volumes: dict[PurePosixPath, tuple[dict[str, str], str, str]] = {}
         self._copies: dict[object, tuple[str, str]] = {}
 
@@ -88,28 +90,36 @@ class Conversion:
                 continue
             around = [item for item in self._existing if use.source.is_relative_to(item)]
             covering = self._name(max(around)) if around else ""
-            new = (self._name(folder), _subpath(use, folder)) if folder is not None else None
+            new = (self._name(folder), self._subpath(use, folder)) if folder is not None else None
             refuse_loss(self._binds[use], self._deployed.loss_of(use, new, covering))
 
     def apply(self) -> Copied:
-        notes = []
+        users: dict[tuple[str, PurePosixPath, str], list[str]] = {}
         for use, folder, outer in self._placed:
             bind = self._binds[outer or use]
             with _read_errors(bind, is_written=folder is not None):
                 mount, meaning = self._copy(use) if folder is None else self._part_of_volume(use, folder)
-            mount |= {"Target": str(use.target), "ProjectPath": use.path} | (
-                {"ReadOnly": True} if use.read_only else {}
-            )
+            mount |= {"Target": str(use.target), "ProjectPath": use.path}
+            mount |= {"ReadOnly": True} if use.read_only else {}
             mounts = mounts_of(self._services[use.service])
             if outer is None:
                 mounts[[PurePosixPath(old["Target"]) for old in mounts].index(use.target)] = mount
             else:
                 mounts.append(mount)
-            notes.append(bind._replace(source=use.path, target=str(use.target)).plan_line(meaning))
+            users.setdefault((use.path, use.target, meaning), []).append(use.service)
+        notes = [f"{_subject(names)} {path} at {target}: {meaning}" for (path, target, meaning), names in users.items()]
+        if lost := sorted({use.path for use, folder, _ in self._placed if folder is None and not use.read_only}):
+            self._warnings[
+                f"what tasks write to {shortened(', '.join(lost), 300)} is lost when they end, because each task gets "
+                "its own copy of a single file. To keep the changes, mount the folder; if there are none, add `:ro`"
+            ] = None
         return Copied(list(self._archives.values()), notes, list(self._warnings))
 
     def _name(self, folder: PurePosixPath) -> str:
         return volume_name(self._stack, self._paths[folder])
+
+    def _subpath(self, use: Use, folder: PurePosixPath) -> str:
+        return folder.name if folder in self._files else "/".join(use.source.relative_to(folder).parts)
 
     def _copy(self, use: Use) -> tuple[Json, str]:
         """Return the mount of a copy, and what it means."""
@@ -127,12 +137,6 @@ class Conversion:
         files, meaning = self._copies[key]
         if not use.read_only:
             meaning += "; each task has its own, and what it writes is lost when it ends"
-            with root.open("rb") as file:
-                if file.read(len(_DATABASE)) in (_DATABASE, b""):
-                    self._warnings[
-                        f"{use.path} looks like a file for data, but what a task writes to a single file is lost when "
-                        "the task ends. To keep the data, mount a folder; to end this warning, add `:ro`"
-                    ] = None
         # No node has this source. So a task fails if a client has dropped `Files`.
         source = f"/{CLUSTER_REGISTRY}/{volume_name(self._stack, use.path)}"
         # Tasks share the files, so `Z` would lock all but one out.
@@ -144,10 +148,12 @@ class Conversion:
         if folder not in self._volumes:
             self._volumes[folder] = self._volume(folder)
         labels, files, meaning = self._volumes[folder]
-        subpath = _subpath(use, folder)
+        subpath = self._subpath(use, folder)
         options = {"NoCopy": True, "Labels": labels} | ({"Subpath": subpath} if subpath else {})
         mount = {"Type": "volume", "Source": self._name(folder), "VolumeOptions": options}
-        return mount | ({"Files": files} if files else {}), f"{subpath} in {meaning}" if subpath else meaning
+        return mount | (
+            {"Files": files} if files else {}
+        ), f"{subpath} in {meaning}" if use.source != folder else meaning
 
     def _volume(self, folder: PurePosixPath) -> tuple[dict[str, str], str, str]:
         """Return the labels and the first files of a folder's volume, and what they mean."""
@@ -163,6 +169,8 @@ class Conversion:
         if files not in self._archives and files and not self._is_stored(files):
             files = ""
         labels = labelled(self._stack, {**labels, PROJECT_PATH: path, **self._settings})
+        if folder in self._files:
+            labels[SINGLE_FILE_LABEL] = "true"
         if group := next((group for group in groups_of(self._placed) if folder in group), None):
             labels[GROUP] = min(map(self._name, group))
         modes = [self._services[use.service]["Mode"] for use in uses if not use.read_only]
@@ -172,7 +180,7 @@ class Conversion:
         if everywhere := sorted({use.service for use in uses if _is_global(self._services[use.service]["Mode"])}):
             self._warnings[
                 f"{everywhere[0]} is global, so each node has a separate volume {name} for {path}. If no service "
-                "writes to the folder, add `:ro` to all its mounts"
+                "writes to it, add `:ro` to all its mounts"
             ] = None
         return labels, files, f"volume {name}, {meaning}"
 
@@ -180,7 +188,7 @@ class Conversion:
         self, folder: PurePosixPath, hidden: Collection[PurePosixPath], uses: Sequence[Use]
     ) -> tuple[dict[str, str], str]:
         root, path = Path(folder), self._paths[folder]
-        tree = scan(root, hidden) if os.path.lexists(root) else empty_folder(root)
+        tree = self._scan(folder, hidden) if os.path.lexists(root) else empty_folder(root)
         labels = {CONTENT_LABEL: tree.fingerprint()} if len(tree.entries) > 1 else {}
         meaning = f"filled once from {path} ({_amount(tree)})" if labels else "which starts empty"
         for use in (use for use in uses if use.read_only):
@@ -194,14 +202,29 @@ class Conversion:
         name, path = self._name(folder), self._paths[folder]
         known = self._deployed.volumes[name]
         is_copied = any(item.folder is None and item.use.source == folder for item in self._placed)
-        if not is_copied and not _has_fingerprint(Path(folder), hidden, known.get(CONTENT_LABEL, "")):
+        if not is_copied and not self._has_fingerprint(folder, hidden, known.get(CONTENT_LABEL, "")):
             self._warnings[
-                f"the files in {path} are NOT deployed: they differ from those that have filled volume {name}, and a "
-                f"deployment never overwrites a volume. If they are code or configuration, add `:ro` to the mounts of "
+                f"{path} is NOT deployed: it differs from the content that has filled volume {name}, and a "
+                f"deployment never overwrites a volume. If it is code or configuration, add `:ro` to the mounts of "
                 f"{path}, and deploy once with `--leave-data {path}`. To fill the volume again, remove the stack and "
                 f"run `pyswarm volume rm {name}`"
             ] = None
         return {key: known[key] for key in (CONTENT_LABEL, FILES_LABEL) if key in known}, "which keeps its data"
+
+    def _scan(self, folder: PurePosixPath, hidden: Collection[PurePosixPath]) -> Tree:
+        return folder_with(Path(folder)) if folder in self._files else scan(Path(folder), hidden)
+
+    def _has_fingerprint(self, folder: PurePosixPath, hidden: Collection[PurePosixPath], fingerprint: str) -> bool:
+        """Return true also if the client has nothing there. What cannot be read or copied counts as different."""
+        try:
+            if not Path(folder).exists() or (Path(folder).is_dir() and _is_empty(folder)):
+                return True
+            tree = self._scan(folder, hidden)
+            if not fingerprint:
+                return len(tree.entries) == 1
+            return fingerprint.startswith(f"{tree.size} ") and fingerprint == tree.fingerprint()
+        except (OSError, ResourceExhausted, FailedPrecondition):
+            return False
 
     def _mount_points(self, use: Use, root: PurePosixPath) -> MountPoints:
         """Return the outermost of the service's mounts inside `use`, relative to the client's folder `root`."""
@@ -226,50 +249,40 @@ def refuse_loss(bind: Bind, loss: str) -> None:
         bind.section.fail("", f"{loss}. {way_out}")
 
 
-def _subpath(use: Use, folder: PurePosixPath) -> str:
-    return "/".join(use.source.relative_to(folder).parts)
-
-
-def _use_of(bind: Bind) -> Use:
+def _use_of(bind: Bind, is_in_volume: bool) -> Use:
     if "{{" in bind.path + bind.target:
         bind.section.fail("", f"a path that is copied cannot have a template: use a named volume, or {_ON_NODE}")
     with _read_errors(bind, is_written=False):
-        try:
-            mode = os.stat(bind.source).st_mode
-        except FileNotFoundError:
-            content = Content.MISSING
-        except PermissionError:  # it is inside a database's folder, which may have a volume already
-            content = Content.FOLDER
-        else:
-            if not (stat.S_ISDIR(mode) or stat.S_ISREG(mode)):
-                bind.section.fail("", f"{bind.source} is a socket, pipe or device, which cannot be copied: {_ON_NODE}")
-            content = (
-                Content.FILE if stat.S_ISREG(mode) else Content.EMPTY if _is_empty(bind.source) else Content.FOLDER
-            )
+        content = _content_of(bind, is_in_volume)
     if "shared" in (propagation := bind.section.section("bind").text("propagation")) or "slave" in propagation:
         bind.section.fail("", f"the propagation {propagation} has no meaning for a copy of {bind.path}: {_ON_NODE}")
     source, target = PurePosixPath(bind.source), PurePosixPath(bind.target)
     return Use(bind.service, bind.path, source, target, bind.read_only, content)
 
 
-def _is_empty(folder: str | Path) -> bool:
+def _content_of(bind: Bind, is_in_volume: bool) -> Content:
+    """Raises OSError. A file counts as data if it is not read-only, and is empty, a database or in a volume already."""
+    try:
+        mode = os.stat(bind.source).st_mode
+    except FileNotFoundError:
+        return Content.MISSING
+    except PermissionError:  # it is inside a database's folder, which may have a volume already
+        return Content.FOLDER
+    if stat.S_ISDIR(mode):
+        return Content.EMPTY if _is_empty(bind.source) else Content.FOLDER
+    if not stat.S_ISREG(mode):
+        bind.section.fail("", f"{bind.source} is a socket, pipe or device, which cannot be copied: {_ON_NODE}")
+    if bind.read_only or is_in_volume:
+        return Content.FILE if bind.read_only else Content.DATA_FILE
+    with open(bind.source, "rb") as file:
+        return Content.DATA_FILE if file.read(len(_DATABASE)) in (_DATABASE, b"") else Content.FILE
+
+
+def _is_empty(folder: str | PurePosixPath) -> bool:
     try:
         with os.scandir(folder) as entries:
             return all(entry.name in _PLACEHOLDERS for entry in entries)
     except PermissionError:  # a database has written it
-        return False
-
-
-def _has_fingerprint(root: Path, hidden: Collection[PurePosixPath], fingerprint: str) -> bool:
-    """Return true also if the client has nothing there. A folder that cannot be read or copied counts as different."""
-    try:
-        if not root.exists() or _is_empty(root):
-            return True
-        tree = scan(root, hidden)
-        if not fingerprint:
-            return len(tree.entries) == 1
-        return fingerprint.startswith(f"{tree.size} ") and fingerprint == tree.fingerprint()
-    except (OSError, ResourceExhausted, FailedPrecondition):
         return False
 
 
@@ -289,6 +302,11 @@ def _is_global(mode: Json) -> bool:
 def _has_replicas(mode: Json) -> bool:
     counts = (mode.get("Replicated") or {}).get("Replicas"), (mode.get("ReplicatedJob") or {}).get("TotalCompletions")
     return any(count and count > 1 for count in counts)
+
+
+def _subject(services: Sequence[str]) -> str:
+    names = shortened(", ".join(services), 80)
+    return f"service {names} mounts" if len(services) == 1 else f"services {names} mount"
 
 
 def _amount(tree: Tree) -> str:

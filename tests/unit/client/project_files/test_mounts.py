@@ -73,7 +73,9 @@ def test_files_and_read_only_folders_are_copied_and_written_folders_become_volum
         "./new/logs at /logs: volume shop.new.logs, which starts empty",
     ]
     assert all(mount["VolumeOptions"]["NoCopy"] for mount in mounts_of(project.specs[0])[2:4])
-    assert not project.result.warnings
+    assert [text.partition(" when")[0] for text in project.result.warnings] == [
+        "what tasks write to ./app.conf is lost"
+    ]
 
 
 def test_changed_content_changes_only_the_services_that_mount_it(project):
@@ -135,7 +137,7 @@ def test_filled_volume_is_not_sent_again_and_other_content_is_a_warning(project,
     project.specs = []  # the stack was removed
     project.deploy(db="./data:/data")
     assert (project.specs, project.sent()) == (before, {})
-    assert "./data are NOT deployed" in project.result.warnings[0]
+    assert "./data is NOT deployed" in project.result.warnings[0]
 
 
 def test_volume_that_no_task_has_used_gets_the_present_content(project):
@@ -179,10 +181,27 @@ def test_missing_read_only_folder_is_empty_with_a_warning_unless_it_had_files(pr
         project.deploy(web="./html:/www:ro")
 
 
-def test_single_file_that_looks_like_data_gets_a_warning(project):
-    project.write("app.db", text="SQLite format 3\0rows")
-    project.deploy(web="./app.db:/app.db")
-    assert "./app.db looks like a file for data" in project.result.warnings[0]
+@pytest.mark.parametrize("text", ["", "SQLite format 3\0rows"])
+def test_empty_file_or_database_keeps_its_volume_whatever_the_client_has_later(project, text):
+    project.write("state", text=text)
+    services = {"web": "./state:/state", "reader": "./state:/state:ro", "all": ".:/app:ro"}
+    assert list(project.deploy(**services).values()) == ["shop.state/state"] * 2 + ["copy", "shop.state/state"]
+    assert (project.sent()["./state"], project.result.warnings) == (["state"], [])
+    before = project.specs
+    project.write("state", text="other")
+    project.deploy(**services)
+    assert project.specs == before
+    assert "./state is NOT deployed" in project.result.warnings[0]
+    (project.folder / "state").unlink()
+    project.deploy(**services)
+    assert (project.specs, project.result.warnings) == (before, [])
+
+
+def test_plan_has_one_line_for_equal_mounts(project):
+    project.deploy(web="./html:/www:ro", api="./html:/www:ro")
+    assert [note.partition(":")[0] for note in project.result.notes] == [
+        "services shop_web, shop_api mount ./html at /www"
+    ]
 
 
 def test_adding_ro_needs_a_decision_once_and_removing_it_returns_to_the_volume(project):

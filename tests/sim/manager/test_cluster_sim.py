@@ -1,8 +1,8 @@
 """Whole clusters in simulated time. They must keep the rules in tests/support/cluster_sim during two minutes of random
 failures, and must settle afterwards.
 
-`CLUSTER_SEEDS=17,18` or `CLUSTER_SEEDS=0-999` selects the seeds, also of the runs with volumes. A failure prints
-its seed.
+`CLUSTER_SEEDS=17,18` or `CLUSTER_SEEDS=0-999` selects the seeds, also of the runs with volumes and images.
+A failure prints its seed.
 """
 
 import os
@@ -11,12 +11,14 @@ from collections import Counter
 import pytest
 
 from core.model import TransferStep
+from tests.support.cluster_sim.image_run import ImageSimulation
 from tests.support.cluster_sim.run import ACTS, run_seed
 from tests.support.cluster_sim.volume_run import VolumeSimulation
 
 pytestmark = pytest.mark.slow
 DEFAULT_SEEDS = "0-59"
 DEFAULT_VOLUME_SEEDS = "0-14"
+DEFAULT_IMAGE_SEEDS = "0-9"
 SEEDS_FOR_ALL_ACTIONS = 50
 DONE: Counter[str] = Counter()
 OUTCOMES: Counter[str] = Counter()
@@ -44,9 +46,16 @@ def test_cluster_with_volumes_keeps_all_rules_and_settles(seed: int) -> None:
     OUTCOMES.update(run_seed(seed, kind=VolumeSimulation).outcomes)
 
 
+@pytest.mark.parametrize("seed", seeds(DEFAULT_IMAGE_SEEDS))
+def test_cluster_with_images_keeps_all_rules_and_settles(seed: int) -> None:
+    print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k images")
+    OUTCOMES.update(run_seed(seed, kind=ImageSimulation).outcomes)
+
+
 def test_seed_is_repeatable() -> None:
     assert run_seed(3) == run_seed(3)
     assert run_seed(3, 60, VolumeSimulation) == run_seed(3, 60, VolumeSimulation)
+    assert run_seed(3, 60, ImageSimulation) == run_seed(3, 60, ImageSimulation)
 
 
 if len(seeds()) >= SEEDS_FOR_ALL_ACTIONS:
@@ -54,6 +63,9 @@ if len(seeds()) >= SEEDS_FOR_ALL_ACTIONS:
     def test_seeds_cover_every_action() -> None:
         print(dict(DONE))
         assert [act for act in ACTS if not DONE[act]] == []
+
+    def test_images_are_deleted_and_their_holders_replaced() -> None:
+        assert {"image deleted", "holder replaced"} <= OUTCOMES.keys()
 
     def test_volumes_are_moved_and_restored_with_failures_at_each_step() -> None:
         print(dict(OUTCOMES))

@@ -261,7 +261,7 @@ class SimAgent:
         if step.call is not None and self._world.now < self._engine_back:
             self._world.after(self._engine_back - self._world.now, lambda: self._next_step(task_id))
             return
-        if step.call in (Call.PREPARE, Call.START) and not self._has_volumes(held, step):
+        if step.call in (Call.PREPARE, Call.START) and not self._is_provided(held, step):
             return
         held.step = step
         held.step_number += 1
@@ -280,7 +280,7 @@ class SimAgent:
             number = held.step_number
             self._world.after(time, lambda: self._finish(held, step, number))
 
-    def _has_volumes(self, held: HeldTask, step: Step) -> bool:
+    def _is_provided(self, held: HeldTask, step: Step) -> bool:
         """Return whether the task's volumes allow the step. If not, try again later, or end the task."""
         try:
             if self.volumes.admits(held.task, starts=step.call is Call.START):

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from random import Random
 
 from core.clock import SECOND
+from tests.support.cluster_sim.agent import SimAgent
 from tests.support.cluster_sim.failures import Failures, end_failures
 from tests.support.cluster_sim.log_rules import LogRules
 from tests.support.cluster_sim.start_rules import StartRules
@@ -25,7 +26,7 @@ ACTS = (*Users.ACTS, *Failures.ACTS)
 class Run:
     acts: Counter[str] = field(default_factory=Counter)
     outcomes: Counter[str] = field(default_factory=Counter)
-    """What has happened to volumes."""
+    """What has happened to volumes and images."""
     entries: int = 0
 
 
@@ -36,9 +37,10 @@ class Simulation:
     """`deploy` and `rebalance` are chosen twice as often as the other actions. Most actions need a service, and a
     rebalance often moves nothing."""
     HAS_VOLUMES = False
+    AGENT = SimAgent
 
     def __init__(self, rng: Random, nodes: int, history: int) -> None:
-        self.world = World(rng, nodes, history, self.HAS_VOLUMES)
+        self.world = World(rng, nodes, history, self.HAS_VOLUMES, self.AGENT)
         self.log, self.state = LogRules(self.world.cluster), StateRules(self.world)
         self._starts = StartRules(self.world.cluster.follower)
         self.users, self.failures = Users(self.world.cluster, rng), Failures(self.world)

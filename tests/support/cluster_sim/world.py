@@ -40,7 +40,10 @@ def described(cpus: int) -> NodeDescription:
 
 
 class World:
-    def __init__(self, rng: Random, nodes: int, history: int = 5, has_volumes: bool = False) -> None:
+    def __init__(
+        self, rng: Random, nodes: int, history: int = 5, has_volumes: bool = False, agent: type[SimAgent] = SimAgent
+    ) -> None:
+        self._new_agent = agent
         self.rng = rng
         self.failures_ended = False
         self.cluster = SmallCluster(history=history)
@@ -99,7 +102,7 @@ class World:
         made = make_node(f"node-{number}")
         self.cluster.put_node(replace(made, description=None, status=replace(made.status, state=NodeState.UNKNOWN)))
         description = replace(described(8), hostname=made.id, volume_features=self._features)
-        self.agents[made.id] = SimAgent(self, made.id, description)
+        self.agents[made.id] = self._new_agent(self, made.id, description)
         self.agents[made.id].connect()
 
     def register(self, agent: SimAgent) -> None:

@@ -17,6 +17,7 @@ SINCE = 5
 DEFAULT_TAG = "latest"
 PROJECT_PATH = "pyswarm.project-path"
 """The label of images that hold files of a project, not a container's file system."""
+KEY_BYTES = 32
 MAX_BLOB = 10 << 30
 MAX_MANIFEST = 4 << 20
 """The limit for each manifest, index and config, in bytes."""
@@ -103,7 +104,8 @@ def engine_name(image: str) -> str:
     name, _, digest = split_reference(image)
     if not (digest and is_cluster_image(image)):
         return image
-    return f"{CLUSTER_REGISTRY}/{name}:{digest.removeprefix('sha256:')[:12]}"
+    # Without the prefix, `docker ps` takes the tag for the image's id in the containerd store, and hides the name.
+    return f"{CLUSTER_REGISTRY}/{name}:sha-{digest.removeprefix('sha256:')[:12]}"
 
 
 def images_of(spec: "TaskSpec") -> list[str]:

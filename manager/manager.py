@@ -27,6 +27,7 @@ from manager.control import Control, RoutedControl, add_control_to_server
 from manager.controllers import new_controllers
 from manager.dispatcher import Dispatcher, DispatcherServicer
 from manager.dispatcher.admission import SessionAdmission
+from manager.dispatcher.image_downloads import Downloader
 from manager.ingress_network import create_ingress_network
 from manager.joining import announce, join
 from manager.leader import LeaderLoop
@@ -56,7 +57,15 @@ log = logger("manager")
 class Manager:
     """Must be created on the event loop."""
 
-    def __init__(self, config: ManagerConfig, credentials: Credentials, clock: Clock, *, bootstrap: bool) -> None:
+    def __init__(
+        self,
+        config: ManagerConfig,
+        credentials: Credentials,
+        clock: Clock,
+        *,
+        bootstrap: bool,
+        downloader: Downloader | None = None,
+    ) -> None:
         self.store = Store()
         self._config = config
         self._credentials = credentials
@@ -84,6 +93,7 @@ class Manager:
             self._wake_controllers,
             catch_up_with_grpc,
             credentials.timeout_factor,
+            downloader,
         )
         self._logs = LogBroker(self.store, self._dispatcher.sessions, clock, new_id)
         self._local_control = Control(

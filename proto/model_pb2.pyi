@@ -1409,6 +1409,7 @@ class ClusterSpec(_message.Message):
     ELECTION_TICK_FIELD_NUMBER: _builtins.int
     HEARTBEAT_TICK_FIELD_NUMBER: _builtins.int
     VOLUME_PLACEMENT_FIELD_NUMBER: _builtins.int
+    IMAGE_CACHE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     task_history_limit: _builtins.int
     heartbeat_period: _builtins.int
@@ -1421,6 +1422,7 @@ class ClusterSpec(_message.Message):
     election_tick: _builtins.int
     heartbeat_tick: _builtins.int
     volume_placement: _builtins.str
+    image_cache: _builtins.str
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -1442,10 +1444,11 @@ class ClusterSpec(_message.Message):
         election_tick: _builtins.int = ...,
         heartbeat_tick: _builtins.int = ...,
         volume_placement: _builtins.str = ...,
+        image_cache: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["log_driver", b"log_driver"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_lock", b"auto_lock", "election_tick", b"election_tick", "force_rotate", b"force_rotate", "heartbeat_period", b"heartbeat_period", "heartbeat_tick", b"heartbeat_tick", "keep_old_snapshots", b"keep_old_snapshots", "labels", b"labels", "log_driver", b"log_driver", "log_entries_for_slow_followers", b"log_entries_for_slow_followers", "name", b"name", "node_cert_expiry", b"node_cert_expiry", "snapshot_interval", b"snapshot_interval", "task_history_limit", b"task_history_limit", "volume_placement", b"volume_placement"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_lock", b"auto_lock", "election_tick", b"election_tick", "force_rotate", b"force_rotate", "heartbeat_period", b"heartbeat_period", "heartbeat_tick", b"heartbeat_tick", "image_cache", b"image_cache", "keep_old_snapshots", b"keep_old_snapshots", "labels", b"labels", "log_driver", b"log_driver", "log_entries_for_slow_followers", b"log_entries_for_slow_followers", "name", b"name", "node_cert_expiry", b"node_cert_expiry", "snapshot_interval", b"snapshot_interval", "task_history_limit", b"task_history_limit", "volume_placement", b"volume_placement"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4500,6 +4503,31 @@ class ImageOrder(_message.Message):
 Global___ImageOrder: _TypeAlias = ImageOrder  # noqa: Y015
 
 @_typing.final
+class CachedImage(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IMAGE_FIELD_NUMBER: _builtins.int
+    REGISTRY_AUTH_FIELD_NUMBER: _builtins.int
+    REFERENCE_FIELD_NUMBER: _builtins.int
+    image: _builtins.str
+    registry_auth: _builtins.str
+    reference: _builtins.str
+    def __init__(
+        self,
+        *,
+        image: _builtins.str = ...,
+        registry_auth: _builtins.str = ...,
+        reference: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["image", b"image", "reference", b"reference", "registry_auth", b"registry_auth"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CachedImage: _TypeAlias = CachedImage  # noqa: Y015
+
+@_typing.final
 class ImageOrders(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -4507,6 +4535,7 @@ class ImageOrders(_message.Message):
     ORDERS_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
     DELETED_FIELD_NUMBER: _builtins.int
+    CACHED_FIELD_NUMBER: _builtins.int
     complete: _builtins.bool
     @_builtins.property
     def orders(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImageOrder]: ...
@@ -4514,6 +4543,8 @@ class ImageOrders(_message.Message):
     def removed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def deleted(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def cached(self) -> _containers.RepeatedCompositeFieldContainer[Global___CachedImage]: ...
     def __init__(
         self,
         *,
@@ -4521,10 +4552,11 @@ class ImageOrders(_message.Message):
         orders: _abc.Iterable[Global___ImageOrder] | None = ...,
         removed: _abc.Iterable[_builtins.str] | None = ...,
         deleted: _abc.Iterable[_builtins.str] | None = ...,
+        cached: _abc.Iterable[Global___CachedImage] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["complete", b"complete", "deleted", b"deleted", "orders", b"orders", "removed", b"removed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cached", b"cached", "complete", b"complete", "deleted", b"deleted", "orders", b"orders", "removed", b"removed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

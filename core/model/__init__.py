@@ -20,6 +20,7 @@ from core.model.dns import DNSClient, DNSService, DNSZone
 from core.model.explanation import Explanation, NodeVerdict, Objection
 from core.model.images import (
     Blob,
+    CachedImage,
     ImageHolder,
     ImageOrder,
     ImageOrders,
@@ -163,6 +164,7 @@ __all__ = [
     "BindOptions",
     "Binding",
     "Blob",
+    "CachedImage",
     "Cluster",
     "ClusterSpec",
     "Config",

@@ -80,6 +80,16 @@ class ImageOrder:
 
 
 @dataclass(frozen=True, slots=True)
+class CachedImage:
+    """Says that a node gets an image of a registry from the cluster, for the tasks that have these credentials."""
+
+    image: str = ""
+    registry_auth: str = field(default="", repr=False)
+    reference: str = ""
+    """That of an order. It is empty while the leader downloads the image."""
+
+
+@dataclass(frozen=True, slots=True)
 class ImageOrders:
     """The changes of a node's orders. The first message of a session is complete."""
 
@@ -89,6 +99,8 @@ class ImageOrders:
     """Ids of images."""
     deleted: tuple[str, ...] = ()
     """All references in the node's latest `NodeImages.in_engine` whose images the cluster no longer stores."""
+    cached: tuple[CachedImage, ...] = ()
+    """Always complete."""
 
 
 # Reported by nodes

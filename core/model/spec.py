@@ -226,6 +226,8 @@ class ClusterSpec:
     heartbeat_tick: int = 0
     volume_placement: str = ""
     """The default `core.volumes.Policy`. Empty in clusters that an earlier version created; this means `prefer`."""
+    image_cache: str = ""
+    """`on` if the cluster keeps copies of the images that tasks pull from registries; else `off` or empty."""
 
 
 @dataclass(frozen=True, slots=True)

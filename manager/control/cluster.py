@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from core.errors import FailedPrecondition, InvalidArgument, OutOfSequence
+from core.image_cache import OFF
 from core.model import Cluster, ClusterSpec
 from identity.certificates import root_fingerprint
 from identity.root import check_root, create_root
@@ -37,7 +38,11 @@ def update_cluster(tx: Transaction, version: int, spec: ClusterSpec, rotations: 
     cluster = read_cluster(tx)
     if cluster.meta.version != version:
         raise OutOfSequence
-    spec = replace(spec, volume_placement=spec.volume_placement or cluster.spec.volume_placement)  # Docker omits it
+    spec = replace(  # Docker's clients omit these settings
+        spec,
+        volume_placement=spec.volume_placement or cluster.spec.volume_placement,
+        image_cache="" if spec.image_cache == OFF else spec.image_cache or cluster.spec.image_cache,
+    )
     forced = spec.force_rotate != cluster.spec.force_rotate
     cluster = rotate_tokens(replace(cluster, spec=spec), worker=rotations.worker_token, manager=rotations.manager_token)
     tx.update(_with_root(with_unlock_key(cluster, rotate=rotations.unlock_key), rotations, forced, now))

@@ -11,6 +11,7 @@ from typing import TypeVar
 from core.clock import Clock
 from core.errors import InvalidArgument, NotFound
 from core.ids import ID_LENGTH, base36, new_id
+from core.images import KEY_BYTES
 from core.model import (
     Cluster,
     ClusterSpec,
@@ -65,7 +66,6 @@ from proto import streams_pb2
 from raft import Member
 
 MAX_REQUEST_ID = 64
-_IMAGE_KEY_BYTES = 32
 _NODES_PER_STEP = 1_000
 _SERVICES_PER_STEP = 100
 _TESTS_PER_STEP = 5_000
@@ -299,7 +299,7 @@ class Control:
     async def add_image(self, spec: ImageSpec, node_id: str) -> str:
         check_size(spec)
         check_kind(Image, self._members(), self._store)
-        made_id, key, now = new_id(), os.urandom(_IMAGE_KEY_BYTES), self._clock.now()
+        made_id, key, now = new_id(), os.urandom(KEY_BYTES), self._clock.now()
         return await self._replicator.update(lambda tx: catalog.add_image(tx, made_id, key, spec, node_id, now))
 
     async def tag_image(self, image_id: str, tag: str, labels: Mapping[str, str]) -> None:

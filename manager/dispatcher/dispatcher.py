@@ -12,6 +12,7 @@ from core.ids import IdSource
 from core.logs import logger
 from core.model import NodeDescription, Role
 from identity.model import NodeIdentity
+from manager.dispatcher.image_downloads import Downloader
 from manager.dispatcher.leader_term import LeaderTerm
 from manager.dispatcher.liveness import CatchUp
 from manager.dispatcher.nodes import is_registered
@@ -40,6 +41,7 @@ class Dispatcher:
         on_suspicion: Callable[[], None],
         catch_up: CatchUp,
         timeout_factor: int = 1,
+        downloader: Downloader | None = None,
     ) -> None:
         self._store = store
         self._sessions: dict[str, AgentSession] = {}
@@ -47,7 +49,17 @@ class Dispatcher:
         self._standbys = Standbys()
         self._term: LeaderTerm | None = None
         self._new_term = partial(
-            LeaderTerm, store, replicator, clock, ids, members, on_suspicion, self._sessions, catch_up, timeout_factor
+            LeaderTerm,
+            store,
+            replicator,
+            clock,
+            ids,
+            members,
+            on_suspicion,
+            self._sessions,
+            catch_up,
+            timeout_factor,
+            downloader,
         )
 
     @property

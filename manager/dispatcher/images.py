@@ -1,13 +1,28 @@
 """Keeps track of a session's orders about images, and checks the node's reports."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import chain
 
 from core.codec import decode
 from core.errors import InvalidArgument
+from core.image_cache import origin_of
 from core.images import engine_name, images_of, is_cluster_image, reference_of, split_reference, without_tag
-from core.model import Image, ImageOrder, ImageOrders, ImageStatus, Node, NodeImages, TaskState, VolumeOrders
+from core.model import (
+    CachedImage,
+    ContainerSpec,
+    Image,
+    ImageOrder,
+    ImageOrders,
+    ImageStatus,
+    Node,
+    NodeImages,
+    TaskSpec,
+    TaskState,
+    VolumeImage,
+    VolumeOrders,
+)
 from manager.dispatcher.volumes import MAX_ERROR
+from manager.images.cache import fits, is_cache_on
 from manager.images.catalog import MAX_IMAGES
 from manager.images.holders import is_up
 from manager.images.orders import order_for, with_status
@@ -15,6 +30,9 @@ from manager.store import Event, View
 from proto import model_pb2
 
 _MAX_REPORTED = 4 * MAX_IMAGES
+
+FindCached = Callable[[str, str], tuple[Image | None, bool]]
+"""See `ImageDownloads.find`."""
 
 
 class ImageChanges:
@@ -48,6 +66,7 @@ class NodeImageOrders:
         self._sent: dict[str, ImageOrder] = {}
         self._outdated: set[str] = set()
         self._deleted: tuple[str, ...] = ()
+        self._cached: tuple[CachedImage, ...] = ()
         self._statuses: dict[str, ImageStatus] = {}
         self._in_engine: frozenset[str] = frozenset()
 
@@ -57,22 +76,24 @@ class NodeImageOrders:
         self._outdated |= outdated
         return bool(outdated or self._node_id in changes.holders or self._in_engine & changes.engine_names)
 
-    def next(self, view: View, volumes: VolumeOrders | None) -> ImageOrders | None:
+    def next(self, view: View, volumes: VolumeOrders | None, find_cached: FindCached) -> ImageOrders | None:
         """Return the changes since the last call, or None. `volumes` has the node's jobs, which may pull images."""
-        wanted = {image.id: image for image in self._wanted(view, volumes)}
+        copies = dict(self._from_cache(view, volumes, find_cached)) if is_cache_on(view) else {}
+        cached = tuple(copies)
+        wanted = {image.id: image for image in chain(self._wanted(view, volumes), filter(None, copies.values()))}
         stale = (image for key, image in wanted.items() if key in self._outdated or key not in self._sent)
         orders = (order_for(view, image, self._node_id) for image in stale)
         changed = tuple(order for order in orders if order != self._sent.get(order.image_id))
         removed = tuple(sorted(self._sent.keys() - wanted.keys()))
         deleted = tuple(sorted(name for name in self._in_engine if not _is_stored(view, name)))
         self._outdated.clear()
-        if not (self._is_first or changed or removed or deleted != self._deleted):
+        if not (self._is_first or changed or removed or deleted != self._deleted or cached != self._cached):
             return None
-        message = ImageOrders(self._is_first, changed, removed, deleted)
+        message = ImageOrders(self._is_first, changed, removed, deleted, cached)
         self._sent |= {order.image_id: order for order in changed}
         for image_id in removed:
             del self._sent[image_id]
-        self._is_first, self._deleted = False, deleted
+        self._is_first, self._deleted, self._cached = False, deleted, cached
         return message
 
     def receive(self, view: View, message: model_pb2.NodeImages) -> list[tuple[Image, ImageStatus]]:
@@ -96,12 +117,33 @@ class NodeImageOrders:
 
     def _wanted(self, view: View, volumes: VolumeOrders | None) -> Iterator[Image]:
         yield from view.find(Image, "node", self._node_id)
-        tasks = view.tasks_of_node(self._node_id)
-        specs = {id(t.spec): t.spec for t in tasks if TaskState.ASSIGNED <= t.status.state <= TaskState.RUNNING}
-        pulled = (item.image for job in (volumes.jobs if volumes is not None else ()) for item in job.images)
-        for reference in chain(*map(images_of, specs.values()), map(without_tag, filter(is_cluster_image, pulled))):
+        pulled = map(without_tag, filter(is_cluster_image, (item.image for item in _pulled(volumes))))
+        for reference in chain(*map(images_of, self._specs(view)), pulled):
             if (image := view.named(Image, reference)) is not None:
                 yield image
+
+    def _from_cache(
+        self, view: View, volumes: VolumeOrders | None, find_cached: FindCached
+    ) -> Iterator[tuple[CachedImage, Image | None]]:
+        """Yield the registries' images that the node gets from the cluster; with None while it must wait for one."""
+        used: Iterable[ContainerSpec | VolumeImage] = chain(
+            (spec.container for spec in self._specs(view)), _pulled(volumes)
+        )
+        for name, auth in sorted({(item.image, item.registry_auth) for item in used}):
+            if origin := origin_of(name):
+                image, is_awaited = find_cached(origin, auth)
+                if is_awaited:
+                    yield CachedImage(name, auth), None
+                elif image is not None and fits(image, view.node(self._node_id)):
+                    yield CachedImage(name, auth, reference_of(image.spec)), image
+
+    def _specs(self, view: View) -> Collection[TaskSpec]:
+        tasks = view.tasks_of_node(self._node_id)
+        return {id(t.spec): t.spec for t in tasks if TaskState.ASSIGNED <= t.status.state <= TaskState.RUNNING}.values()
+
+
+def _pulled(volumes: VolumeOrders | None) -> Iterator[VolumeImage]:
+    return (item for job in (volumes.jobs if volumes is not None else ()) for item in job.images)
 
 
 def _is_stored(view: View, name_in_engine: str) -> bool:

@@ -29,6 +29,7 @@ from core.volumes import HOMES, SINCE
 from identity.model import NodeIdentity
 from manager.dispatcher import nodes
 from manager.dispatcher.hold import AssignmentHold
+from manager.dispatcher.image_downloads import Downloader, ImageDownloads
 from manager.dispatcher.images import ImageChanges
 from manager.dispatcher.info import cluster_info, cluster_timing, session_info
 from manager.dispatcher.liveness import CatchUp, Liveness, LivenessMonitor
@@ -42,6 +43,7 @@ from manager.distribution.acks import GRACE, AckTimer
 from manager.distribution.ingress_broadcast import IngressBroadcast
 from manager.distribution.ingress_state import IngressTable
 from manager.distribution.network_sync import NetworkSync
+from manager.images.cache import is_cache_on, switches_cache
 from manager.images.orders import record_status
 from manager.replicator import Replicator
 from manager.store import Commit, Event, EventKind, Store
@@ -77,6 +79,7 @@ class LeaderTerm:
         sessions: dict[str, AgentSession],
         catch_up: CatchUp,
         timeout_factor: int,
+        downloader: Downloader | None,
         number: int,
     ) -> None:
         self._number = number
@@ -106,6 +109,7 @@ class LeaderTerm:
         self.networks = NetworkSync(store, clock, call_later, sessions, self._touch_task)
         self._monitor = LivenessMonitor(self.liveness, self._writes, clock, catch_up, self._heartbeats_missed)
         self._hold = AssignmentHold(self.liveness, clock, sessions)
+        self._downloads = ImageDownloads(store, replicator, clock, ids, downloader, self._send_all_images)
         self._ended = False
 
     async def run(self, standbys: Collection[str]) -> None:
@@ -121,6 +125,7 @@ class LeaderTerm:
         finally:
             self._ended = True
             unwatch()
+            self._downloads.close()
             self._drain.close()
             self.networks.close()
 
@@ -216,7 +221,11 @@ class LeaderTerm:
         """Return the changes since the last call; None if the node or the cluster is too old for images."""
         if not session.images.is_accepted or level_of(self._store) < images.SINCE:
             return None
-        return session.images.next(self._store, session.sent_volumes)
+        return session.images.next(self._store, session.sent_volumes, self._downloads.find)
+
+    def _send_all_images(self) -> None:
+        for session in self._sessions.values():
+            session.send_images(is_broadcast=True)
 
     def next_ports(self, session: AgentSession) -> pb.DispatcherMessage | None:
         """Return the changes of the published ports since the last call."""
@@ -291,7 +300,7 @@ class LeaderTerm:
             if isinstance(item, Task):
                 if item.node_id in self._sessions:
                     self._sessions[item.node_id].touch(item.id)
-                    if images.images_of(item.spec):
+                    if images.images_of(item.spec) or is_cache_on(self._store):
                         self._sessions[item.node_id].send_images()
                 continue
             for node_id in concerned_nodes(self._store, event):
@@ -304,6 +313,8 @@ class LeaderTerm:
                 cluster_changed = cluster_changed or isinstance(item, Cluster)
         if cluster_changed:
             self._refresh_cluster()
+        if any(map(switches_cache, commit.events)):
+            self._send_all_images()
         if (changes := ImageChanges(self._store, commit.events)).ids:
             for node_id, session in self._sessions.items():
                 if session.images.note(changes):

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
+from core.image_cache import ORIGIN
 from core.images import (
     CLUSTER_REGISTRY,
     DEFAULT_TAG,
@@ -65,8 +66,10 @@ def with_pinned_image(view: View, spec: ServiceSpec) -> ServiceSpec:
             raise InvalidArgument(error.message) from None
         spec = replace(spec, task=replace(spec.task, container=replace(container, image=pinned)))
     for reference in images_of(spec.task):
-        if view.named(Image, reference) is None:
+        if (image := view.named(Image, reference)) is None:
             raise InvalidArgument(_unknown(reference))
+        if origin := image.spec.labels.get(ORIGIN):
+            raise InvalidArgument(f"image {reference} belongs to the cache of images: use {origin}")
     return spec
 
 

@@ -1,10 +1,12 @@
 """Chooses the nodes that keep the copies of an image."""
 
+from collections.abc import Iterable
 from heapq import nsmallest
 from itertools import islice
 
 from core.images import SINCE
 from core.model import Availability, Image, ImageHolder, Node, NodeState, Role
+from manager.images.cache import is_private
 from manager.store import View
 
 COPIES = 3
@@ -38,9 +40,9 @@ def copying(view: View, image: Image) -> list[ImageHolder]:
     return [holder for holder in waiting if is_up(view.node(holder.node_id))]
 
 
-def wanted_copies(view: View) -> int:
-    """Return how many copies each image should have. Nodes that are down count, so their copies are missed."""
-    return max(1, len(list(islice(filter(supports_images, view.nodes()), COPIES))))
+def wanted_copies(view: View, image: Image) -> int:
+    """Return how many copies the image should have. Nodes that are down count, so their copies are missed."""
+    return max(1, len(list(islice(filter(supports_images, _possible_holders(view, image)), COPIES))))
 
 
 def first_copies(view: View) -> int:
@@ -77,4 +79,11 @@ def _best_candidates(view: View, image: Image, count: int) -> list[Node]:
         is_worker = node.role is Role.WORKER
         return is_worker, is_worker and node.spec.availability is Availability.DRAIN, node.id not in has_layers, node.id
 
-    return nsmallest(count, (node for node in view.nodes() if node.id not in taken and is_candidate(node)), key=rank)
+    nodes = _possible_holders(view, image)
+    return nsmallest(count, (node for node in nodes if node.id not in taken and is_candidate(node)), key=rank)
+
+
+def _possible_holders(view: View, image: Image) -> Iterable[Node]:
+    """Only managers hold the copy of a registry's private image, because only they have its credentials."""
+    nodes = view.nodes()
+    return (node for node in nodes if node.role is Role.MANAGER) if is_private(image) else nodes

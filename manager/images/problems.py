@@ -34,7 +34,7 @@ def host_of(view: View, holder: ImageHolder) -> str:
 
 def problem_of(view: View, image: Image) -> str:
     """Return why the image lacks copies, as words that follow its name. Copies in progress are not a problem."""
-    copies, expected, wanted = len(copies_of(view, image)), len(copying(view, image)), wanted_copies(view)
+    copies, expected, wanted = len(copies_of(view, image)), len(copying(view, image)), wanted_copies(view, image)
     if copies + expected >= wanted or (expected and not image.pushed_at):
         return ""
     count = f"has {copies} of {wanted} copies" if copies else "has no copy that nodes can fetch"

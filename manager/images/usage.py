@@ -5,9 +5,11 @@ import zlib
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
+from core.image_cache import ORIGIN
 from core.images import CLUSTER_REGISTRY, KEPT_BUILDS, MIN_AGE, PROJECT_PATH, images_of, reference_of, without_tag
 from core.labels import STACK, STACK_RECORD
-from core.model import Image
+from core.model import Image, TaskSpec
+from manager.images.cache import cached_for
 from manager.store import View
 from manager.tasks import is_dead
 
@@ -34,7 +36,7 @@ def unused_images(view: View, now: int, min_age: int = MIN_AGE, kept_builds: int
     unused = []
     for image in images:
         # Earlier versions of a project's files may contain passwords, so they are not kept without a use.
-        is_build = bool(image.pushed_at and image.holders) and PROJECT_PATH not in image.spec.labels
+        is_build = bool(image.pushed_at and image.holders) and not image.spec.labels.keys() & {PROJECT_PATH, ORIGIN}
         builds[image.spec.name] += is_build
         is_recent = now - last_upload(image) < min_age or (is_build and builds[image.spec.name] <= kept_builds)
         if not is_recent and reference_of(image.spec) not in users:
@@ -49,9 +51,9 @@ def last_upload(image: Image) -> int:
 
 def _uses(view: View) -> Iterator[tuple[str, str]]:
     for service in view.services():
-        current = images_of(service.spec.task)
+        current = _references(view, service.spec.task)
         yield from ((reference, f"service {service.spec.name}") for reference in current)
-        for reference in images_of(service.previous_spec.task) if service.previous_spec is not None else ():
+        for reference in _references(view, service.previous_spec.task) if service.previous_spec is not None else ():
             if reference not in current:
                 yield reference, f"the previous spec of service {service.spec.name}"
     for (service_id, version), spec in view.specs().items():
@@ -64,6 +66,11 @@ def _uses(view: View) -> Iterator[tuple[str, str]]:
         if config.spec.name.endswith(STACK_RECORD) and STACK in config.spec.labels:
             user = f"the rollback of stack {config.spec.labels[STACK]}"
             yield from ((reference, user) for reference in _in_record(config.spec.data))
+
+
+def _references(view: View, spec: TaskSpec) -> list[str]:
+    cached = cached_for(view, spec)
+    return [*images_of(spec), *(() if cached is None else (reference_of(cached.spec),))]
 
 
 def _in_record(data: bytes) -> list[str]:

@@ -74,7 +74,7 @@ async def test_backup_with_images_restores_their_data(daemons, tmp_path):
 async def test_backup_without_images_says_so_and_a_push_repairs_the_restored_cluster(daemons, tmp_path):
     (old, new), file = daemons, tmp_path / "backup"
     assert "lacks the data of 2 images" in (await old.run("backup", file)).stderr
-    assert f"these images: pyswarm.invalid/web:{V2.digest[7:19]}. Their" in (await new.restore(file)).stderr
+    assert f"these images: pyswarm.invalid/web:sha-{V2.digest[7:19]}. Their" in (await new.restore(file)).stderr
     assert "has no copy that nodes can fetch" in (await new.pyswarm.run("service", "explain", "web")).stdout
     assert await missing_blobs(new.session, V2) == list(V2.blobs)
     assert (await push(new.session, "web", V2))["Copies"] == 1

@@ -35,7 +35,15 @@ SHARED_COMMANDS = [
 ]  # fmt: skip
 
 
-ONLY_PYSWARM = {"--memory-swap", "--memory-swappiness", "--dry-run", "--if-version", "--usage", "--volume-placement"}
+ONLY_PYSWARM = {
+    "--memory-swap",
+    "--memory-swappiness",
+    "--dry-run",
+    "--if-version",
+    "--usage",
+    "--volume-placement",
+    "--image-cache",
+}
 """Flags that only pyswarm or newer versions of Docker's command have."""
 RUN_FLAGS = {f"--{option.flag}{end}" for option in OPTIONS for end in ("", "-add", "-rm")} | {"--no-entrypoint"}
 ONLY_PYSWARM_IN = {

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.support.engine import PrivateEngine
+from tests.support.engine_api import EngineApi
 from tests.support.waiting import wait_for
 
 ADDRESS = "127.0.0.1:5000"
@@ -22,28 +23,38 @@ auth: {{htpasswd: {{realm: test, path: {folder}/htpasswd}}}}
 """
 
 
-def credentials(password: str = PASSWORD) -> str:
+def credentials(password: str = PASSWORD, address: str = ADDRESS) -> str:
     """Return the value of the header X-Registry-Auth."""
-    given = {"username": USER, "password": password, "serveraddress": ADDRESS}
+    given = {"username": USER, "password": password, "serveraddress": address}
     return base64.urlsafe_b64encode(json.dumps(given).encode()).decode()
+
+
+def registry_command(folder: Path, address: str) -> tuple[str, ...]:
+    """Write the registry's configuration into `folder`, and return the command that serves it."""
+    (folder / "htpasswd").write_text(_HTPASSWD)
+    (folder / "config.yml").write_text(_CONFIG.format(folder=folder, address=address))
+    return "docker-registry", "serve", str(folder / "config.yml")
 
 
 @contextmanager
 def registry(engine: PrivateEngine, folder: Path) -> Iterator[str]:
     """Run the registry, push the engine's busybox image to it, and yield the image's name in the registry."""
-    (folder / "htpasswd").write_text(_HTPASSWD)
-    (folder / "config.yml").write_text(_CONFIG.format(folder=folder, address=ADDRESS))
-    process = engine.run("docker-registry", "serve", str(folder / "config.yml"))
-    image, headers = f"{ADDRESS}/busybox", {"X-Registry-Auth": credentials()}
+    process = engine.run(*registry_command(folder, ADDRESS))
     try:
-        engine.request("POST", f"/images/busybox/tag?repo={image}&tag=v1")
-        wait_for("the registry accepts the image", lambda: _pushed(engine, image, headers))
-        engine.request("DELETE", f"/images/{image}:v1")
-        yield f"{image}:v1"
+        yield push_busybox(engine)
     finally:
         process.kill()
         process.wait()
 
 
-def _pushed(engine: PrivateEngine, image: str, headers: dict[str, str]) -> bool:
+def push_busybox(engine: EngineApi) -> str:
+    """Wait for the registry, push the engine's busybox image, and return its name in the registry."""
+    image, headers = f"{ADDRESS}/busybox", {"X-Registry-Auth": credentials()}
+    engine.request("POST", f"/images/busybox/tag?repo={image}&tag=v1")
+    wait_for("the registry accepts the image", lambda: _pushed(engine, image, headers))
+    engine.request("DELETE", f"/images/{image}:v1")
+    return f"{image}:v1"
+
+
+def _pushed(engine: EngineApi, image: str, headers: dict[str, str]) -> bool:
     return b'"error"' not in engine.ask("POST", f"/images/{image}/push?tag=v1", headers=headers)

@@ -8,7 +8,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
-    "core": "backup_credentials defaults host_addresses images newer_values port_table proxy_protocol task_template"
+    "core": "backup_credentials defaults host_addresses image_cache images newer_values port_table proxy_protocol"
+    " task_template"
     " client_addresses engine_swarm socket_mounts text timing volumes",
     "core/gotemplate": "*",
     "core/model": "secrets_and_configs",

@@ -128,6 +128,15 @@ class Engine:
     async def inspect_image(self, image: str) -> Object:
         return await self._object(f"{_image_path(image)}/json")
 
+    async def has_image(self, image: str) -> bool:
+        try:
+            await self.inspect_image(image)
+        except EngineError as error:
+            if error.status == HTTPStatus.NOT_FOUND:
+                return False
+            raise
+        return True
+
     async def image_tags(self) -> Sequence[str]:
         """Return each NAME:TAG of the engine's images."""
         return [tag for image in await self._call("GET", "/images/json") or () for tag in image.get("RepoTags") or ()]
@@ -146,12 +155,23 @@ class Engine:
         query = {"fromImage": image, **_platform(platform)}
         if "@" not in image and ":" not in image.rpartition("/")[2]:
             query["tag"] = "latest"
-        headers = [("X-Registry-Auth", registry_auth)] if registry_auth else []
-        async with self._stream("POST", "/images/create", query, headers=headers) as response:
+        async with self._stream("POST", "/images/create", query, headers=_auth_header(registry_auth)) as response:
             async for progress in json_lines(response):
                 if "error" in progress:
                     raise EngineError(response.status, progress["error"])
         return image
+
+    async def inspect_in_registry(self, image: str, registry_auth: str) -> Object:
+        path = f"/distribution/{quote(image, safe='/:@')}/json"
+        async with self._stream("GET", path, headers=_auth_header(registry_auth)) as response:
+            found: Object = await response.json()
+            return found
+
+    @asynccontextmanager
+    async def save(self, image: str) -> AsyncIterator[AsyncIterator[bytes]]:
+        """Yield the image's archive."""
+        async with self._stream("GET", f"{_image_path(image)}/get") as response:
+            yield response.content.iter_any()
 
     # Volumes
 
@@ -300,6 +320,10 @@ def _quoted(name: str) -> str:
 
 def _image_path(image: str) -> str:
     return f"/images/{quote(image, safe='/:@')}"
+
+
+def _auth_header(registry_auth: str) -> Headers:
+    return [("X-Registry-Auth", registry_auth)] if registry_auth else []
 
 
 def _platform(platform: str) -> dict[str, str]:

@@ -31,9 +31,10 @@ class EngineCopies:
         self._pulls: SharedCalls[None] = SharedCalls()
 
     async def pull(self, order: ImageOrder, platform: str) -> str:
-        """Pull the image from the endpoint, and return its name in the engine. Also raises PyswarmError."""
+        """Pull the image from the endpoint if needed, and return its name in the engine. Also raises PyswarmError."""
         name = engine_name(order.reference)
-        await self._pulls.call(name, lambda: self._pull(order, name, platform))
+        if platform or not await self._engine.has_image(name):
+            await self._pulls.call((name, platform), lambda: self._pull(order, name, platform))
         return name
 
     async def refresh(self) -> None:

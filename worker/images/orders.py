@@ -15,6 +15,8 @@ class Orders:
     def __init__(self) -> None:
         self.are_known = False
         self.deleted: Collection[str] = ()
+        self.cached: dict[tuple[str, str], str] = {}
+        """`CachedImage.reference` by image and credentials."""
         self._by_id: dict[str, ImageOrder] = {}
         self._changed = asyncio.Event()
 
@@ -27,6 +29,7 @@ class Orders:
         new = [order for order in orders.orders if order.image_id not in self._by_id]
         self._by_id = {order.image_id: order for order in orders.orders}
         self.deleted = orders.deleted
+        self.cached = {(item.image, item.registry_auth): item.reference for item in orders.cached}
         self.are_known = True
         self._changed.set()
         self._changed = asyncio.Event()

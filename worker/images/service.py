@@ -9,10 +9,12 @@ from pathlib import Path
 from core.errors import NotFound, PyswarmError
 from core.faults import keep_running
 from core.images import engine_name, is_cluster_image, without_tag
+from core.logs import logger
 from core.model import ImageOrder, ImageOrders, NodeImages
 from identity.credentials import Credentials
 from worker.bulk.port import BulkPort
 from worker.engine.calls import Engine, EngineError
+from worker.images.downloads import Downloads
 from worker.images.endpoint import Endpoint
 from worker.images.engine_copies import EngineCopies
 from worker.images.fetcher import Fetcher
@@ -27,6 +29,10 @@ CHECK_INTERVAL = 60.0
 UPLOAD_SECONDS = 3600.0
 """An uploaded blob that belongs to no image is kept for this long."""
 ORDER_WAIT = 10.0
+DOWNLOAD_WAIT = 1800.0
+"""The longest wait for the leader's download of an image, after which a node pulls it from the registry."""
+
+log = logger("worker.images")
 
 
 class ImageService:
@@ -49,6 +55,7 @@ class ImageService:
         self._pinned: list[ImageOrder] = []
         self._send: Callable[[NodeImages], None] = lambda _: None
         self._engine = Engine(engine_url)
+        self.downloads = Downloads(credentials.identity.node_id, self._engine, self.store)
         self._peers = Peers(credentials, port, self.store, self._orders.held)
         self._fetcher = Fetcher(self.store, self._peers, self._orders)
         self._endpoint = Endpoint(self.store, self._fetcher)
@@ -65,14 +72,19 @@ class ImageService:
         self._changed.set()
 
     async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
-        if not is_cluster_image(image):
-            return await self._engine.pull(image, registry_auth, platform)
         try:
-            order = await self._order(image)
-            with self._pin(order):
-                return await self._copies.pull(order, platform)
+            if is_cluster_image(image):
+                return await self._pull(await self._order(image), platform)
         except PyswarmError as error:
             raise TaskError(error.message) from error
+        try:
+            if not platform and (order := await self._cached(image, registry_auth)):
+                return await self._pull(order, platform)
+        except (PyswarmError, EngineError) as error:
+            log.warning(
+                "the cached image cannot be fetched; pulling it from its registry", image=image, reason=str(error)
+            )
+        return await self._engine.pull(image, registry_auth, platform)
 
     @asynccontextmanager
     async def local(self, reference: str) -> AsyncIterator[BlobStore]:
@@ -102,6 +114,19 @@ class ImageService:
         await self._endpoint.close()
         await self._engine.close()
         self._peers.close()
+
+    async def _pull(self, order: ImageOrder, platform: str) -> str:
+        with self._pin(order):
+            return await self._copies.pull(order, platform)
+
+    async def _cached(self, image: str, registry_auth: str) -> ImageOrder | None:
+        """Return the order of the cluster's copy of a registry's image, if any. Wait while the leader downloads it."""
+        key, end = (image, registry_auth), time.monotonic() + DOWNLOAD_WAIT
+        while self._orders.cached.get(key) == "" and self._is_connected() and time.monotonic() < end:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(ORDER_WAIT):
+                    await self._orders.until(lambda: self._orders.cached.get(key) != "" or None)
+        return self._orders.find(self._orders.cached.get(key, ""))
 
     async def _order(self, image: str) -> ImageOrder:
         """Raises TemporaryError without a manager, and NotFound if the leader sends no order for the image."""
@@ -144,7 +169,7 @@ class ImageService:
         is_listed = False
         while True:
             await _wait(self._engine_changed)
-            if is_listed and not self._copies.names:
+            if is_listed and not (self._copies.names or self._orders.all):
                 continue
             with suppress(EngineError, TemporaryError):
                 await self._copies.refresh()

@@ -4,6 +4,7 @@ import asyncio
 import errno
 import hashlib
 import os
+import shutil
 import tempfile
 import threading
 from collections.abc import AsyncIterable, Callable, Iterable, Iterator
@@ -51,10 +52,7 @@ class BlobWriter:
         self.close()
 
     def check_space(self, size: int) -> None:
-        with self._lock, _disk_errors():
-            disk = os.fstatvfs(self._file.fileno())
-            if disk.f_bavail * disk.f_frsize - size < min(RESERVE, disk.f_blocks * disk.f_frsize // 20):
-                raise OSError(errno.ENOSPC, "")
+        _check_space(self._path.parent, size)
 
     def write(self, data: bytes) -> None:
         self._size += len(data)
@@ -192,10 +190,36 @@ class BlobStore:
         finally:
             await asyncio.shield(asyncio.to_thread(writer.close))
 
+    @contextmanager
+    def scratch_folder(self, size: int) -> Iterator[Path]:
+        """Yield a temporary folder for `adopt`, with room for `size` bytes. Raises the errors of `BlobWriter`."""
+        with _disk_errors():
+            make_private_folder(self._folder)
+            _check_space(self._folder, size)
+            with tempfile.TemporaryDirectory(prefix=_PARTIAL, dir=self._folder) as folder:
+                yield Path(folder)
+
+    def adopt(self, digest: str, file: Path) -> None:
+        """Move a file of the scratch folder into the store. The caller has computed the digest from its data."""
+        with file.open("rb") as opened:
+            os.fchmod(opened.fileno(), 0o600)
+            os.fsync(opened.fileno())
+        move_file(file, self.path(digest))
+
     def _delete(self, prefix: str) -> None:
         for path in self._folder.glob(f"{prefix}*"):
             with suppress(OSError):
-                path.unlink()
+                if path.is_dir():
+                    shutil.rmtree(path)
+                else:
+                    path.unlink()
+
+
+def _check_space(folder: Path, size: int) -> None:
+    with _disk_errors():
+        disk = os.statvfs(folder)
+        if disk.f_bavail * disk.f_frsize - size < min(RESERVE, disk.f_blocks * disk.f_frsize // 20):
+            raise OSError(errno.ENOSPC, "")
 
 
 @contextmanager

@@ -2,6 +2,7 @@
 
 from core.clock import MILLISECOND, SECOND
 from core.errors import InvalidArgument
+from core.image_cache import OFF, ON
 from core.model import ClusterSpec, NodeSpec
 from core.volumes import Policy
 from manager.control.validation.checks import check_count, check_duration, check_size
@@ -30,6 +31,8 @@ def validate_cluster_spec(spec: ClusterSpec) -> None:
         raise InvalidArgument("log driver options need the driver's name, such as json-file")
     if spec.volume_placement not in ("", *Policy):
         raise InvalidArgument(f"invalid volume placement {spec.volume_placement!r}: use pin, move, prefer or any")
+    if spec.image_cache not in ("", ON, OFF):
+        raise InvalidArgument(f"invalid setting of the image cache {spec.image_cache!r}: use on or off")
     check_size(spec)
 
 

@@ -85,6 +85,13 @@ _SETTINGS = (
         "What a task does if the node of its volume cannot run it, unless the volume has its own setting: see "
         "`pyswarm volume update --help` (default pin).",
     ),
+    (
+        "image_cache",
+        Choice(["on", "off"]),
+        "",
+        "ImageCache",
+        "Whether the cluster pulls each image from its registry once, and keeps it for all nodes (default off).",
+    ),
 )
 """The flags for the cluster's settings: name, type, section in the API (if any), field in the section, help."""
 

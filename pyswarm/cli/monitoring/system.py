@@ -88,6 +88,8 @@ def _settings(spec: Json) -> Iterator[str]:
     yield f"  Force Rotate: {spec['CAConfig'].get('ForceRotate', 0)}"
     yield f" Autolock Managers: {str(spec['EncryptionConfig']['AutoLockManagers']).lower()}"
     yield f" Volume Placement: {spec.get('VolumePlacement') or _UNSET_PLACEMENT}"
+    if "ImageCache" in spec:
+        yield f" Image Cache: {spec['ImageCache']}"
 
 
 def _period(nanoseconds: int) -> str:

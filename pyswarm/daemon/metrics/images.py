@@ -25,8 +25,8 @@ def image_metrics(view: View) -> Iterator[Metric]:
         if image.pushed_at:
             by_name[image.spec.name].append(image)
     families = [GaugeMetricFamily(f"swarm_image_{name}", text, labels=["image"]) for name, text in _HELP.items()]
-    wanted = wanted_copies(view)
     for name, builds in by_name.items():
+        wanted = wanted_copies(view, builds[0])
         values = len(builds), stored_size(builds), min(len(copies_of(view, build)) for build in builds), wanted
         for family, value in zip(families, values, strict=True):
             family.add_metric([name], value)

@@ -335,7 +335,7 @@ class Member:
             self._listen.port,
             self.keychain.log_keys,
         )
-        return Manager(config, self._credentials, self._clock, bootstrap=bootstrap)
+        return Manager(config, self._credentials, self._clock, bootstrap=bootstrap, downloader=self.images.downloads)
 
     async def _follow_certificate(self) -> None:
         unsubscribe = self._credentials.subscribe(self._on_new_certificate)

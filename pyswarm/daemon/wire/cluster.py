@@ -23,8 +23,8 @@ def read_update(body: object, current: ClusterSpec) -> tuple[ClusterSpec, Rotati
     """Return the new spec, and the new root certificate if `body` contains one.
 
     Omitted settings get their defaults. ForceRotate keeps its value, because a change would create a new root
-    certificate. So does VolumePlacement, because Docker's clients do not know it. An empty body changes no setting:
-    clients send it to rotate a token or the unlock key. Raises InvalidArgument.
+    certificate. So do VolumePlacement and ImageCache, because Docker's clients do not know them. An empty body changes
+    no setting: clients send it to rotate a token or the unlock key. Raises InvalidArgument.
     """
     if body in (None, {}):
         return current, Rotations()
@@ -41,6 +41,7 @@ def read_cluster_spec(fields: Fields, force_rotate: int = 0) -> tuple[ClusterSpe
         labels=fields.labels("Labels"),
         force_rotate=force_rotate,
         volume_placement=_read_volume_placement(fields),
+        image_cache=fields.text("ImageCache"),
         **_read_orchestration(fields.child("Orchestration")),
         **_read_raft(fields.child("Raft")),
     )
@@ -114,7 +115,7 @@ def show_cluster_spec(spec: ClusterSpec) -> Json:
         "CAConfig": {"NodeCertExpiry": spec.node_cert_expiry, **omit_zero(ForceRotate=spec.force_rotate)},
         "TaskDefaults": omit_none(LogDriver=spec.log_driver and show_log_driver(spec.log_driver)),
         "EncryptionConfig": {"AutoLockManagers": spec.auto_lock},
-        **omit_zero(VolumePlacement=spec.volume_placement),  # not in Docker's API
+        **omit_zero(VolumePlacement=spec.volume_placement, ImageCache=spec.image_cache),  # not in Docker's API
     }
 
 

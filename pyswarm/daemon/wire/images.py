@@ -23,7 +23,7 @@ def show_image(view: View, image: Image, users: Users) -> Json:
         "Platforms": [show_platform(platform) for platform in spec.platforms],
         "PushedAt": show_time(image.pushed_at),
         "Copies": len(copies_of(view, image)),
-        "WantedCopies": wanted_copies(view),
+        "WantedCopies": wanted_copies(view, image),
         "Holders": [
             {
                 "NodeID": holder.node_id,

@@ -27,7 +27,7 @@ def images_page(context: Context) -> Json:
 
 def name_of(image: Json) -> str:
     """Return the name and the beginning of the digest."""
-    return engine_name(image["Reference"]).removeprefix(f"{CLUSTER_REGISTRY}/").replace(":", "@")
+    return engine_name(image["Reference"]).removeprefix(f"{CLUSTER_REGISTRY}/").replace(":sha-", "@")
 
 
 def _copies(image: Json) -> Json:

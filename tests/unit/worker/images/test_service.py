@@ -96,7 +96,7 @@ async def test_node_waits_while_the_holder_is_busy(nodes: ImageNodes, monkeypatc
 async def test_full_disk_is_reported_and_leaves_no_file(nodes: ImageNodes, monkeypatch) -> None:
     source, target = await nodes.add(2, relay=True), await nodes.add(3)
     await source.hold(WEB)
-    monkeypatch.setattr(os, "fstatvfs", lambda _: os.statvfs_result((1, 1, 1000, 0, 0, 0, 0, 0, 0, 0)))
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((1, 1, 1000, 0, 0, 0, 0, 0, 0, 0)))
     with pytest.raises(ResourceExhausted):
         await target.service.fetch(WEB.order(3, 2))
     assert os.listdir(target.folder) == []

@@ -67,7 +67,7 @@ async def test_cancelled_write_leaves_no_file(folder: Path) -> None:
 
 async def test_write_leaves_a_reserve_on_the_disk(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     nearly_full = os.statvfs_result((1, 1, 1 << 40, 0, module.RESERVE + CHUNK // 2, 0, 0, 0, 0, 0))
-    monkeypatch.setattr(os, "fstatvfs", lambda _: nearly_full)
+    monkeypatch.setattr(os, "statvfs", lambda _: nearly_full)
     with pytest.raises(ResourceExhausted, match="is full: free some space"):
         await BlobStore(folder).write(DIGEST, parts(DATA), len(DATA))
     assert os.listdir(folder) == []

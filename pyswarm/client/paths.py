@@ -6,7 +6,7 @@ from pyswarm.client.errors import unless_not_found
 PATHS = "/pyswarm/paths"
 
 
-def stored_paths(client: Client) -> list[Json] | None:
+def stored_paths(client: Client, with_nodes: bool = False) -> list[Json] | None:
     """Return the paths that the cluster keeps track of; None if the daemon has an earlier version."""
-    found: list[Json] | None = unless_not_found(client.get, PATHS)
+    found: list[Json] | None = unless_not_found(client.get, PATHS, {"nodes": with_nodes})
     return found

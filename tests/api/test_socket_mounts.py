@@ -24,7 +24,8 @@ TOKEN = "SWMTKN-1-" + "a" * 50 + "-" + "b" * 25
 async def test_plan_and_deploy_say_what_a_mount_leads_to(pyswarm, cluster, source, more, note):
     for command in (["plan"], ["deploy", "--detach", "--resolve-image=never"]):
         done = await pyswarm.run("stack", *command, "-c", "-", "s", stdin=STACK % (source, more))
-        assert note in done.stderr if note else not done.stderr
+        others = [line for line in done.stderr.splitlines() if f"mounts {source} at /mounted: " not in line]
+        assert note in done.stderr if note else not others
         assert "mounts" not in done.stdout
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from core import paths
 from tests.support.stack_deployments import copy_files, two_clusters
 
 OWN = Path(__file__).parent / "stacks"
@@ -18,9 +19,10 @@ FILES = [file for folder in FOLDERS for file in sorted(folder.glob("*.y*ml"))]
 
 
 def without_additions(ours: Any, theirs: Any) -> Any:
-    """Return `ours` without the effects of `tmpfs` and `depends_on`, which Docker's command ignores."""
+    """Return `ours` without the labels of paths, and without the effects of keys that Docker's command ignores."""
     for name, service in ours["services"].items():
         service.pop("DependsOn", None)
+        service["Labels"] = {key: text for key, text in service["Labels"].items() if not key.startswith(paths.PREFIX)}
         container = service["TaskTemplate"]["ContainerSpec"]
         known = theirs["services"][name]["TaskTemplate"]["ContainerSpec"].get("Mounts", [])
         mounts = [item for item in container.pop("Mounts", []) if item in known or item["Type"] != "tmpfs"]

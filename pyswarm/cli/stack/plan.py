@@ -32,7 +32,7 @@ def plan(ctx: click.Context, /, stack: str, **given: Any) -> None:
         print_text(line)
     # Scripts compare standard output with `No changes.`
     print_plan(client, with_placeholder_ids(desired.services), err=not lines)
-    for note in desired.copied.notes:
+    for note in desired.notes:
         print_text(note, err=True)
     for service in desired.services:
         _print_socket_notes(service)

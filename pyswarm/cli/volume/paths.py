@@ -38,7 +38,7 @@ _path_argument = click.argument(
 @click.option("-q", "--quiet", is_flag=True, help="Only display paths.")
 @click.pass_obj
 def list_paths(client: Client, template: str, quiet: bool) -> None:
-    found = _read(client)
+    found = _read(client, with_nodes=True)
     print_listing(_LISTING, [_row(item) for item in found], template, quiet)
     print_warnings(item["Problem"] for item in found if item["Problem"])
 
@@ -65,8 +65,8 @@ def forget(client: Client, name: str) -> None:
     print_text(name)
 
 
-def _read(client: Client) -> list[Json]:
-    found = stored_paths(client)
+def _read(client: Client, with_nodes: bool = False) -> list[Json]:
+    found = stored_paths(client, with_nodes)
     if found is None:
         raise click.ClickException("the daemon does not keep track of paths: update pyswarm on the managers")
     return found

@@ -17,6 +17,7 @@ from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.existing_networks import check_networks
+from pyswarm.client.deployment.node_paths import label_paths
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.port_order import port_holders, published_ports
 from pyswarm.client.deployment.project_paths import convert_project_paths
@@ -40,6 +41,8 @@ class DesiredStack(NamedTuple):
     """The files. Their services have the same order as `services`."""
     copied: Copied
     """What the deployment copies from the project."""
+    notes: Sequence[str] = ()
+    """What each bind mount in the files means."""
 
 
 def desired_stack(client: Client, stack: Stack, name: str, options: DeployOptions, reporter: Reporter) -> DesiredStack:
@@ -53,9 +56,11 @@ def desired_stack(client: Client, stack: Stack, name: str, options: DeployOption
     files = {noun: file_bodies(stack, name, f"{noun}s") for noun in NOUNS}
     services = [service_body(stack, name, key) for key in stack.services]
     copied = convert_project_paths(client, stack, name, services, options)
-    for warning in copied.warnings:
+    existing = client.get("/services")
+    on_nodes = label_paths(client, stack, name, services, existing, options.leave_data)
+    for warning in (*copied.warnings, *on_nodes.warnings):
         reporter.warn(f"WARNING: {warning}")
-    desired = DesiredStack(name, networks, external, files, services, stack, copied)
+    desired = DesiredStack(name, networks, external, files, services, stack, copied, [*copied.notes, *on_nodes.notes])
     for service in desired.services:
         check_known_fields(client, service)
     _check_external(client, stack, desired)
@@ -63,7 +68,6 @@ def desired_stack(client: Client, stack: Stack, name: str, options: DeployOption
     for warning in check_networks(stack, name, known_networks):
         reporter.warn(warning)
     _check_new_networks(client, stack, desired, known_networks)
-    existing = client.get("/services")
     _check_existing(stack, desired, existing)
     _check_ports(stack, name, options.prune, existing)
     port_holders(desired.services, {service["Spec"]["Name"]: service for service in existing})  # raises InvalidArgument

@@ -13,6 +13,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.images.upload import IMAGES, check_daemon
 from pyswarm.client.lookups import objects_of
+from pyswarm.client.paths import stored_paths
 from pyswarm.client.project_files.deployed import Deployed
 from pyswarm.client.project_files.mounts import ClusterState, Conversion, Copied, refuse_loss
 from pyswarm.client.volumes import VOLUMES
@@ -29,7 +30,7 @@ def convert_project_paths(
     state = ClusterState(
         objects_of(client, "services", name),
         unless_not_found(client.get, VOLUMES, {"all": True}) or (),
-        unless_not_found(client.get, "/pyswarm/paths") or (),
+        stored_paths(client) or (),
         lambda reference: unless_not_found(client.get, f"{IMAGES}/{reference}") is not None,
         pins=copies and not Policy(client.get("/swarm")["Spec"].get("VolumePlacement") or Policy.PREFER).waits,
     )

@@ -9,7 +9,7 @@ from manager.store import View
 from manager.tasks import example_task
 from manager.volumes.homes import hostname_of
 from pyswarm.common.http import read_body
-from pyswarm.daemon.http.request import control, new_request_id
+from pyswarm.daemon.http.request import control, flag, new_request_id
 from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import Json, show_meta, sorted_by_key
@@ -18,12 +18,13 @@ from pyswarm.daemon.wire.json_types import Json, show_meta, sorted_by_key
 async def list_paths(request: web.Request) -> web.StreamResponse:
     """Return the paths that services mount, and the folders with a home that no service uses now.
 
-    Each has its `Path`, the `NodeID` and `Hostname` of its home if it has one, the `Nodes` on which its `Services` may
-    use it, and a `Problem` if they wait. `Targets` maps the services that last wrote it to their mounts' targets.
+    Each has its `Path`, its `Services`, and the `NodeID` and `Hostname` of its home if it has one. `Targets` maps the
+    services that last wrote it to their mounts' targets. With `nodes`, each also has the `Nodes` on which its services
+    may use it, and a `Problem` if they wait.
     """
     view, _ = await control(request).read_state()
     paths = sorted(view.all(HostPath), key=lambda path: path.spec.name)
-    return await list_response(request, paths, lambda path: _show(view, path))
+    return await list_response(request, paths, lambda path: _show(view, path, flag(request, "nodes")))
 
 
 async def adopt(request: web.Request) -> web.Response:
@@ -41,16 +42,18 @@ async def forget(request: web.Request) -> web.Response:
     return done(204)
 
 
-def _show(view: View, path: HostPath) -> Json:
+def _show(view: View, path: HostPath, with_nodes: bool) -> Json:
     uses = users_of(view, path.spec.name)
-    found = (access_of(view, example_task(use.service)) for use in uses)
-    return {
+    shown = {
         **show_meta(path.id, path.meta),
         "Path": path.spec.name,
         "NodeID": path.node_id if path.is_home else "",
         "Hostname": path.hostname if path.is_home else "",
-        "Nodes": sorted(hostname_of(node) for node in view.nodes() if any(admits(use, node) for use in uses)),
         "Services": sorted({use.service.spec.name for use in uses}),
         "Targets": sorted_by_key(path.targets),
-        "Problem": next((access.reason for access in found if access and path.spec.name in access.reason), ""),
     }
+    if with_nodes:
+        found = (access_of(view, example_task(use.service)) for use in uses)
+        shown["Nodes"] = sorted(hostname_of(node) for node in view.nodes() if any(admits(use, node) for use in uses))
+        shown["Problem"] = next((access.reason for access in found if access and path.spec.name in access.reason), "")
+    return shown

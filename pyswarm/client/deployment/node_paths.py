@@ -1,0 +1,118 @@
+"""Labels the services whose bind mounts mean paths on the nodes, and says what each such mount means."""
+
+import os
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from shlex import quote
+from typing import NamedTuple
+
+from core.paths import PLACEHOLDERS, PREFIX, PathOptions, holds_data, is_everywhere, may_be_created, parse_options
+from core.socket_mounts import normal_path
+from pyswarm.client.compose.binds import Bind, bind_mounts
+from pyswarm.client.compose.load import Stack
+from pyswarm.client.compose.relative_paths import absolute
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.paths import stored_paths
+
+_ANY_NODE = "the path on the task's node"
+
+
+class OnNodes(NamedTuple):
+    """What users must know about the mounts that are paths on the nodes."""
+
+    notes: list[str]
+    """A line of `stack plan` for each mount."""
+    warnings: list[str]
+
+
+def label_paths(
+    client: Client, stack: Stack, name: str, services: Sequence[Json], existing: Sequence[Json], leave: Collection[str]
+) -> OnNodes:
+    """Add a label to `services` for each bind mount whose source the nodes must check.
+
+    `existing` are the cluster's services. Raises StackError if an empty folder would take the place of a mount's data,
+    unless the mount's path is in `leave`.
+    """
+    binds, left = bind_mounts(stack, name), {absolute(path, stack.folder, stack.variables) for path in leave}
+    bodies, mounts = {service["Name"]: service for service in services}, _bind_mounts(services)
+    kept = [(bind, mounts[bind.service, bind.target]) for bind in binds if (bind.service, bind.target) in mounts]
+    stored = stored_paths(client) if any(_is_checked(*item) for item in kept) else None
+    homes = {path["Path"]: path["Hostname"] for path in stored or ()}
+    earlier = dict(_earlier_sources(stored or (), existing))
+    node_id = "" if stored is None or client.is_remote else client.get("/info")["Swarm"]["NodeID"]
+    found = OnNodes([], [])
+    for bind, mount in kept:
+        if stored is None or not _is_checked(bind, mount):
+            found.notes.append(bind.plan_line(_ANY_NODE))
+            continue
+        labels, key = bodies[bind.service]["Labels"], PREFIX + bind.source
+        # An empty folder on a node must not take the place of files that only the client has.
+        is_only_here = client.is_remote and holds_data(bind.source) and os.path.exists(bind.source)
+        creates = bind.creates and may_be_created(bind.source) and not is_only_here
+        home = homes.get(normal_path(bind.source), "")
+        if creates and not home and bind.source not in left:
+            _check_not_moved(bind, earlier.get((bind.service, bind.target), bind.source))
+        other = parse_options(labels.get(key, ""))
+        options = PathOptions(bind.in_project or other.in_project, creates or other.creates, node_id)
+        labels[key] = str(options)
+        found.notes.append(bind.plan_line(_meaning(bind, options, home, is_only_here)))
+        if creates and bind.in_project and normal_path(bind.source) not in homes and not os.path.exists(bind.source):
+            found.warnings.append(
+                f"{bind.path} does not exist here. Unless a node has it, one node gets an empty folder, and "
+                f"{bind.service} runs only there"
+            )
+    return found
+
+
+def _bind_mounts(specs: Sequence[Json]) -> Mapping[tuple[str, str], Json]:
+    """Return the bind mounts by service name and target."""
+    return {
+        (spec["Name"], mount["Target"]): mount
+        for spec in specs
+        for mount in spec["TaskTemplate"]["ContainerSpec"].get("Mounts") or ()
+        if mount["Type"] == "bind"
+    }
+
+
+def _is_checked(bind: Bind, mount: Json) -> bool:
+    """Return False if every node has the source. With `create_host_path`, every node creates an absolute one."""
+    is_created = not bind.in_project and (mount.get("BindOptions") or {}).get("CreateMountpoint")
+    return not (is_everywhere(bind.source) or is_created)
+
+
+def _earlier_sources(stored: Sequence[Json], existing: Sequence[Json]) -> Iterator[tuple[tuple[str, str], str]]:
+    """Yield the service name and target of each written mount with its source, the present mounts last."""
+    for path in sorted(stored, key=lambda path: path["Version"]["Index"]):
+        yield from ((place, path["Path"]) for place in (path["Targets"] or {}).items() if path["Hostname"])
+    present = _bind_mounts([service["Spec"] for service in existing])
+    yield from ((place, mount["Source"]) for place, mount in present.items() if not mount.get("ReadOnly"))
+
+
+def _check_not_moved(bind: Bind, earlier: str) -> None:
+    """Raise StackError if the project was moved or cloned without the data of a written folder."""
+    is_other = bind.in_project and not bind.read_only and normal_path(earlier) != normal_path(bind.source)
+    if is_other and _lacks_data(bind.source):
+        bind.section.fail(
+            "",
+            f"{bind.service} has its data in {earlier}, but would now get the empty folder {bind.source}. Move the "
+            f"data there. To start without it, add --leave-data {quote(bind.path)}",
+        )
+
+
+def _lacks_data(path: str) -> bool:
+    try:
+        return set(os.listdir(path)) <= PLACEHOLDERS
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+
+
+def _meaning(bind: Bind, options: PathOptions, home: str, is_only_here: bool) -> str:
+    if home:
+        return f"the folder on {home}, which keeps its tasks there unless other nodes share it"
+    parts = ["a path on the nodes; tasks go to nodes that have it"]
+    if is_only_here:
+        parts.append("it is not copied from this machine")
+    if options.creates and not os.path.exists(bind.source):
+        parts.append("if no node has it, one creates an empty folder")
+    if options.in_project and not bind.read_only and not os.path.isfile(bind.source):
+        parts.append("it is written, so its tasks then stay on one node")
+    return "; ".join(parts)

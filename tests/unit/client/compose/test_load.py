@@ -9,6 +9,7 @@ from core.errors import InvalidArgument
 from pyswarm.client.compose.document import MAX_LENGTH, StackError
 from pyswarm.client.compose.load import Stack, load
 from pyswarm.client.compose.objects import file_bodies
+from pyswarm.client.compose.services import service_body
 
 WEB = "services:\n  web:\n    image: x\n"
 PROJECT_MARKS = {"x-short-form": True, "x-project-path": True}
@@ -239,3 +240,103 @@ def test_devices_gpus_and_hooks_get_their_long_forms():
         "gpus": [{"count": "all"}],
         "pre_stop": [{"command": ["a", "b c"], "environment": {"A": "1"}}],
     }
+
+
+def test_environment_beats_the_env_file_of_an_extending_service(folder):
+    write(a_env="MODE=file\n")
+    text = "services: {app: {environment: {MODE: own}}, worker: {extends: app, env_file: a.env}}"
+    assert load_text(text).services["worker"]["environment"] == {"MODE": "own"}
+
+
+def test_env_files_use_the_variables_of_the_project_the_service_and_earlier_files(folder):
+    write(one_env="A=a\n", two_env="URL=$A/$OWN/$REGION\nREGION\n", raw_env="RAW='$A' # b\n", _env="REGION=north\n")
+    keys = "env_file: [one.env, two.env, {path: raw.env, format: raw}], environment: {OWN: o}"
+    assert load_text(f"services: {{web: {{{keys}}}}}").services["web"]["environment"] == {
+        "A": "a",
+        "URL": "a/o/north",
+        "REGION": "north",
+        "RAW": "'$A' # b",
+        "OWN": "o",
+    }
+
+
+def test_label_files_add_labels(folder):
+    write(a_label="a.b='1'\nc=file\n")
+    assert load_text(f"{WEB}    label_file: a.label\n    labels: [c=own]\n").services["web"] == {
+        "image": "x",
+        "labels": {"a.b": "1", "c": "own"},
+    }
+
+
+def test_files_and_dependencies_of_other_profiles_may_be_missing(folder):
+    other = "other: {profiles: [p], env_file: nosuch.env, depends_on: [nosuch], secrets: [key]}"
+    stack = load_text(f"{WEB}  {other}\nsecrets: {{key: {{file: nosuch}}}}")
+    assert (list(stack.services), stack.secrets) == (["web"], {})
+
+
+def test_including_file_changes_and_extends_included_services(folder):
+    write(
+        a_yml="include: [lib/db.yml]\nservices: {db: {user: !reset , tty: true}, copy: {extends: db}}",
+        lib__db_yml="services: {db: {user: u, environment: [A], secrets: [k]}}\nsecrets: {k: {environment: A}}",
+        lib___env="A=a\n",
+    )
+    stack = load(["a.yml"], {})
+    db = {"tty": True, "environment": {"A": "a"}, "secrets": [{"source": "k"}]}
+    assert stack.services == {"db": db, "copy": db}
+    assert file_bodies(stack, "s", "secrets")[0]["Data"] == "YQ=="
+
+
+def test_only_the_extended_service_of_a_file_must_be_valid(folder):
+    write(base_yml="services: {base: {extends: root, user: u}, root: {image: x}, other: {colour: red}}")
+    text = "services: {web: {extends: {file: base.yml, service: base}, user: !reset }}"
+    assert load_text(text).services == {"web": {"image": "x"}}
+
+
+def test_remote_files_are_refused():
+    with pytest.raises(StackError, match="include: pyswarm reads only local files"):
+        load_text("include: [oci://registry.invalid/app]")
+
+
+def test_long_chain_of_extends_is_refused():
+    chain = ", ".join(f"s{number}: {{extends: s{number + 1}}}" for number in range(150))
+    with pytest.raises(StackError, match="more than 100 services extend each other"):
+        load_text(f"services: {{{chain}, s150: {{image: x}}}}")
+
+
+def test_later_file_may_have_an_empty_service_or_a_part_of_a_dependency(folder):
+    write(
+        a_yml="services: {db: {image: x}, web: {depends_on: {db: {condition: service_healthy}}}}",
+        b_yml="services: {db: , web: {depends_on: {db: {required: false}}}}",
+    )
+    assert load(["a.yml", "b.yml"], {}).services == {
+        "db": {"image": "x"},
+        "web": {"depends_on": {"db": {"condition": "service_healthy", "required": False}}},
+    }
+
+
+def test_links_are_dependencies_unless_they_form_a_cycle():
+    services = load_text("services: {a: {links: ['b:alias']}, b: {links: [a]}}").services
+    assert [(name, list(service.get("depends_on", ()))) for name, service in services.items()] == [
+        ("b", []),
+        ("a", ["b"]),
+    ]
+
+
+def test_options_that_compose_prints_for_a_named_volume_are_accepted():
+    volume = "{type: volume, source: data, target: /data, bind: {selinux: z}, volume: {}}"
+    stack = load_text(f"{WEB}    volumes: [{volume}]\nvolumes: {{data: }}")
+    (mount,) = service_body(stack, "s", "web")["TaskTemplate"]["ContainerSpec"]["Mounts"]
+    assert (mount["Source"], stack.warnings) == ("s_data", [])
+
+
+@pytest.mark.parametrize(
+    ("ports", "published"),
+    [
+        ("['80:80', '80:80']", [80]),
+        ("[{target: 80, published: 90-91}]", [90, 91]),
+        ("[{target: 80, published: ''}]", [None]),
+    ],
+)
+def test_ports_may_repeat_or_have_a_range_in_the_long_form(ports, published):
+    found = load_text(f"{WEB}    ports: {ports}").services["web"]["ports"]
+    assert [port.get("published") for port in found] == published

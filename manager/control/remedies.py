@@ -31,6 +31,7 @@ _FAILURES = {
 }
 _ENDING_COMMAND = "the command of a service should keep running"
 _USE_A_JOB = "change the command, or use a job for work that ends: pyswarm service create --mode replicated-job"
+_RUN_ONCE = 'change the command, or for work that ends add `restart: "no"` to the service in the compose file'
 _KEEP_AWAY = (
     "keep the service's tasks off this node: pyswarm service update --constraint-add node.hostname!={host} {service}"
 )
@@ -196,7 +197,7 @@ def _ingress_of(view: View, service: Service) -> set[str]:
 def remedy(task: Task, host: str) -> str:
     """`host` is the name of the task's node."""
     if task.status.state is TaskState.COMPLETE and not task.status.err:
-        return _USE_A_JOB
+        return _RUN_ONCE if STACK in task.spec.container.labels else _USE_A_JOB
     if _MISSING_IMAGE in task.status.err:
         if any(part in task.status.err for part in _NO_CONNECTION):
             return _REACH_THE_REGISTRY.format(host=host)

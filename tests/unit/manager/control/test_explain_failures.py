@@ -258,6 +258,13 @@ async def test_explanation_counts_failed_and_rejected_tasks_together(world: Cont
     assert shown["vm"].startswith("2 tasks failed or rejected in the last 1s: the second: ")
 
 
+async def test_explanation_names_the_key_restart_if_a_command_of_a_stack_ends(world: ControlWorld) -> None:
+    await put(world, "vm")
+    container = ContainerSpec(image="seed", labels={"com.docker.stack.namespace": "shop"})
+    await fail(world, await world.create(task=TaskSpec(container=container)), "t1", "", TaskState.COMPLETE)
+    assert 'add `restart: "no"`' in failures(await world.control.explain_service("web"))["vm"]
+
+
 async def test_exit_code_0_is_a_failure_if_the_command_should_keep_running(world: ControlWorld) -> None:
     await put(world, "vm")
     service = await create(world)

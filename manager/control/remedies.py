@@ -31,7 +31,7 @@ _FAILURES = {
 }
 _ENDING_COMMAND = "the command of a service should keep running"
 _USE_A_JOB = "change the command, or use a job for work that ends: pyswarm service create --mode replicated-job"
-_RUN_ONCE = 'change the command, or for work that ends add `restart: "no"` to the service in the compose file'
+_RUN_ONCE = 'change the command, or for work that ends set `restart: "no"` or the mode of a job in the compose file'
 _KEEP_AWAY = (
     "keep the service's tasks off this node: pyswarm service update --constraint-add node.hostname!={host} {service}"
 )

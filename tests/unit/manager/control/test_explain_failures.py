@@ -262,7 +262,7 @@ async def test_explanation_names_the_key_restart_if_a_command_of_a_stack_ends(wo
     await put(world, "vm")
     container = ContainerSpec(image="seed", labels={"com.docker.stack.namespace": "shop"})
     await fail(world, await world.create(task=TaskSpec(container=container)), "t1", "", TaskState.COMPLETE)
-    assert 'add `restart: "no"`' in failures(await world.control.explain_service("web"))["vm"]
+    assert 'set `restart: "no"`' in failures(await world.control.explain_service("web"))["vm"]
 
 
 async def test_exit_code_0_is_a_failure_if_the_command_should_keep_running(world: ControlWorld) -> None:

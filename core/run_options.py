@@ -11,8 +11,7 @@ from typing import NamedTuple
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.model import Platform
-from core.model.run_options import RunOptions
+from core.model import Platform, RunOptions
 
 GPU, CDI = "gpu", "cdi"
 """Values of `NodeDescription.engine_features`. The others are from `runtime_feature`."""

@@ -74,6 +74,7 @@ from core.model.objects import (
     Volume,
 )
 from core.model.paths import HostPathSpec, PathKind, PathOrder, PathState
+from core.model.run_options import Hook, RunOptions
 from core.model.secrets_and_configs import (
     Reference,
     SecretOrConfig,
@@ -188,6 +189,7 @@ __all__ = [
     "FileTarget",
     "GenericResource",
     "HealthCheck",
+    "Hook",
     "HostPath",
     "HostPathSpec",
     "Image",
@@ -254,6 +256,7 @@ __all__ = [
     "Role",
     "RootCA",
     "RootRotation",
+    "RunOptions",
     "SELinuxContext",
     "Secret",
     "SecretOrConfig",

@@ -144,6 +144,9 @@ def test_volumes_are_adopted_once_the_managers_of_the_last_release_are_updated(t
         local = ("service", "create", "--detach", "--no-resolve-image", "--publish", "127.0.0.1:80:80", "busybox")
         assert "would open it on all addresses" in new1.pyswarm("--host", old.client.host, *local, check=False)
         assert "host_ip cannot be stored" in new1.pyswarm(*local, check=False)
+        sized = ("service", "create", "--detach", "--no-resolve-image", "--shm-size", "1g", "busybox")
+        assert "RunOptions, but the daemon" in new1.pyswarm("--host", old.client.host, *sized, check=False)
+        assert "run_options cannot be stored" in new1.pyswarm(*sized, check=False)
 
         pass_leadership(old, new1, new2)
         assert "Update pyswarm on old" in new1.pyswarm(*local, check=False)

@@ -4,8 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from core.clock import SECOND
-from core.model import ContainerSpec, Platform, TaskState
-from core.model.run_options import Hook, RunOptions
+from core.model import ContainerSpec, Hook, Platform, RunOptions, TaskState
 from manager.store import Transaction
 from tests.support.docker_cli import DockerCli
 from tests.support.memory_cluster import START, MemoryCluster

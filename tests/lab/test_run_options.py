@@ -10,13 +10,14 @@ from core.clock import SECOND
 from core.model import (
     BindOptions,
     HealthCheck,
+    Hook,
     Mount,
     MountType,
     Resources,
+    RunOptions,
     Task,
     TaskState,
 )
-from core.model.run_options import Hook, RunOptions
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.engine_node import SLEEP, Node, engine, make_task, node, node_on
 from tests.support.waiting import eventually

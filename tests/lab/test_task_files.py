@@ -18,7 +18,9 @@ from core.model import (
     ConfigSpec,
     ContainerSpec,
     FileTarget,
+    Hook,
     NodeDescription,
+    RunOptions,
     Secret,
     SecretReference,
     SecretSpec,
@@ -26,7 +28,6 @@ from core.model import (
     TaskSpec,
     TaskState,
 )
-from core.model.run_options import Hook, RunOptions
 from tests.support.engine import PrivateEngine
 from tests.support.engine_node import node_on
 from tests.support.tasks import make_task

@@ -10,7 +10,7 @@ ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
     "core": "backup_credentials defaults host_addresses image_cache images newer_values port_table proxy_protocol"
     " task_template"
-    " client_addresses engine_swarm socket_mounts text timing volumes",
+    " client_addresses engine_swarm run_options socket_mounts text timing volumes",
     "core/gotemplate": "*",
     "core/model": "secrets_and_configs",
     "ingress": "plan",
@@ -51,13 +51,13 @@ PURE_MODULES = {
     "pyswarm/client/ssh": "address failures",
     "pyswarm/client/progress": "*",
     "pyswarm/client/texts": "*",
-    "pyswarm/common": "spec_changes",
+    "pyswarm/common": "rights spec_changes",
     "raft": "membership messages pause_aware_clock",
     "raft/algorithm": "failure_detector reads",
     "raft/guard": "*",
     "worker": "listeners machine managers payload",
     "worker/engine_calls": "allowed network_names terminal_size",
-    "worker/executor/docker": "config describe health logs",
+    "worker/executor/docker": "config describe health logs pull_policy run_options",
     "worker/network": "conntrack_timeouts fast_path firewall_requirements plan rules rulesets stale_connections state",
     "worker/network/dns": "container_settings rules zones",
     "worker/usage": "counters report sample",

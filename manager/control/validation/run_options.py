@@ -3,8 +3,7 @@
 from posixpath import normpath
 
 from core.errors import InvalidArgument
-from core.model import Resources, TaskSpec
-from core.model.run_options import Hook, RunOptions
+from core.model import Hook, Resources, RunOptions, TaskSpec
 from core.run_options import OPTIONS
 from manager.control.validation.checks import is_json
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
-from core.model.run_options import Hook, RunOptions
+from core.model import Hook, RunOptions
 from core.run_options import OPTIONS, Kind
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import Json, omit_zero

@@ -4,13 +4,17 @@ import re
 import shlex
 from collections.abc import Iterator
 
+from core.run_options import OPTIONS, Kind
 from core.units import format_duration, format_size
+from pyswarm.common.rights import short_value
 from pyswarm.dashboard.cluster import Json
 
 _WORD = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})|\.")
 _SPELLINGS = {"nano cpus": "CPUs", "se linux": "SELinux", "app armor": "AppArmor", "dns config": "DNS", "oom": "OOM"}
+_SPELLINGS |= {word: word.upper() for word in ("cpu", "ipc", "pid", "uts")} | {"gpus": "GPUs"}
 _SPELLED = re.compile(rf"\b({'|'.join(_SPELLINGS)})\b")
 _DURATIONS = {"Delay", "Monitor", "Window", "Interval", "Timeout", "StartPeriod", "StartInterval", "StopGracePeriod"}
+_SIZES = {option.field for option in OPTIONS if option.kind is Kind.SIZE}
 _PAIRS = {"Labels", "Options"}
 """Mappings with keys that users have chosen."""
 _COMMANDS = {"Command", "Args", "Test"}
@@ -37,6 +41,10 @@ def _text(name: str, value: Json) -> str:
         return _number(name, value)
     if isinstance(value, dict):
         return ", ".join(_phrases(value))
+    if isinstance(value, list) and name in _COMMANDS | {"Env"}:  # of a hook
+        return shlex.join(value)
+    if name == "SecurityOpt":
+        return short_value(value)
     if isinstance(value, list):  # options of a tmpfs, each a name with an optional value
         return " ".join("=".join(item) if isinstance(item, list) else str(item) for item in value)
     return str(value)
@@ -56,7 +64,7 @@ def _phrases(fields: Json) -> Iterator[str]:
 def _number(name: str, value: int) -> str:
     if name in _DURATIONS:
         return format_duration(value)
-    if name.endswith("Bytes"):
+    if name.endswith("Bytes") or name in _SIZES:
         return "unlimited" if value < 0 else format_size(value)
     if name == "NanoCPUs":
         return f"{value / 10**9:g}"

@@ -25,6 +25,7 @@ _WITH_KEYS = {
 }
 """Sections whose keys users have chosen, and their names in the table."""
 _SECTIONS = {
+    f"{_CONTAINER}RunOptions.": "",
     _CONTAINER: "",
     "TaskTemplate.Placement.": "",
     "TaskTemplate.Resources.Reservations.": "reserved ",
@@ -136,7 +137,7 @@ def _hide(path: str, value: Json) -> Json:
         return [_hide(path, item) for item in value]
     if isinstance(value, dict):
         options = dict.fromkeys(value["Options"], _HIDDEN) if isinstance(value.get("Options"), dict) else None
-        inner = {key: _hide(path, item) for key, item in value.items()}
+        inner = {key: _HIDDEN if key == "Env" else _hide(path, item) for key, item in value.items()}
         return inner if options is None else {**inner, "Options": options}
     return value
 

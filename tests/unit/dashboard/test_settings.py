@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import ConfigReference, FileTarget, SecretReference, ServiceDependency, ServiceSpec
+from core.model import ConfigReference, FileTarget, Hook, RunOptions, SecretReference, ServiceDependency, ServiceSpec
 from pyswarm.daemon.wire.service import read_service_spec, show_service_spec
 from pyswarm.dashboard.views.settings import difference
 from tests.support.dashboard_data import cluster, service
@@ -66,3 +66,18 @@ def test_variable_with_the_name_of_a_field_stays_text():
 
 def test_read_only_dashboard_hides_the_driver_options_of_networks():
     assert settings(EVERYTHING, is_read_only=True)["Network back: driver opts a"]["Value"] == "(hidden)"
+
+
+def test_options_of_docker_run_are_shown_in_words():
+    hook = Hook(("sh", "-c", "a b"), env=("KEY=secret",))
+    options = RunOptions(privileged=True, pid="host", shm_size=1 << 30, security_opt=("seccomp={}",), pre_stop=(hook,))
+    spec = replace(BASE, task=replace(BASE.task, container=replace(BASE.task.container, run_options=options)))
+    shown = {name: row["Value"] for name, row in settings(spec).items()}
+    assert [shown[name] for name in ("Privileged", "PID", "Shm size", "Security opt", "Pre stop")] == [
+        "yes",
+        "host",
+        "1GiB",
+        "seccomp=(a profile of 2 bytes)",
+        "command sh -c 'a b', env KEY=secret",
+    ]
+    assert settings(spec, is_read_only=True)["Pre stop"]["Value"] == "command sh -c 'a b', env (hidden)"

@@ -15,13 +15,13 @@ from core.model import (
     NodeVolumes,
     PathKind,
     PathState,
+    RunOptions,
     Service,
     ServiceMode,
     ServiceSpec,
     TaskState,
     UpdateOrder,
 )
-from core.model.run_options import RunOptions
 from core.paths import MAX_PATHS, PATHS, PREFIX, SHARED
 from manager.control.explain import Scratch, explain_service
 from manager.control.nodes import remove_node

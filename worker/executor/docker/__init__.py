@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shutil
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
@@ -11,7 +12,7 @@ from worker.engine.client import DEFAULT_URL
 from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard
 from worker.executor.docker.containers import Containers
 from worker.executor.docker.controller import DockerController, Shared
-from worker.executor.docker.describe import description
+from worker.executor.docker.describe import GPU_PROGRAMS, description
 from worker.executor.docker.files import TaskFiles
 from worker.executor.docker.hooks import Hooks
 from worker.executor.docker.images import Images
@@ -84,7 +85,8 @@ class DockerExecutor:
 
     async def describe(self) -> NodeDescription:
         try:
-            return description(await self._engine.info(), self._generic_resources)
+            has_gpu_program = any(map(shutil.which, GPU_PROGRAMS))
+            return description(await self._engine.info(), self._generic_resources, has_gpu_program)
         except (TaskError, TemporaryError) as error:
             host = os.uname()
             platform = Platform(architecture=host.machine, os=host.sysname.lower())

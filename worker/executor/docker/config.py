@@ -19,12 +19,12 @@ from core.model import (
     PublishMode,
     ResourceRequirements,
     Resources,
+    RunOptions,
     SELinuxContext,
     Task,
     TmpfsOptions,
     VolumeOptions,
 )
-from core.model.run_options import RunOptions
 from worker.executor.docker.health import health_config
 from worker.executor.docker.run_options import UNCONFINED_PATHS, host_options
 from worker.network import Attachment

@@ -14,8 +14,7 @@ from core.defaults import grace_period
 from core.errors import FailedPrecondition
 from core.images import engine_name
 from core.logs import logger
-from core.model import ContainerStatus, LogLine, LogOptions, Task
-from core.model.run_options import Hook, RunOptions
+from core.model import ContainerStatus, Hook, LogLine, LogOptions, RunOptions, Task
 from core.units import format_duration
 from worker.engine.calls import Engine, EngineError
 from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard

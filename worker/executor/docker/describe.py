@@ -1,17 +1,18 @@
 """Reads the node's description from the engine's /info."""
 
-import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from core.model import GenericResource, NodeDescription, Platform, Plugin, Resources
 from core.run_options import CDI, GPU, runtime_feature
 
-_GPU_PROGRAMS = ("nvidia-container-runtime-hook", "nvidia-cdi-hook", "amd-container-runtime")
+GPU_PROGRAMS = ("nvidia-container-runtime-hook", "nvidia-cdi-hook", "amd-container-runtime")
 """The engine does not report whether it offers GPUs. It does so if it finds one of these programs."""
 
 
-def description(info: Mapping[str, Any], declared: Sequence[GenericResource] = ()) -> NodeDescription:
+def description(
+    info: Mapping[str, Any], declared: Sequence[GenericResource] = (), has_gpu_program: bool = False
+) -> NodeDescription:
     """Return the node's description.
 
     The generic resources in `declared` replace resources of the same kind from the engine's node-generic-resources.
@@ -28,16 +29,16 @@ def description(info: Mapping[str, Any], declared: Sequence[GenericResource] = (
         engine_version=info["ServerVersion"],
         engine_labels=labels,
         plugins=tuple(sorted(plugins, key=lambda plugin: (plugin.type, plugin.name))),
-        engine_features=tuple(sorted(_features(info))),
+        engine_features=tuple(sorted(_features(info, has_gpu_program))),
     )
 
 
-def _features(info: Mapping[str, Any]) -> Iterator[str]:
+def _features(info: Mapping[str, Any], has_gpu_program: bool) -> Iterator[str]:
     runtimes = info.get("Runtimes") or {}
     yield from map(runtime_feature, runtimes)
     if info.get("CDISpecDirs"):
         yield CDI
-    if runtimes.keys() & {"nvidia", "amd"} or any(map(shutil.which, _GPU_PROGRAMS)):
+    if runtimes.keys() & {"nvidia", "amd"} or has_gpu_program:
         yield GPU
 
 

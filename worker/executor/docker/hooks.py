@@ -13,7 +13,7 @@ from pathlib import Path
 
 from core.files import make_private_folder
 from core.log_frames import FrameParser
-from core.model.run_options import Hook
+from core.model import Hook
 from worker.engine.calls import Engine, EngineError
 from worker.task_errors import TaskError
 

@@ -65,7 +65,7 @@ class Contexts:
     def current(self) -> str:
         """Return the name that `use` has stored."""
         try:
-            return self._current.read_text(errors="replace").strip() or DEFAULT
+            return self._current.read_text("utf-8-sig", "replace").strip() or DEFAULT
         except (FileNotFoundError, NotADirectoryError, PermissionError):  # HOME may be missing, or another user's
             return DEFAULT
 

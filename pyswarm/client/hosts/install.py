@@ -27,14 +27,18 @@ apt_install() { step apt-get -o DPkg::Lock::Timeout=300 install -qy --no-install
 advice="apt has failed. Correct this on the host, and run the command again."
 """
 _SYSTEM_PACKAGES = """
+is_installed() { test "$(dpkg-query -Wf '${db:Status-Status}' "$1" 2>/dev/null)" = installed; }
 missing=
-for name; do
-    test "$(dpkg-query -Wf '${db:Status-Status}' "$name" 2>/dev/null)" = installed || missing="$missing $name"
+for name; do is_installed "$name" || missing="$missing $name"; done
+if test -n "$missing"; then
+    apt-get update -q >log 2>&1 </dev/null || true # one broken source need not matter
+    apt_install $missing
+fi
+for name in docker-cli docker-buildx; do # newer releases have split these from docker.io
+    if is_installed docker.io && LC_ALL=C apt-cache policy $name | grep -q 'Candidate: [0-9]'; then
+        is_installed $name || apt_install $name
+    fi
 done
-test -n "$missing" || exit 0
-apt-get update -q >log 2>&1 </dev/null || true # one broken source need not matter
-apt_install $missing
-case "$missing" in *docker.io*) command -v docker >/dev/null || apt_install docker-cli ;; esac # since Debian 13
 """
 _PACKAGE = """
 cat >pyswarm.deb

@@ -81,7 +81,7 @@ class Contexts:
             stored = json.loads(file.read_bytes())
             if not isinstance(stored["Hosts"], list):
                 raise TypeError
-            return Context(name, checked_hosts(stored["Hosts"]), str(stored.get("Description", "")))
+            return Context(name, checked_hosts(stored["Hosts"]), str(stored.get("Description") or ""))
         except FileNotFoundError:
             raise _not_found(name) from None
         except (ValueError, LookupError, TypeError, AttributeError, RecursionError, InvalidArgument):

@@ -2,6 +2,8 @@
 
 import asyncio
 import json
+import os
+import shlex
 import signal
 from contextlib import AsyncExitStack, closing
 from pathlib import Path
@@ -131,6 +133,22 @@ async def test_ctrl_c_at_the_password_prompt_ends_the_command_and_removes_its_fo
         terminal.press(b"\x03")
         assert await terminal.ended() == 130
     assert hosts.tunnels() == []
+
+
+async def test_jump_host_works_and_its_prompt_does_not_outlive_the_command(hosts):
+    m1 = await hosts.add("m1")
+    hosts.laptop.local_sshd("jump", "PubkeyAuthentication no")
+    hosts.laptop.configure("m1", f"ProxyCommand ssh jump {shlex.join(hosts.sshd['m1'].command('-i'))}")
+    async with on_a_terminal([PYSWARM, "-H", m1, "node", "ls"], hosts.laptop.environment) as terminal:
+        await terminal.shows("root@jump's password:")
+        terminal.press(f"{PASSWORD}\n".encode())
+        assert await terminal.ended() == 0
+    # The shell keeps the terminal open, whose end would hang up on all processes.
+    script = ("sh", "-c", '"$@" & echo $!; exec sleep 1d', "sh", PYSWARM, "-H", m1, "node", "ls")
+    async with on_a_terminal(script, hosts.laptop.environment) as terminal:
+        await terminal.shows("root@jump's password:")
+        os.kill(int(terminal.text.split()[0]), signal.SIGKILL)
+        await eventually("all ssh processes have ended", lambda: not hosts.laptop.processes())
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])

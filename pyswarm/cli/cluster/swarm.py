@@ -25,6 +25,7 @@ from pyswarm.cli.cluster.options import (
 from pyswarm.cli.cluster.unlock import print_unlock_key
 from pyswarm.cli.machine.check import warn_about_machine
 from pyswarm.cli.network.ipam import parse_range
+from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.host import require_linux, require_one_node
 from pyswarm.cli.parsing.options import BOOLEAN, COUNT, NUMBER, PERIOD, POSITIVE_COUNT, Choice, Parsed
@@ -350,8 +351,8 @@ def _token(client: Client, role: str) -> str:
 
 def _print_join_command(client: Client, role: str) -> None:
     address = manager_address(client)
-    place = " on the new host, or `pyswarm node add` here" if client.is_remote else ""
-    click.echo(f"To add a {role} to this swarm, run the following command{place}:\n")
+    place = " on the new host (or use `pyswarm node add` here)" if client.is_remote else ""
+    print_text(f"To add a {role} to this swarm, run the following command{place}:\n")
     click.echo(f"    pyswarm join --token {_token(client, role)} {address}\n")
 
 

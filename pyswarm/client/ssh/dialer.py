@@ -54,7 +54,7 @@ class Dialer:
             return f"it has not responded within {_TIMEOUT:.0f} s"
         output = (done.stderr or done.stdout).decode(errors="replace").strip()
         if done.returncode == _NOT_FOUND:
-            return "pyswarm is not installed there. `pyswarm init --ssh` and `pyswarm node add` install it."
+            return "pyswarm is not installed there. To create a cluster on the host, use `pyswarm init --ssh`."
         if done.returncode and "dial-stdio" in output:
             return (
                 "its socket cannot be forwarded. Check that the daemon runs, that this user may open the socket, and "

@@ -28,13 +28,21 @@ _OPTIONS = (
     *("ControlMaster=yes", "ControlPersist=no", "RemoteCommand=none", "ClearAllForwardings=yes"),
     *("StreamLocalBindUnlink=yes", "ServerAliveInterval=10", "ServerAliveCountMax=3"),
 )
-# The subshell ends ssh when its input ends, so also if this process is killed. In that case it reads no line, and
-# removes the folder too. ssh ignores Ctrl-C, because a command may still call the daemon after it.
+# `supervise` ends ssh when its input ends, so also if this process is killed. In that case it reads no line, and
+# removes the folder too. Before the login, it also ends ssh's proxies, which may wait at a prompt of their own.
+# ssh ignores Ctrl-C, because a command may still call the daemon after it.
 _SUPERVISED = """
 trap '' INT QUIT
 folder=$1; shift
+kill_tree() { set -- "$1" $(pgrep -P "$1"); kill "$1"; shift; for child; do kill_tree "$child"; done; }
+supervise() {
+    trap '' HUP TERM
+    read -r _; is_killed=$?
+    if test -S "$folder/control"; then kill $$; else kill_tree $$; fi
+    test $is_killed = 0 || rm -rf -- "$folder"
+}
 exec 3<&0
-(trap '' HUP TERM; read -r _ <&3 || rm -rf -- "$folder"; kill $$) 2>/dev/null &
+supervise <&3 2>/dev/null &
 exec "$@" </dev/null >/dev/null 3<&-
 """
 

@@ -140,6 +140,16 @@ def test_command_runs_from_the_wheel_without_the_checkout(wheel: Path, environme
     assert loaded.stdout.splitlines() == expected, loaded.stderr
 
 
+def test_installed_client_packs_the_same_wheel_for_hosts(wheel: Path, environment: Environment) -> None:
+    environment.install(wheel)
+    pack = "from pyswarm.client.hosts.wheel import own_wheel; name, data = own_wheel(); open(name, 'wb').write(data)"
+    assert environment.run("python", "-c", pack).stderr == ""
+    with zipfile.ZipFile(wheel) as built, zipfile.ZipFile(environment.folder / wheel.name) as packed:
+        assert sorted(packed.namelist()) == sorted(built.namelist())
+        different = {Path(name).name for name in built.namelist() if packed.read(name) != built.read(name)}
+        assert different == {"RECORD", "WHEEL"}
+
+
 @pytest.mark.parametrize(("package", "is_first"), [("proto", True), ("proto", False), ("pyswarm", False)])
 def test_command_refuses_a_package_that_it_shares_with_another_distribution(
     wheel: Path, environment: Environment, package: str, is_first: bool

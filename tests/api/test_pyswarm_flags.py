@@ -50,6 +50,7 @@ ONLY_PYSWARM_IN = {
     "service create": RUN_FLAGS,
     "service update": RUN_FLAGS,
     "node update": {"--move-volumes", "--detach"},
+    "swarm init": {"--ssh", "--package", "--context-name"},
 }
 
 

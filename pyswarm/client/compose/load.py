@@ -83,9 +83,9 @@ def load(
     for key, service in stack.services.items():
         resolver.resolve(Section(service, f"services.{key}"))
         _complete(Section(service, f"services.{key}"), stack)
-    lenient = [file for file, source in reader.sources.items() if source.readings.like_docker]
-    warnings += settle_dependencies(stack.services, defined, lenient)
-    add_linked_services(stack.services)
+    like_docker = [file for file, source in reader.sources.items() if source.readings.like_docker]
+    warnings += settle_dependencies(stack.services, defined, like_docker)
+    add_linked_services(stack.services, like_docker)
     stack.services = in_start_order(stack.services)
     warnings += _remove_unused_without_data(stack)
     warnings += [f"{place}: the variable {key} is not set, so it is empty" for key, place in reader.missing.items()]

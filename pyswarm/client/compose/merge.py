@@ -61,7 +61,6 @@ _IDENTITIES: Mapping[str, _Identity] = {
     "volumes": lambda volume: posixpath.normpath(volume.get("target", "")),
 }
 """For lists of a service: the function that identifies an item. Of items with the same identity, the last counts."""
-_REPEATABLE = ("post_start", "pre_start", "pre_stop")
 
 
 def merged_files(earlier: Table, later: Table, readings: Readings | None = None) -> Table:
@@ -169,8 +168,6 @@ def _tables(earlier: Table, later: Table, path: str, like_docker: bool) -> Table
 
 def _lists(earlier: Items, later: Items, path: str, like_docker: bool) -> Items:
     kept = _placed(earlier)
-    if path in _REPEATABLE:
-        return _items(later.place, kept + _placed(later))
     if path == "definition.ipam.config":
         pools = {pool.get("subnet"): pool for pool in earlier}
         return _items(

@@ -344,6 +344,7 @@ _SERVICE: Mapping[str, Normalize] = {
     "labels": _SETTINGS,
     "networks": _named(Table),
     "post_start": _items(_hook),
+    "pre_start": _items(_hook),
     "pre_stop": _items(_hook),
     "profiles": _TEXTS,
     "secrets": _REFERENCES,

@@ -175,6 +175,8 @@ class Reader:
             services = content.get("services")
             if not isinstance(services, Table):
                 continue
+            if name in services and services[name] is None:
+                services[name] = Table(services.places[name])
             needed: set[str] = set()
             current: Any = name
             while isinstance(current, str) and current not in needed and isinstance(services.get(current), Table):

@@ -33,12 +33,12 @@ def in_start_order(services: dict[str, Table]) -> dict[str, Table]:
 
 
 def settle_dependencies(
-    services: dict[str, Table], defined: Collection[str], lenient: Collection[str]
+    services: dict[str, Table], defined: Collection[str], like_docker: Collection[str]
 ) -> Iterator[str]:
     """Complete each `depends_on`, and remove the services that are not in `services`. Yield warnings.
 
     `defined` has the services of all profiles. Raises StackError if a required dependency is not among them, unless
-    the file's name is in `lenient`: `docker stack` ignores the key, so its files name services of other stacks.
+    the file's name is in `like_docker`: `docker stack` ignores the key, so its files name services of other stacks.
     """
     for name, service in services.items():
         section = Section(service, f"services.{name}").section(_KEY)
@@ -56,19 +56,20 @@ def settle_dependencies(
                 continue
             if other in defined:
                 yield f"{start}: ignored, because service {other} belongs to a profile that was not chosen"
-            elif place.file in lenient:
+            elif place.file in like_docker:
                 yield f"{start}: ignored as by `docker stack`, because there is no such service; Compose refuses this"
             else:
                 raise StackError(place, section.path, undefined(other, "services", defined))
 
 
-def add_linked_services(services: dict[str, Table]) -> None:
-    """Let each service wait for those in its `links`, as Compose does, unless they wait for it."""
+def add_linked_services(services: dict[str, Table], like_docker: Collection[str]) -> None:
+    """Let each service wait for those in its `links`, unless they wait for it or the file is in `like_docker`."""
     for name, service in services.items():
         for link in service.get("links") or ():
             other, place = link.partition(":")[0], service.places["links"]
             table = service.get(_KEY) or Table(place)
-            if other in services and other not in table and name not in _awaited_by(other, services):
+            is_new = other in services and other not in table and place.file not in like_docker
+            if is_new and name not in _awaited_by(other, services):
                 table.put(other, Table(place, condition=_STARTED), place)
                 service.put(_KEY, table, service.places.get(_KEY, place))
 

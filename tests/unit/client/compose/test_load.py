@@ -292,6 +292,11 @@ def test_only_the_extended_service_of_a_file_must_be_valid(folder):
     assert load_text(text).services == {"web": {"image": "x"}}
 
 
+def test_extended_service_may_be_empty(folder):
+    write(base_yml="services: {base: }")
+    assert load_text(f"{WEB}    extends: {{file: base.yml, service: base}}").services == {"web": {"image": "x"}}
+
+
 def test_remote_files_are_refused():
     with pytest.raises(StackError, match="include: pyswarm reads only local files"):
         load_text("include: [oci://registry.invalid/app]")

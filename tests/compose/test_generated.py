@@ -1,0 +1,367 @@
+"""Generated projects mean the same for both programs. PYSWARM_COMPOSE_EXAMPLES sets their number in each test."""
+
+import json
+import os
+import re
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+from hypothesis import HealthCheck, Phase, given, settings
+from hypothesis import strategies as st
+
+from tests.compose.comparison import compare, record
+
+pytestmark = pytest.mark.timeout(0)
+generated = settings(
+    max_examples=int(os.environ.get("PYSWARM_COMPOSE_EXAMPLES", "200")),
+    suppress_health_check=list(HealthCheck),
+    phases=[Phase.generate],  # Each example starts a process, so shrinking would take too long.
+)
+VARIABLES = {"SET": "value", "EMPTY": "", "N": "3", "T": "true"}
+
+VALUES = {
+    "annotations": ["[a=1, b]", "{a: 2, c: x}"],
+    "build": [
+        ".",
+        "./app",
+        "{target: t}",
+        "{context: c, args: [SET, NONE, A=1]}",
+        "{args: {A: 2, SET: x, N: }}",
+        "{dockerfile: D, labels: [a=1], extra_hosts: ['h:192.0.2.1'], tags: [t]}",
+        "{secrets: [one], ssh: [default]}",
+        "{additional_contexts: {a: ../x}, ulimits: {nofile: 5}, no_cache: 'true'}",
+    ],
+    "cap_add": ["[A, B]", "[B, C]", "[]"],
+    "command": ["a b", "[c, d]", "''", "[]", "", "'a #b'"],
+    "configs": [
+        "[one]",
+        "[{source: one, target: /t}]",
+        "[{source: two, target: /t, mode: 0440}]",
+        "[{source: two, mode: '440'}]",
+    ],
+    "depends_on": [
+        "[db]",
+        "{db: {condition: service_healthy}}",
+        "{db: {condition: service_started, required: false}}",
+        "{db: {required: false}}",
+    ],
+    "deploy": [
+        "{replicas: $N}",
+        "{replicas: 0, labels: [a=1]}",
+        "{labels: {a: 2, b: }}",
+        "{placement: {constraints: [a==b]}}",
+        "{resources: {limits: {cpus: '0.5', memory: 1.5G}}}",
+        "{resources: {limits: {memory: }}, update_config: {delay: 1m30s}}",
+    ],
+    "devices": ["[/dev/a]", "['/dev/b:/dev/a:r']", "[{source: /dev/c, target: /dev/c, permissions: rw}]"],
+    "dns": ["192.0.2.1", "[192.0.2.2, 192.0.2.1]", "[192.0.2.1, 192.0.2.3]", "$EMPTY", "''"],
+    "entrypoint": ["e", "[]", "", "[f, g]"],
+    "env_file": [
+        "a.env",
+        "[b.env, a.env]",
+        "[a.env, b.env]",
+        "[{path: b.env, format: raw}]",
+        "[{path: none, required: false}]",
+    ],
+    "environment": [
+        "[A=own, SET, NONE]",
+        "{A: , B: 1.50, C: true}",
+        "{B: '', SET: other}",
+        "[B=, C=$$]",
+        "{D: '{{ .Title }}'}",
+    ],
+    "expose": ["[80]", "['80', 81-82/udp]"],
+    "extra_hosts": [
+        "['a:192.0.2.1']",
+        "['a=192.0.2.2,192.0.2.3', 'b=[::1]']",
+        "{a: 192.0.2.1, c: ['[::2]', 192.0.2.4]}",
+    ],
+    "group_add": ["[1, a]", "[b]"],
+    "healthcheck": [
+        "{test: a}",
+        "{test: [CMD, b], interval: 1.5s}",
+        "{disable: $T}",
+        "{disable: false, retries: '2'}",
+        "{retries: }",
+    ],
+    "label_file": ["a.env", "[b.env, a.env]"],
+    "labels": ["[A=own, b]", "{A: , b: 1}", "{c: yes}"],
+    "links": ["[db]", "['db:alias']"],
+    "logging": ["{driver: local}", "{driver: json-file, options: {a: 1}}", "{options: {a: , b: x}}"],
+    "mem_limit": ["64m", "1000000", "1GiB"],
+    "networks": [
+        "[one]",
+        "[one, two]",
+        "{one: }",
+        "{one: {aliases: [a]}}",
+        "{one: {aliases: [b, a], priority: 1}, default: }",
+    ],
+    "ports": [
+        "[80]",
+        "['80', '81:81/udp']",
+        "['8000-8001:90-91']",
+        "['127.0.0.1:82:82']",
+        "['127.0.0.2:82:82', '[::1]:83:83']",
+        "[{target: 84, published: '85', mode: host}]",
+        "['85:84']",
+        "['9000-9002:86']",
+        "['127.0.0.1::87', ':88', 89/TCP]",
+        "[{target: 70, published: ''}]",
+        "['81:81/udp', '81:81/udp']",
+    ],
+    "post_start": ["[{command: a b}]", "[{command: [c], environment: [A=1], user: u}]"],
+    "profiles": ["[chosen]", "[other]", "[]"],
+    "read_only": ["true", "false", "$T", "'no'"],
+    "secrets": ["[one]", "[one, two]", "[{source: one, target: key}]", "[{source: two, target: key, uid: '1'}]"],
+    "security_opt": ["[a]", "[b]"],
+    "stop_grace_period": ["0s", "1h2m"],
+    "sysctls": ["[a.b=1]", "{a.b: 2, c: x}"],
+    "tmpfs": ["/run", "[/run, '/tmp:size=1m']"],
+    "ulimits": ["{nofile: 5}", "{nofile: {soft: 1, hard: 2}, nproc: $N}", "{nofile: {soft: 3, hard: 4}}"],
+    "user": ["u", "''", "", "'0'"],
+    "volumes": [
+        "['one:/a']",
+        "['./x:/a/:ro', /anonymous]",
+        "['~/y:/b:z,rshared', 'two:/c:nocopy,Z']",
+        "['/abs:/c', '../up:/c']",
+        "[{type: bind, source: x, target: /b}]",
+        "[{type: bind, source: ., target: /d, bind: {propagation: rslave}}]",
+        "[{type: bind, source: /e, target: /d, bind: {create_host_path: false}}]",
+        "[{type: tmpfs, target: /t, tmpfs: {size: 1m}}]",
+    ],
+}
+DEFINITIONS = {
+    "networks": [
+        "",
+        "{}",
+        "{internal: true}",
+        "{labels: [a=1], name: n}",
+        "{labels: {a: 2, b: 1}, driver_opts: {a: 1}}",
+        "{external: true}",
+        "{external: {name: e}}",
+        "{ipam: {config: [{subnet: 10.1.0.0/24, gateway: 10.1.0.1}]}}",
+        "{ipam: {config: [{subnet: 10.1.0.0/24}]}}",
+        "{ipam: {config: [{subnet: 10.2.0.0/24}]}}",
+    ],
+    "volumes": [
+        "",
+        "{name: v}",
+        "{labels: [a=1]}",
+        "{external: $T}",
+        "{driver: local, driver_opts: {o: bind, device: ./d}}",
+    ],
+    "secrets": ["{file: a.env}", "{file: ./b.env, name: s}", "{external: true}", "{environment: SET}"],
+    "configs": ["{file: a.env}", "{content: 'a $SET $$'}", "{external: true, name: c}", "{environment: SET}"],
+}
+ENV_FILES = {"a.env": "A=a\nB='b'\nX=${A}x\n", "b.env": 'A="b" # c\nY=$B$X\nSET\n'}
+TAGS = st.sampled_from(["", "", "", "", "!reset ", "!override "])
+
+
+def check(kind: str, files: dict[str, str], paths=("compose.yaml",), known={}) -> None:  # noqa: B006
+    with TemporaryDirectory() as temporary:
+        folder = Path(temporary).resolve() / "project"
+        for name, text in files.items():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (folder / name).write_text(text)
+        record(kind, compare(folder, paths, VARIABLES, ["chosen"]), known)
+
+
+@st.composite
+def service(draw, keys: list[str], tags: bool, *further: str) -> str:
+    lines = list(further)
+    for key in keys:
+        if draw(st.integers(0, 4)):
+            value = draw(st.sampled_from(VALUES[key]))
+            tag = draw(TAGS) if tags and value[:1] in ("[", "{") else ""
+            lines.append(f"{key}: {tag}{value}")
+    return "".join(f"    {line}\n" for line in lines or ["hostname: h"])
+
+
+@st.composite
+def definitions(draw, complete: bool) -> str:
+    text = ""
+    for section, values in DEFINITIONS.items():
+        if complete:
+            text += f"{section}:\n  one: {values[0]}\n  two: {draw(st.sampled_from(values))}\n"
+        elif not draw(st.integers(0, 3)):
+            text += (
+                f"{section}:\n  two: {draw(st.sampled_from(['', '!override ']))}{draw(st.sampled_from(values[1:]))}\n"
+            )
+    return text
+
+
+KEYS = st.lists(st.sampled_from(sorted(VALUES)), min_size=2, max_size=5, unique=True)
+DB = "  db: {image: db, networks: [two], secrets: [two], configs: [two], volumes: ['two:/two']}\n"
+MERGES = {
+    r"\.ports: .*Compose.*'published': '85'.*'published': '85'": "Compose keeps two ports that conflict",
+}
+
+
+@generated
+@given(st.data(), KEYS, st.integers(1, 2), st.booleans())
+def test_later_files_or_documents(data, keys, count, in_one_file):
+    first = f"services:\n{DB}  web:\n{data.draw(service(keys, False, 'image: x'))}{data.draw(definitions(True))}"
+    later = [
+        f"services:\n  web:\n{data.draw(service(keys, True))}{data.draw(definitions(False))}" for _ in range(count)
+    ]
+    texts = ["---\n".join([first, *later])] if in_one_file else [first, *later]
+    files = {f"{'sub/' * number}{number}.yml": text for number, text in enumerate(texts)}
+    check("merges", files | ENV_FILES, list(files), MERGES)
+
+
+@generated
+@given(st.data(), KEYS, st.sampled_from(["extends", "include"]))
+def test_extends_and_include(data, keys, kind):
+    base, own = data.draw(service(keys, False, "image: x:$LIB")), data.draw(service(keys, True))
+    other = data.draw(service(keys, True, "extends: web"))
+    files = {**ENV_FILES, "lib/a.env": "A=lib\n", "lib/b.env": "Z=$A\n", "lib/.env": "LIB=1\n"}
+    files["lib/base.yml"] = f"services:\n  web:\n{base}"
+    start, extends = (
+        ("include: [lib/base.yml]\n", "")
+        if kind == "include"
+        else ("", "    extends: {file: lib/base.yml, service: web}\n")
+    )
+    files["compose.yaml"] = (
+        f"{start}services:\n{DB}  web:\n{extends}{own}  other:\n{other}{data.draw(definitions(True))}"
+    )
+    check(kind, files, known=MERGES)
+
+
+def texts(*pieces: str, size: int = 7):
+    return st.lists(st.sampled_from(pieces), max_size=size).map("".join)
+
+
+NAMES = st.sampled_from(["SET", "EMPTY", "NONE", "A", "B"])
+EXPRESSIONS = st.recursive(
+    texts("a", " ", "$$", "$", "{", "}", "-", ":", "$1", "$SET", "${A}", "$NONE", "{{.x}}", "?", "+", size=3),
+    lambda inner: (
+        st.builds("${{{}{}{}}}".format, NAMES, st.sampled_from([":-", "-", ":+", "+", ":-", "?"]), inner)
+        | st.lists(inner, max_size=3).map("".join)
+    ),
+    max_leaves=5,
+)
+
+
+def project(**keys) -> dict[str, str]:
+    return {"compose.yaml": json.dumps({"services": {"web": {"image": "x", **keys}}})}
+
+
+@generated
+@given(st.lists(EXPRESSIONS, min_size=1, max_size=3))
+def test_interpolation(values):
+    check("interpolation", project(command=values))
+
+
+@generated
+@given(
+    texts(
+        "a",
+        "b",
+        "2",
+        " ",
+        " ",
+        "\t",
+        "\n",
+        "#",
+        "'x y'",
+        '"x y"',
+        "''",
+        "\\n",
+        "\\\\",
+        '\\"',
+        "\\ ",
+        "$$(a b)",
+        "`a b`",
+        ";",
+        "&&",
+        ">",
+        "|",
+        "'",
+        '"',
+        "$$",
+        "\u00a0",
+        size=9,
+    )
+)
+def test_command(text):
+    check("commands", project(command=text))
+
+
+BARE = texts(
+    "a", " ", " #", "#", "=", ":", "\\n", "\\", "\t", "ü", "$$", "$A", "${B:-d}", "$SET", "$ ", "x'", 'x"', size=5
+)
+QUOTED = texts(
+    "a", " #", "\n", "\\n", "\\\\", '\\"', "\\'", "\\$A", "$A", "$$", "\\0101", "\\09", "\\c", "\\x41", "\\t", size=5
+)
+ENV_VALUES = (
+    BARE
+    | EXPRESSIONS
+    | st.builds("{0}{1}{0}{2}".format, st.sampled_from("'\""), QUOTED, st.sampled_from(["", " # c", "#c", " ", " C=1"]))
+)
+ENV_NAMES = st.sampled_from(["A", "B", "C", "SET", "a.b-c", "1[x]", "ü"])
+ENV_LINES = (
+    st.builds(
+        "{}{}{}{}".format,
+        st.sampled_from(["", "", " ", "export "]),
+        ENV_NAMES,
+        st.sampled_from(["=", "=", " = ", ": ", ":"]),
+        ENV_VALUES,
+    )
+    | ENV_NAMES
+    | st.sampled_from(["", "# a 'comment", "  #A=1"])
+)
+ENV_TEXTS = st.builds(
+    lambda start, lines, end: start + "".join(line + end for line in lines),
+    st.sampled_from(["", "", "\ufeff"]),
+    st.lists(ENV_LINES, min_size=1, max_size=5),
+    st.sampled_from(["\n", "\n", "\r\n"]),
+)
+
+
+@generated
+@given(ENV_TEXTS, ENV_TEXTS, st.sampled_from(["env_file", "label_file"]))
+def test_env_files_and_label_files(one, two, key):
+    files = project(**{key: ["one.env", "two.env"]}, environment={"B": "own"})
+    check("env files", {**files, "one.env": one, "two.env": two, ".env": "C=dot\n"})
+
+
+@generated
+@given(ENV_TEXTS)
+def test_dot_env_and_raw_format(text):
+    files = project(command=["${A-unset}", "${B-unset}", "${C-unset}", "$SET"], environment=["a.b-c"])
+    check(".env", {**files, ".env": text})
+    check("raw env files", {**project(env_file=[{"path": "raw.env", "format": "raw"}]), "raw.env": text})
+
+
+SCALARS = st.sampled_from(
+    [
+        "yes",
+        "No",
+        "on",
+        "TRUE",
+        "tRUE",
+        "~",
+        "null",
+        "nULL",
+        ".inf",
+        "-.INF",
+        ".nan",
+        "1:30",
+        "0.",
+        "1e3",
+        "1E+30",
+        "=",
+    ]
+) | texts("0", "1", "7", "9", "0", "_", ".", "-", "+", "e", "x", "o", "b", "F", "12345678901", size=5).filter(
+    lambda text: not re.fullmatch(r"-?|-[0_]+|\d{4}-\d\d?-\d\d?", text)
+)
+
+
+@generated
+@given(st.lists(SCALARS, min_size=6, max_size=12))
+def test_numbers_and_booleans_as_text(values):
+    lines = "".join(f"  V{number}: {value}\n" for number, value in enumerate(values))
+    web = "{image: x, environment: *values, labels: {<<: [*values], V0: a}}"
+    text = f"x-values: &values\n{lines}services:\n  web: {web}\n"
+    check("YAML values", {"compose.yaml": text})

@@ -43,7 +43,8 @@ PURE_MODULES = {
     "pyswarm/daemon/wire": "discovery",
     "pyswarm/tools/monitoring": "*",
     "pyswarm/client": "log_lines",
-    "pyswarm/client/compose": "document fixed_addresses interpolation merge mounts names networks normal output section"
+    "pyswarm/client/compose": "dotenv readings templates yaml_events"
+    " document fixed_addresses interpolation merge mounts names networks normal output section"
     " services shell_words start_order unsupported",
     "pyswarm/client/deployment": "existing_networks options port_order reporter",
     "pyswarm/client/project_files": "layout",

@@ -1,6 +1,7 @@
 """The command through real SSH servers, with daemons in this process."""
 
 import asyncio
+import hashlib
 import json
 import os
 import shlex
@@ -14,6 +15,7 @@ import pytest
 
 from core.errors import PyswarmError
 from pyswarm.client.connection import Client
+from pyswarm.client.errors import ApiError
 from pyswarm.daemon.api.app import make_app
 from pyswarm.daemon.http.server import Server
 from pyswarm.daemon.node_api import JoinRequest
@@ -277,3 +279,15 @@ async def test_dashboard_continues_with_another_manager(hosts):
         await hosts.run("--context", "shop", "service", "create", "--detach", "--name", "created-later", "nginx")
         while "created-later" not in json.dumps(await tab.receive_json()):
             pass
+
+
+@both_ways
+async def test_large_upload_arrives_and_a_refusal_keeps_its_reason(hosts, monkeypatch, setting):
+    monkeypatch.setenv("PATH", hosts.laptop.environment["PATH"])
+    chunks = [os.urandom(1 << 20)] * 8
+    digest = f"sha256:{hashlib.sha256(b''.join(chunks)).hexdigest()}"
+    with closing(Client(await hosts.add("m1", setting))) as client:
+        with pytest.raises(ApiError, match="digest"):
+            await asyncio.to_thread(client.put, "/pyswarm/blobs/none", chunks, {})
+        await asyncio.to_thread(client.put, f"/pyswarm/blobs/{digest}", chunks, {})
+        assert not (await asyncio.to_thread(client.post, "/pyswarm/blobs/missing", {"Digests": [digest]}))["Missing"]

@@ -41,6 +41,8 @@ class GlobalOrchestrator:
         """Tasks that have ended."""
         self._timers: Timers[str] = Timers()
         """Ended tasks whose replacement is delayed."""
+        self._has_paths: dict[str, bool] = {}
+        """Whether any node has the paths of a service, by service id. Valid for one step."""
 
     def start(self, tx: Transaction, now: int) -> int | None:
         for service in tx.services():
@@ -49,6 +51,7 @@ class GlobalOrchestrator:
         return now
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        self._has_paths.clear()
         for event in events:
             self._observe(tx, event)
         self._tasks.extend(self._timers.take_due(now))
@@ -113,7 +116,7 @@ class GlobalOrchestrator:
         # Check ended tasks again, because the restart delay of the previous spec may no longer apply.
         self._tasks.extend(task.id for task in wanted if is_dead(task))
         live = [task for task in wanted if is_live(task)]
-        if must_leave(node) or not satisfies(node, service.spec.task) or _lacks_paths(tx, service, node, live):
+        if must_leave(node) or not satisfies(node, service.spec.task) or self._lacks_paths(tx, service, node, live):
             for task in live:
                 want(tx, task, TaskState.SHUTDOWN)
         elif not any(is_dirty(tx, task, service) for task in live):
@@ -122,18 +125,19 @@ class GlobalOrchestrator:
             if not wanted and may_have(tx, node, service):
                 self._fill(tx, service, node_id, tasks, now)
 
+    def _lacks_paths(self, tx: Transaction, service: Service, node: Node, live: Sequence[Task]) -> bool:
+        """Return whether the node needs a new task, but only other nodes have the task's paths. Other tasks stay."""
+        uses = uses_of(tx, service)
+        if not is_checked(uses) or admits_all(uses, node):
+            return False
+        if service.id not in self._has_paths:
+            self._has_paths[service.id] = any(admits_all(uses, other) for other in tx.nodes())
+        needs_new = any(task.status.state < TaskState.ASSIGNED or is_dirty(tx, task, service) for task in live)
+        return needs_new and self._has_paths[service.id]
+
     def _fill(self, tx: Transaction, service: Service, node_id: str, tasks: Sequence[Task], now: int) -> None:
         last = tasks[-1] if tasks else None
         if last is None:
             tx.create(new_task(service, 0, node_id, self._ids, now, TaskState.RUNNING))
         elif is_dirty(tx, last, service) or may_replace(tx, service, last, now):
             tx.create(successor(service, last, self._ids, now))
-
-
-def _lacks_paths(tx: Transaction, service: Service, node: Node, live: Sequence[Task]) -> bool:
-    """Return whether the node needs a new task, but only other nodes have the task's paths. Other tasks stay."""
-    uses = uses_of(tx, service)
-    if not is_checked(uses) or admits_all(uses, node):
-        return False
-    needs_new = any(task.status.state < TaskState.ASSIGNED or is_dirty(tx, task, service) for task in live)
-    return needs_new and any(admits_all(uses, other) for other in tx.nodes())

@@ -54,8 +54,8 @@ def forget(tx: Transaction, ref: str) -> None:
     path = lookup(tx, HostPath, normal_path(ref) if ref.startswith("/") else ref)
     if uses := users_of(tx, path.spec.name):
         raise FailedPrecondition(
-            f"service {uses[0].service.spec.name} uses {path.spec.name}: remove it first, or choose another node with "
-            "`pyswarm path adopt`"
+            f"service {uses[0].service.spec.name} uses {path.spec.name}: remove the service first, or choose another "
+            "node with `pyswarm path adopt`"
         )
     tx.delete(HostPath, path.id)
 

@@ -10,14 +10,14 @@ ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
     "core": "backup_credentials defaults host_addresses image_cache images newer_values port_table proxy_protocol"
     " task_template"
-    " client_addresses engine_swarm run_options socket_mounts text timing volumes",
+    " client_addresses engine_swarm run_options paths socket_mounts text timing volumes",
     "core/gotemplate": "*",
     "core/model": "secrets_and_configs",
     "ingress": "plan",
     "ingress/kernel": "ages rules",
     "ingress/relay": "balance proxy_protocol",
     "ingress/dns": "table wire",
-    "manager": "controller_runner ingress_network version_skew",
+    "manager": "controller_runner ingress_network path_access version_skew",
     "manager/allocator": "*",
     "manager/attachments": "changes",
     "manager/control": "address_warnings ambiguous_names explain filters fixed_addresses kinds lookup networks nodes"
@@ -29,6 +29,7 @@ PURE_MODULES = {
     "manager/images": "*",
     "manager/logbroker": "order part",
     "manager/orchestrator": "*",
+    "manager/paths": "*",
     "manager/scheduler": "*",
     "manager/store": "*",
     "manager/volumes": "*",

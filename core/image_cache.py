@@ -6,9 +6,9 @@ from core.images import is_cluster_image
 
 ON, OFF = "on", "off"
 """The values of `ClusterSpec.image_cache`."""
-ORIGIN = "pyswarm.cache.origin"
+ORIGIN = "pyswarm.cache-origin"
 """The label of a cached image with its `REPOSITORY@DIGEST` in the registry."""
-ACCESS = "pyswarm.cache.access"
+ACCESS = "pyswarm.cache-access"
 """The label that lists the credentials which the registry has accepted, as keyed hashes; or PUBLIC."""
 PUBLIC = "public"
 

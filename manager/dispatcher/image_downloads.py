@@ -8,7 +8,7 @@ from typing import Protocol
 
 from core.backoff import Backoff
 from core.clock import Clock
-from core.errors import PyswarmError
+from core.faults import describe
 from core.ids import IdSource
 from core.image_cache import cache_name
 from core.images import KEY_BYTES
@@ -39,7 +39,7 @@ class Downloader(Protocol):
         ...
 
     async def download(self, origin: str, registry_auth: str) -> str:
-        """Write the image into the blob store, and return the digest of its new manifest."""
+        """Check the access, write the image into the blob store, and return the digest of its new manifest."""
         ...
 
     async def read(self, digest: str) -> bytes:
@@ -102,8 +102,8 @@ class ImageDownloads:
             async with self._locks.setdefault(origin, asyncio.Lock()), self._slots:
                 await self._store(downloader, origin, registry_auth)
             self._backoffs.pop(key, None)
-        except PyswarmError as error:
-            log.warning("an image is not cached; nodes pull it from its registry", image=origin, reason=error.message)
+        except Exception as error:
+            log.warning("an image is not cached; nodes pull it from its registry", image=origin, reason=describe(error))
             delay += self._backoffs.setdefault(key, Backoff(Random(), first=RETRY_DELAY, limit=3600.0)).next()
         finally:
             self._awaited.discard(key)
@@ -115,9 +115,8 @@ class ImageDownloads:
         self._on_change()
 
     async def _store(self, downloader: Downloader, origin: str, registry_auth: str) -> None:
-        # An engine that has the image may "pull" it without asking the registry.
-        await downloader.check_access(origin, registry_auth)
         if (image := self._available(origin)) is not None:
+            await downloader.check_access(origin, registry_auth)
             image_id, now = image.id, self._clock.now()
             await self._replicator.update(lambda tx: grant_access(tx, image_id, origin, registry_auth, now))
             return

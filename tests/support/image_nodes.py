@@ -67,6 +67,7 @@ class ImageNode:
 
     async def hold(self, image: StoredImage, *sources: int) -> None:
         """Upload the image to this node, and make the node a holder."""
+        self.offer()
         self.put(*image.contents.values())
         self.offer(image.order(self.number, *sources, holds=True))
         await self.until(lambda status: status.is_complete)

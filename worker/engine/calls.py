@@ -137,9 +137,8 @@ class Engine:
             raise
         return True
 
-    async def image_tags(self) -> Sequence[str]:
-        """Return each NAME:TAG of the engine's images."""
-        return [tag for image in await self._call("GET", "/images/json") or () for tag in image.get("RepoTags") or ()]
+    async def images(self) -> Sequence[Object]:
+        return await self._call("GET", "/images/json") or ()
 
     async def tag_image(self, image: str, new_name: str) -> None:
         """`new_name` is NAME:TAG."""

@@ -12,7 +12,7 @@ from core.errors import Unavailable
 from core.image_archive import read_archive
 from core.image_cache import cache_name
 from core.images import MAX_MANIFEST, cluster_reference, engine_name
-from worker.engine.calls import Engine, EngineError
+from worker.engine.calls import Engine, EngineError, Object
 from worker.images.store import BlobStore
 from worker.task_errors import TaskError, TemporaryError
 
@@ -33,24 +33,32 @@ class Downloads:
                 await self._engine.inspect_in_registry(origin, registry_auth)
 
     async def download(self, origin: str, registry_auth: str) -> str:
-        """The engine keeps the image as a copy of the cluster's image: its layers shorten the next download."""
+        """An engine that has an image may "pull" it by digest without asking the registry.
+
+        So the access to such an image is checked separately, and the engine does not keep a private image. It keeps a
+        public one, because its layers shorten the next download.
+        """
+        engine = self._engine
         with _engine_errors():
-            had_image = await self._engine.has_image(origin)
-            await self._engine.pull(origin, registry_auth)
+            had_name, ids = await engine.has_image(origin), {image["Id"] for image in await engine.images()}
+            await engine.pull(origin, registry_auth)
             try:
-                digest = await self._save(origin)
-                await self._engine.tag_image(origin, engine_name(cluster_reference(cache_name(origin), digest)))
+                details = await engine.inspect_image(origin)
+                if details["Id"] in ids:
+                    await self.check_access(origin, registry_auth)
+                digest = await self._save(origin, details)
+                if not registry_auth:
+                    await engine.tag_image(origin, engine_name(cluster_reference(cache_name(origin), digest)))
             finally:
-                if not had_image:  # under this name, services without the credentials could use the image
+                if not had_name:
                     with suppress(EngineError, TemporaryError):
-                        await self._engine.remove_image(origin)
+                        await engine.remove_image(origin)
         return digest
 
     async def read(self, digest: str) -> bytes:
         return await asyncio.to_thread(self._store.read, digest, MAX_MANIFEST)
 
-    async def _save(self, image: str) -> str:
-        details = await self._engine.inspect_image(image)
+    async def _save(self, image: str, details: Object) -> str:
         ours, theirs = socket.socketpair()
         reading = asyncio.create_task(
             asyncio.to_thread(self._store_archive, theirs, details["Size"], details["Architecture"])

@@ -40,8 +40,8 @@ class EngineCopies:
     async def refresh(self) -> None:
         """Read `names` from the engine, because users can remove images."""
         before = set(self.names)
-        listed = set(filter(is_cluster_image, await self._engine.image_tags()))
-        self.names = listed | (self.names - before)
+        tags = (tag for image in await self._engine.images() for tag in image.get("RepoTags") or ())
+        self.names = set(filter(is_cluster_image, tags)) | (self.names - before)
 
     async def remove(self, names: Iterable[str]) -> None:
         """Remove the images, except those that containers still use."""

@@ -63,11 +63,13 @@ class ImageService:
         self._holder = Holder(self.store, self._fetcher, self._orders, self._changed.set)
 
     def offer(self, orders: ImageOrders, send: Callable[[NodeImages], None]) -> None:
-        if orders.deleted or not self._orders.are_known:
+        is_first = not self._orders.are_known
+        new = self._orders.replace(orders)
+        if is_first or orders.deleted:
             self._engine_changed.set()
-        for order in self._orders.replace(orders):
-            for blob in order.blobs:
-                self.store.expire(blob.digest)
+        if not is_first:  # the first orders may name thousands of blobs, whose uploads have long ended
+            for digest in {blob.digest for order in new for blob in order.blobs}:
+                self.store.expire(digest)
         self._send = send
         self._changed.set()
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import click
 
 from core.files import sync_folder
+from core.image_cache import ORIGIN
 from core.images import SINCE, engine_name
 from core.words import pluralize, shortened
 from pyswarm.cli.cluster.options import advertise_option, listen_option
@@ -88,9 +89,8 @@ def restore(client: Client, file: Path, passphrase_file: str, advertise_addr: st
     click.echo(f"Swarm restored: current node ({node_id}) is now its only manager.")
     click.echo("Join tokens from before the restore are no longer valid.\n")
     print_how_to_join(client)
-    if lost := [
-        engine_name(image["Reference"]) for image in _images(client) if not image["Holders"] and image["UsedBy"]
-    ]:
+    own = (image for image in _images(client) if ORIGIN not in image["Labels"])  # the leader pulls the others again
+    if lost := [engine_name(image["Reference"]) for image in own if not image["Holders"] and image["UsedBy"]]:
         click.echo(
             f"The backup lacks the data of these images: {shortened(', '.join(lost), _LONGEST_LIST)}. Their services "
             "cannot start until you run `pyswarm stack deploy` or `pyswarm image push` again.",

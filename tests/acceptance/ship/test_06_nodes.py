@@ -24,6 +24,7 @@ from tests.support.lab_images import (
     runnable,
 )
 from tests.support.newer_engine import use_containerd_store
+from tests.support.pushes import build_of, index_of
 from tests.support.waiting import wait_for
 
 MB = 1_000_000
@@ -71,6 +72,16 @@ def test_06_change_of_one_megabyte_sends_under_two_to_each_node(cluster: Cluster
     for host in cluster.hosts:
         wait_for(f"{host.name} has no blobs", lambda host=host: not os.listdir(blobs_folder(host)))
         wait_for(f"the engine of {host.name} has no images", lambda host=host: not engine_images(host))
+
+
+def test_06_node_fetches_only_its_platform_of_an_index(cluster: Cluster) -> None:
+    foreign = build_of(layer_of("app", os.urandom(20 * MB)), architecture="s390x")
+    image = push(cluster, "index", index_of(foreign, runnable(layer_of("app", b"native"))))
+    for node in ("w1", "w2"):
+        before = received(cluster.host(node))
+        run_service(cluster, f"index-{node}", image, *on(node))
+        assert file_in_task(cluster, node, f"index-{node}", "/app") == b"native"
+        assert received(cluster.host(node)) - before < 10 * MB
 
 
 @pytest.mark.parametrize("node", ["w1", "w2", "m1", "m2"])

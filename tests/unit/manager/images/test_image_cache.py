@@ -51,6 +51,7 @@ class Registry:
             raise Unavailable("unauthorized")
 
     async def download(self, origin: str, registry_auth: str) -> str:
+        await self.check_access(origin, registry_auth)
         self.downloads += 1
         await asyncio.sleep(0)
         return BUILD.digest

@@ -62,7 +62,7 @@ def test_node_add_makes_a_host_ready_and_a_second_call_changes_nothing(cluster, 
         assert "nothing was changed" in laptop.pyswarm(*add).stderr
         assert cluster.nodes()["w2"]["ID"] == node["ID"]
         other_role = laptop.run(*add, "--role", "manager")
-        assert (other_role.exit, f"`pyswarm node promote {node['ID']}`" in other_role.stderr) == (1, True)
+        assert (other_role.exit, f"`pyswarm -H {m1.url} node promote {node['ID']}`" in other_role.stderr) == (1, True)
 
         assert "nothing was changed" in laptop.pyswarm("init", "--ssh", "root@m1").stderr
         assert "w2" in laptop.pyswarm("node", "ls").stdout

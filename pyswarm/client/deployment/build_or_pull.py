@@ -47,9 +47,9 @@ def is_built(lookup: Lookup, runs: Runs) -> bool:
 
 def lookup_for(error: ApiError) -> Lookup:
     """Return the meaning of an engine's error. Its status is 500 for some of the registry's responses."""
-    if re.search(r"(manifest|name|repository) unknown|(?<!executable file )not found", error.message, re.IGNORECASE):
+    if re.search(r"(manifest|name) unknown|(repository|artifact) \S+ not found", error.message):
         return Lookup.MISSING
-    is_denied = re.search(r"\b(denied|unauthorized):|no basic auth credentials|access denied", error.message)
+    is_denied = re.search(r"(?<!permission )\bdenied\b|\bunauthorized\b|no basic auth credentials", error.message)
     return Lookup.DENIED if is_denied else Lookup.UNKNOWN
 
 
@@ -76,8 +76,7 @@ def built_services(
         if options.resolve_image == "always" or (options.resolve_image == "changed" and runs is Runs.OTHER):
             lookup = _look_up(client, image, options.with_registry_auth)
         if not is_built(lookup, runs):
-            say = reporter.warn if lookup is Lookup.UNKNOWN and runs is Runs.OTHER else reporter.info
-            say(f"Service {scoped(name, key)} pulls {image}. To build it instead, use --build.")
+            reporter.warn(f"Service {scoped(name, key)} pulls {image}. To build it instead, use --build.")
             return False
         build = service.section("build")
         dockerfile = dockerfile_of(build.text("context"), build.text("dockerfile"))
@@ -85,7 +84,7 @@ def built_services(
             reporter.warn(f"Service {scoped(name, key)} is not built, because {dockerfile} does not exist.")
             return False
         if lookup is Lookup.DENIED and runs is not Runs.BUILD and not options.with_registry_auth:
-            reporter.info(f"{image} is missing in its registry, or private. To pull it, use --with-registry-auth.")
+            reporter.warn(f"{image} is missing in its registry, or private. To pull it, use --with-registry-auth.")
         return True
 
     built = [key for key, service in stack.services.items() if "build" in service and wants_build(key)]

@@ -48,6 +48,8 @@ def _parsed(line: str) -> _Pattern:
         if not text or "[" in tokens or "\\" in tokens:
             raise re.error("incomplete")
         parts = [_expression(token, is_last=number == len(tokens)) for number, token in enumerate(tokens, 1)]
+        if tokens[0] == "**" and not _WILDCARD.search(path[2:]):  # `**.md` matches every path with this end
+            parts[0] = ".*"
         expression = re.compile("".join(parts) + r"(?:/|\Z)", re.DOTALL)
     except re.error:
         raise InvalidArgument(f"invalid pattern {line!r}: correct or remove this line") from None

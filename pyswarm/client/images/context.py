@@ -4,6 +4,7 @@ import hashlib
 import os
 import stat
 from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
@@ -19,6 +20,7 @@ _AVERAGE_PIECE = 1 << 18
 """Small files are joined into pieces of about this size."""
 _AVERAGE_LINES = 1024
 """A piece of the listing has about so many lines."""
+_MAX_THREADS = 4
 
 
 class _Part(NamedTuple):
@@ -34,7 +36,8 @@ class Context:
         self._folder = folder
         self._ignored = ignored
         self._entries = self._scan()
-        self._data = [(digest_of(self._read(parts)), parts) for parts in _pieces(self._entries)]
+        with ThreadPoolExecutor(min(os.cpu_count() or 1, _MAX_THREADS)) as threads:
+            self._data = list(threads.map(lambda parts: (digest_of(self._read(parts)), parts), _pieces(self._entries)))
 
     @cached_property
     def digest(self) -> str:

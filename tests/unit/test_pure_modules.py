@@ -9,7 +9,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
     "core": "backup_credentials defaults host_addresses image_cache images newer_values port_table proxy_protocol"
-    " task_template"
+    " oci task_template"
     " client_addresses engine_swarm run_options paths socket_mounts text timing volumes",
     "core/gotemplate": "*",
     "core/model": "secrets_and_configs",
@@ -44,16 +44,18 @@ PURE_MODULES = {
     "pyswarm/daemon/wire": "discovery",
     "pyswarm/tools/monitoring": "*",
     "pyswarm/client": "log_lines",
-    "pyswarm/client/compose": "dotenv readings templates yaml_events"
+    "pyswarm/client/compose": "builds dotenv readings templates yaml_events"
     " document fixed_addresses interpolation merge mounts names networks normal output section"
     " services shell_words start_order unsupported",
     "pyswarm/client/deployment": "existing_networks options port_order reporter",
     "pyswarm/client/project_files": "layout",
+    "pyswarm/client/images": "dockerfile dockerignore",
     "pyswarm/client/hosts": "facts",
     "pyswarm/client/ssh": "address failures",
     "pyswarm/client/progress": "*",
     "pyswarm/client/texts": "*",
     "pyswarm/common": "rights spec_changes",
+    "pyswarm/common/builds": "recipe",
     "raft": "membership messages pause_aware_clock",
     "raft/algorithm": "failure_detector reads",
     "raft/guard": "*",

@@ -13,13 +13,13 @@ from core.errors import PyswarmError
 from core.late_imports import import_late
 from core.levels import LEVEL, LEVEL_HEADER
 from core.model import Node, Reachability, Role
+from core.oci import architecture_name
 from pyswarm.common.http import json_response
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.node_api import NodeApi
 from pyswarm.daemon.versions import MIN_API_VERSION, PYSWARM_VERSION
 from pyswarm.daemon.wire.json_types import Json, omit_zero
 
-_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _TWO_MANAGERS = (
     "WARNING: two managers tolerate no failure: if either fails, the cluster cannot be changed. "
     "Add a third, or demote one."
@@ -38,7 +38,7 @@ async def version(request: web.Request) -> web.Response:
         "ApiVersion": await request.app[ENGINE].find_api_version(),
         "MinAPIVersion": MIN_API_VERSION,
         "Os": "linux",
-        "Arch": _ARCHITECTURES.get(platform.machine(), platform.machine()),
+        "Arch": architecture_name(platform.machine()),
         "KernelVersion": platform.release(),
         "GitCommit": "",
         "GoVersion": "",

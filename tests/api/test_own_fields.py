@@ -30,3 +30,17 @@ async def test_a_mount_keeps_its_own_fields_until_it_changes(
     assert labels == {"/a": "z", "/b": None, "/c": None}
     await docker("service", "rollback", "--detach", "web")
     assert mounts(cluster)["/c"].bind.selinux == "z"
+
+
+async def test_mount_of_a_project_keeps_the_subpath_that_older_clients_drop(session, cluster: MemoryCluster):
+    def body(**fields: object) -> object:
+        mount = {"Type": "volume", "Source": "data", "Target": "/a", "VolumeOptions": {}, **fields}
+        return {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "web", "Mounts": [mount]}}}
+
+    created = body(ProjectPath="./data/sub", VolumeOptions={"Subpath": "sub"})
+    async with session.post("http://host/services/create", json=created) as response:
+        assert response.status == 201, await response.text()
+    (service,) = cluster.store.services()
+    async with session.post(f"http://host/services/web/update?version={service.meta.version}", json=body()) as response:
+        assert response.status == 200
+    assert (mounts(cluster)["/a"].project_path, mounts(cluster)["/a"].volume.subpath) == ("./data/sub", "sub")

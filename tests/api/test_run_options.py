@@ -118,3 +118,14 @@ async def test_no_new_privileges_survives_a_client_that_does_not_know_it(session
         async with session.post(f"http://host/services/web/update?version={service.meta.version}", json=sent) as done:
             assert done.status == 200
         assert container(cluster).privileges.no_new_privileges is is_set
+
+
+async def test_history_hides_the_environment_of_hooks(pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path):
+    file = tmp_path / "compose.yml"
+    for keys in ("", "pre_stop: [{command: a, environment: {KEY: hidden}}]"):
+        file.write_text(f"services: {{web: {{image: nginx, {keys}}}}}")
+        await pyswarm("stack", "deploy", "--detach", "--resolve-image=never", "-c", str(file), "s")
+    history = (await pyswarm("service", "history", "--since", str(START // SECOND), "s_web")).stdout
+    assert "RunOptions.PreStop added" in history
+    assert "hidden" not in history
+    assert (await pyswarm("stack", "plan", "--resolve-image=never", "-c", str(file), "s")).stdout == "No changes.\n"

@@ -23,6 +23,7 @@ _NAMES = {
     "bind-nonrecursive": "BindOptions.NonRecursive",
     "bind-recursive": "BindOptions.NonRecursive",
     "bind-create-src": "BindOptions.CreateMountpoint",
+    "bind-selinux": "BindOptions.SELinux",
     "volume-nocopy": "VolumeOptions.NoCopy",
     "volume-subpath": "VolumeOptions.Subpath",
     "volume-label": "VolumeOptions.Labels",

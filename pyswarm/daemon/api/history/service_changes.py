@@ -68,8 +68,9 @@ def _spec_changes(old: ServiceSpec, new: ServiceSpec, network_names: Mapping[str
     for change in changes(before, after, network_names):
         prefix = next((prefix for prefix in _PREFIXES if change.field.startswith(prefix)), "")
         field = change.field.removeprefix(prefix)
-        # A mount can have options for a volume driver, such as a password.
-        is_private = change.field.startswith(_PRIVATE) or "DriverConfig" in str((change.before, change.after))
+        # A mount's options for a volume driver, and a hook's environment, can have passwords too.
+        values = str((change.before, change.after))
+        is_private = change.field.startswith(_PRIVATE) or "DriverConfig" in values or "'Env':" in values
         yield f"{field} {_kind(change)}" if is_private else f"{field}: {change.values}"
     yield from (f"new data of {noun} {name}" for noun, name in other_versions(before, after))
     if old.task.force_update != new.task.force_update:

@@ -72,6 +72,7 @@ def test_mounts_of_each_type_are_parsed():
         "ReadOnly": True,
         "BindOptions": {"Propagation": "rslave", "CreateMountpoint": True},
     }
+    assert parse_mount("type=bind,source=/a,target=/b,bind-selinux=Z")["BindOptions"] == {"SELinux": "Z"}
     assert parse_mount("src=v,dst=/b,volume-label=a=b,volume-driver=d,volume-opt=o=1,volume-opt=p,ro=0") == {
         "Type": "volume",
         "Source": "v",

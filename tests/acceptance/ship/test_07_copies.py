@@ -174,7 +174,7 @@ class TestOneManager:
 def test_restored_cluster_runs_its_builds(tmp_path: Path, with_images: bool) -> None:
     with new_hosts(1, 0) as cluster:
         cluster.form()
-        project, flags = built_project(cluster, tmp_path, 1), ("--passphrase-file", "-", "/tmp/backup")
+        project, flags = built_project(cluster, tmp_path, 1), ("--passphrase-file", "-", str(tmp_path / "backup"))
         project.write({"html/index": "page"})
         project.service("files", "./html:/www:ro", deploy=QUICK_RESTART)
         project.deploy()

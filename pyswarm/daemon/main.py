@@ -38,6 +38,7 @@ _LATE_MODULES = (
     "pyswarm.daemon.metrics.cluster",
     "pyswarm.daemon.node.bootstrap",
     "pyswarm.daemon.node.recovery",
+    "pyswarm.daemon.metrics.images",
     "pyswarm.daemon.metrics.volumes",
 )
 

@@ -72,7 +72,7 @@ def test_07_images_outlive_the_builder(tmp_path: Path) -> None:
         assert blobs_on(cluster, "w1") == blobs_on(cluster, "m2")
 
         cluster.host("m3").poweroff()
-        with pytest.raises(PyswarmError, match="quorum|leader"):
+        with pytest.raises(PyswarmError, match=r"quorum|leader"):
             cluster.api("m2").post("/pyswarm/images/prune", {"MinAge": 0, "Keep": 0})
         assert blobs_on(cluster, "w1") == blobs_on(cluster, "m2") != set()
 

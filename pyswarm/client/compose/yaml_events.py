@@ -48,6 +48,11 @@ class _Tolerant(yaml.SafeLoader):
         self.forward(1 + len(name[0]))
         return kind(name[0], start, self.get_mark())
 
+    def scan_flow_scalar(self, style: Any) -> Any:
+        token = super().scan_flow_scalar(style)  # type: ignore[no-untyped-call]
+        token.value.encode()  # Raises UnicodeEncodeError for an escape such as \ud800, which is no character.
+        return token
+
     def check_value(self) -> bool:
         return super().check_value() and not self._begins_word()
 

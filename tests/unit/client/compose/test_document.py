@@ -109,6 +109,8 @@ def test_tags_mark_values_for_removal_or_replacement():
         ("a:\n  b: 1\n c: 2\n", "stack.yml:3: .*check the indentation of this line"),
         ("a: 'b\n", "a closing quote is missing"),
         ("a: *b\n", "stack.yml:1: .*undefined alias"),
+        ('a: "\\ud800"', "stack.yml:1: this is not YAML"),
+        ('a: "\\UFFFFFFFF"', "stack.yml:1: this is not YAML"),
         ("[1]: 2\n", "a key must be text"),
         ("a: {<<: 5}\n", "`<<` takes a mapping"),
         ("text", "it must begin with keys such as `services:`"),

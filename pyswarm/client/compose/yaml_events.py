@@ -49,7 +49,7 @@ class _Tolerant(yaml.SafeLoader):
         return kind(name[0], start, self.get_mark())
 
     def scan_flow_scalar(self, style: Any) -> Any:
-        token = super().scan_flow_scalar(style)  # type: ignore[no-untyped-call]
+        token = super().scan_flow_scalar(style)
         token.value.encode()  # Raises UnicodeEncodeError for an escape such as \ud800, which is no character.
         return token
 

@@ -69,7 +69,10 @@ class Docker:
             # Attestations contain the time, so each build would have another id.
             variables |= {"DOCKER_BUILDKIT": str(int(has_buildkit)), "BUILDX_NO_DEFAULT_ATTESTATIONS": "1"}
             self._follow([program, "build", *own, *_supported(arguments, known, output)], variables, output)
-            built = Path(folder, "id").read_text().strip()
+            try:
+                built = str(self.inspect(Path(folder, "id").read_text().strip())["Id"])
+            except FailedPrecondition:  # with the containerd store, buildx writes a digest that is not the image's id
+                built = self.inspect(tags[0])["Id"]
         if earlier and earlier != built:
             self._remove_if_unnamed(earlier)
         return built

@@ -114,7 +114,7 @@ async def test_failed_build_changes_no_service(project, cluster):
     assert cluster.services == before
 
 
-async def test_keys_of_the_build_take_effect_on_a_node_and_secrets_stay_hidden(project, node, caplog):
+async def test_keys_of_the_build_take_effect_on_a_node_and_secrets_stay_hidden(project, node, pyswarm, caplog):
     dockerfile = """
         FROM --platform=$BUILDPLATFORM busybox AS tools
         ARG WORD
@@ -134,6 +134,7 @@ async def test_keys_of_the_build_take_effect_on_a_node_and_secrets_stay_hidden(p
     assert project.files("shop_web") == expected
     kept = b"".join(path.read_bytes() for path in node.build_folder.rglob("*") if path.is_file())
     assert "-secret" not in output + caplog.text + kept.decode()
+    assert (await pyswarm("secret", "ls", "--quiet")).stdout == ""
 
 
 async def test_services_share_builds_and_build_on_each_other(project):

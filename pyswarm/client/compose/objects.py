@@ -15,12 +15,15 @@ Json = dict[str, Any]
 def file_bodies(stack: Stack, name: str, kind: str) -> list[Json]:
     """Return the bodies for the stack's own secrets or configs (`kind`), with their data.
 
-    The data comes from a file, from the compose file itself or from a variable. Raises StackError.
+    Secrets that only builds use stay out of the cluster. The data comes from a file, from the compose file
+    itself or from a variable. Raises StackError.
     """
     bodies = []
+    services = [Section(table, "") for table in stack.services.values()]
+    only_for_builds = _sources([service.section("build") for service in services], kind) - _sources(services, kind)
     for key, table in getattr(stack, kind).items():
         definition = Section(table, f"{kind}.{key}")
-        if is_external(definition):
+        if is_external(definition) or key in only_for_builds:
             continue
         data, limit = _data(definition, stack), MAX_DATA[kind.removesuffix("s")]
         if not 0 < len(data) < limit:
@@ -36,6 +39,10 @@ def file_bodies(stack: Stack, name: str, kind: str) -> list[Json]:
             definition.fail("driver", "pyswarm has no drivers for secrets: use `file`")
         bodies.append(body)
     return bodies
+
+
+def _sources(users: list[Section], kind: str) -> set[str]:
+    return {reference.text("source") for user in users for reference in user.sections(kind)}
 
 
 def _data(definition: Section, stack: Stack) -> bytes:

@@ -10,6 +10,7 @@ from core.images import (
     DEFAULT_TAG,
     check_name,
     cluster_reference,
+    engine_name,
     images_of,
     is_cluster_image,
     reference_of,
@@ -39,6 +40,8 @@ def find_image(view: View, ref: str) -> Image:
         found = [image for image in builds if image.spec.digest.startswith(wanted)]
     else:
         found = [image for image in builds if (tag or DEFAULT_TAG) in image.tags]
+        in_engine = f"{CLUSTER_REGISTRY}/{name}:{tag}"  # as `docker ps` and messages show it
+        found = found or [image for image in builds if engine_name(reference_of(image.spec)) == in_engine]
     if len(found) > 1:
         raise InvalidArgument(f"image {ref} is ambiguous ({len(found)} matches found): give more of the digest")
     image = found[0] if found else view.get(Image, ref)

@@ -11,7 +11,7 @@ import aiohttp
 import pytest
 
 from core import oci
-from core.images import MAX_BLOB, MIN_AGE, reference_of
+from core.images import MAX_BLOB, MIN_AGE, engine_name, reference_of
 from core.model import Image, NodeState, NodeStatus, Role
 from pyswarm.daemon.api import image_push
 from tests.support.memory_cluster import MemoryCluster
@@ -52,6 +52,7 @@ async def test_pushed_image_has_three_copies_on_managers(session, cluster):
     assert await call(session, "GET", IMAGES) == (200, [image])
     for ref in (
         image["ID"],
+        engine_name(image["Reference"]),
         "shop/web",
         "pyswarm.invalid/shop/web:latest",
         image["Reference"],

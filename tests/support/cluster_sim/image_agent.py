@@ -67,7 +67,9 @@ class ImageAgent(SimAgent):
         return self.blobs & {blob.digest for blob in own.blobs}
 
     def _send(self, session: int) -> None:
-        if session == self._session and (changes := self.sent_images.next(self._world.cluster.store, None)):
+        if session == self._session and (
+            changes := self.sent_images.next(self._world.cluster.store, None, lambda *_: None)
+        ):
             for order in changes.orders:
                 self._check_access(order)
             self._deliver(session, partial(self._follow, changes))

@@ -85,7 +85,7 @@ class Reader:
 
 
 def test_tutorial_works_as_written(tmp_path: Path) -> None:
-    tutorial, _, appendix = PAGE.read_text().partition("\n## Without a registry")
+    tutorial, _, appendix = PAGE.read_text().partition("\n## Without Docker Hub")
     create_hosts, *steps = read_steps(tutorial)
     with new_hosts(managers=3, workers=0) as cluster:
         reader = Reader(cluster, tmp_path)

@@ -35,7 +35,11 @@ from pyswarm.client.compose.load import load
         ("env_file: nosuch.env, user: u", "env_file: !reset []", {"user": "u"}),
         ("environment: [A=1, B=1]", "environment: {A: !reset null}", {"environment": {"B": "1"}}),
         ("extra_hosts: {a: 192.0.2.1, b: '[::1]'}", "extra_hosts: {a: !reset null}", {"extra_hosts": ["b:::1"]}),
-        ("pre_stop: [{command: a}]", "pre_stop: [{command: a}]", {"pre_stop": [{"command": ["a"]}]}),
+        (
+            "pre_stop: [{command: a}, {command: b}]",
+            "pre_stop: [{command: a}]",
+            {"pre_stop": [{"command": ["a"]}, {"command": ["b"]}]},
+        ),
         ("dns: [a, b]", "dns: a", {"dns": ["a", "b"]}),
         ("dns: [a, b]", "dns: !override c", {"dns": ["c"]}),
         ("tmpfs: [/a, /a]", "tmpfs: '/a:size=1m'", {"tmpfs": ["/a:size=1m"]}),

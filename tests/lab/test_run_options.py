@@ -195,7 +195,7 @@ async def test_failed_pre_stop_is_reported_and_does_not_prevent_the_stop(node, t
 @pytest.mark.parametrize("code", [0, 4])
 async def test_each_hook_runs_once_across_restarts_of_the_daemon(engine, tmp_path, code):
     def waiting(name: str, code: int = 0) -> Hook:
-        return shell(f"echo {name} >> /out/log; until [ -e /out/{name} ]; do echo wait; sleep 0.05; done; exit {code}")
+        return shell(f"echo {name} >> /out/log; until [ -e /out/{name} ]; do sleep 0.05; done; exit {code}")
 
     def has_begun(name: str) -> bool:
         return log.exists() and name in log.read_text()
@@ -238,3 +238,17 @@ async def test_lost_result_of_post_start_fails_the_task(engine, tmp_path):
     async with node_on(engine, database) as node:
         assert (await node.until(task, TaskState.RUNNING)).err.endswith("its result is lost")
         await node.worker.remove_everything()
+
+
+async def test_hook_that_writes_while_the_daemon_is_stopped_succeeds_or_its_result_is_lost(engine, tmp_path):
+    script = "echo once >> /out/log; until [ -e /out/go ]; do sleep 0.05; done; seq 100000"
+    task, database = hooked(tmp_path, post_start=(shell(script),)), MemoryDatabase()
+    async with node_on(engine, database) as node:
+        node.worker.update([task], [])
+        await eventually("the hook runs", (tmp_path / "log").exists)
+    (tmp_path / "go").touch()
+    async with node_on(engine, database) as node:
+        status = await node.until(task, TaskState.RUNNING)
+        await node.worker.remove_everything()
+    assert status.state is TaskState.RUNNING or status.err.endswith("its result is lost")  # 20.10 keeps the result
+    assert (tmp_path / "log").read_text() == "once\n"

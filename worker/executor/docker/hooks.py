@@ -20,6 +20,9 @@ from worker.task_errors import TaskError
 _SUCCEEDED = "succeeded"
 """Replaces the id in the file, because the engine forgets an exec instance some minutes after its end."""
 _KILLED = 137
+_CANNOT_RUN = 126
+"""Newer engines also report this code if a command writes output after the client has closed the connection."""
+_LOST = "ran while the daemon was stopped, and its result is lost"
 _POLL_SECONDS = 0.1
 _KEPT_BYTES = 1 << 16
 _SHOWN_OUTPUT = 500
@@ -55,12 +58,14 @@ class Hooks:
                 code, output = await self._run_once(self._folder / task_id, f"{stage}.{number}", container_id, hook)
             except EngineError as error:
                 if error.status == HTTPStatus.NOT_FOUND and "exec instance" in str(error):
-                    raise HookError(f"{name} ran while the daemon was stopped, and its result is lost") from error
+                    raise HookError(f"{name} {_LOST}") from error
                 raise HookError(f"{name} could not run: {error}", was_interrupted=True) from error
             except (OSError, ValueError) as error:
                 raise HookError(f"{name} cannot be recorded in {self._folder}: {error}") from error
+            if code == _CANNOT_RUN and output is None:
+                raise HookError(f"{name} {_LOST}")
             if code:
-                text = _shown(output, secrets)
+                text = _shown(output or b"", secrets)
                 raise HookError(f"{name} ended with exit code {code}" + (f": {text}" if text else ""), code == _KILLED)
 
     def forget(self, task_id: str) -> None:
@@ -73,16 +78,16 @@ class Hooks:
             if record.name not in keep:
                 record.unlink()
 
-    async def _run_once(self, record: Path, key: str, container_id: str, hook: Hook) -> tuple[int, bytes]:
+    async def _run_once(self, record: Path, key: str, container_id: str, hook: Hook) -> tuple[int, bytes | None]:
         """Return the exit code, and the output if this call has started the hook."""
         known = _read(record)
         if known.get(key) == _SUCCEEDED:
-            return 0, b""
+            return 0, None
         if key not in known:
             options = {"User": hook.user, "WorkingDir": hook.dir, "Env": hook.env, "Privileged": hook.privileged}
             known[key] = await self._engine.create_exec(container_id, hook.command, **options)
             _write(record, known)
-        output = b""
+        output = None
         while True:
             state = await self._engine.inspect_exec(known[key])
             if state["Running"]:

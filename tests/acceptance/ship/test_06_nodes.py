@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from core import oci
 from core.images import engine_name
 from core.ports import IMAGE_PORTS
 from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts, port_in_use
@@ -24,7 +25,7 @@ from tests.support.lab_images import (
     runnable,
 )
 from tests.support.newer_engine import use_containerd_store
-from tests.support.pushes import build_of, index_of
+from tests.support.pushes import build_from, build_of
 from tests.support.waiting import wait_for
 
 MB = 1_000_000
@@ -76,7 +77,14 @@ def test_06_change_of_one_megabyte_sends_under_two_to_each_node(cluster: Cluster
 
 def test_06_node_fetches_only_its_platform_of_an_index(cluster: Cluster) -> None:
     foreign = build_of(layer_of("app", os.urandom(20 * MB)), architecture="s390x")
-    image = push(cluster, "index", index_of(foreign, runnable(layer_of("app", b"native"))))
+    builds = {"s390x": foreign, "amd64": runnable(layer_of("app", b"native"))}
+    listed = [
+        oci.descriptor(oci.MANIFEST, build.digest, len(build.blobs[build.digest]))
+        | {"platform": {"os": "linux", "architecture": architecture}}
+        for architecture, build in builds.items()
+    ]
+    blobs = (data for build in builds.values() for data in build.blobs.values())
+    image = push(cluster, "index", build_from(oci.index_of(listed), blobs))
     for node in ("w1", "w2"):
         before = received(cluster.host(node))
         run_service(cluster, f"index-{node}", image, *on(node))

@@ -92,6 +92,18 @@ def cached(cluster: Cluster, image: str) -> Any:
     return next((found for found in images if found["Labels"][ORIGIN] == image.replace(":v1", "")), None)
 
 
+def outcomes(cluster: Cluster, service: str) -> dict[str, str]:
+    """Return the state of each node's task, once all of them run or have ended."""
+    names = {node["ID"]: name for name, node in cluster.nodes().items()}
+
+    def states() -> dict[str, str]:
+        tasks = (task for task in cluster.tasks(service) if task["Status"]["State"] in ("running", "rejected"))
+        found = {names[task["NodeID"]]: task["Status"]["State"] for task in tasks}
+        return found if len(found) == len(names) else {}
+
+    return wait_for(f"the tasks of {service} run or are rejected", states)
+
+
 def test_12_five_nodes_cause_one_download_of_each_blob(cluster: Cluster, tmp_path: Path) -> None:
     registry = Registry(cluster, tmp_path)
     with registry.running():
@@ -116,16 +128,13 @@ def test_12_private_image_reaches_no_service_without_credentials(cluster: Cluste
     registry = Registry(cluster, tmp_path)
     with registry.running():
         image = registry.push("private")
-        create(cluster, "owner", image, registry.auth, "m1")
+        create(cluster, "owner", image, registry.auth, "w1")
         cluster.wait_running("owner", 1)
         wait_for("three copies exist", lambda: cached(cluster, image)["Copies"] == 3)
         for name, auth in (("anonymous", ""), ("guesser", credentials("wrong", registry.address))):
             create(cluster, name, image, auth)
-            wait_for(
-                f"all tasks of {name} are rejected",
-                lambda name=name: [task["Status"]["State"] for task in cluster.tasks(name)] == ["rejected"] * 5,
-            )
-    for node in ("w1", "w2"):
+            assert outcomes(cluster, name) == {host.name: "rejected" for host in cluster.hosts}
+    for node in ("m1", "w2"):
         assert not any("private" in name for name in engine_images(cluster.host(node)))
 
 

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 
 from core.clock import SECOND
+from core.images import is_cluster_image
 from core.labels import STACK
 from core.model import (
     NodeDescription,
@@ -51,6 +52,10 @@ _NO_CONNECTION = ("dial tcp", "Client.Timeout exceeded", "TLS handshake timeout"
 _REACH_THE_REGISTRY = (
     "check the registry's name, and let {host} connect to the registry; without a registry, load the image on {host} "
     "with `docker load`"
+)
+_REACH_THE_HOLDERS = (
+    "`pyswarm image ls` shows the image's copies: let {host} reach their nodes on TCP port 7947, and check its free "
+    "disk space; if no copy is left, deploy the stack or push the image again"
 )
 _CORRECT_THE_FILE = (
     "correct the image's name in the compose file and deploy the stack again; "
@@ -199,6 +204,8 @@ def remedy(task: Task, host: str) -> str:
     if task.status.state is TaskState.COMPLETE and not task.status.err:
         return _RUN_ONCE if STACK in task.spec.container.labels else _USE_A_JOB
     if _MISSING_IMAGE in task.status.err:
+        if is_cluster_image(task.spec.container.image):
+            return _REACH_THE_HOLDERS.format(host=host)
         if any(part in task.status.err for part in _NO_CONNECTION):
             return _REACH_THE_REGISTRY.format(host=host)
         if STACK in task.spec.container.labels:

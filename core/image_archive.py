@@ -1,4 +1,4 @@
-"""Reads an image that an engine has written: the archive of `docker save` in both its formats, or single blobs.
+"""Reads the archive of `docker save`, in both its formats.
 
 Configs and layers stay unchanged. Manifests are written anew, so that their digests do not depend on the format. Files
 are named after their content, never after a name in an archive.
@@ -9,7 +9,7 @@ import json
 import posixpath
 import tarfile
 import tempfile
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import IO, Any, NamedTuple
@@ -31,7 +31,7 @@ class SavedImage(NamedTuple):
     """The files with the manifest, the config and the layers, by their digests."""
 
 
-class BlobFolder:
+class _BlobFolder:
     """A temporary folder with blobs. Its methods raise OSError if the disk is full."""
 
     def __init__(self, path: Path) -> None:
@@ -58,29 +58,29 @@ class BlobFolder:
             raise ValueError(f"{digest} is too large")
         return self.path(digest).read_bytes()
 
-    def images(self, document: Any, elsewhere: Container[str] = ()) -> list[SavedImage]:
-        """Return the platforms of a manifest or index whose layers are all in this folder or `elsewhere`.
+    def images(self, document: Any) -> list[SavedImage]:
+        """Return the platforms of a manifest or index whose layers are all in this folder.
 
         Raise InvalidArgument if there is none, or if a manifest is malformed.
         """
         try:
-            found = {image.manifest["digest"]: image for image in self._images(document, elsewhere)}
+            found = {image.manifest["digest"]: image for image in self._images(document)}
         except _MALFORMED as error:
             raise InvalidArgument(f"the image from the engine is damaged: {error!r}") from None
         if not found:
             raise InvalidArgument("the image from the engine lacks layers: pull or build the image again")
         return list(found.values())
 
-    def _images(self, document: Any, elsewhere: Container[str]) -> Iterator[SavedImage]:
+    def _images(self, document: Any) -> Iterator[SavedImage]:
         for item in document.get("manifests", ()):
             if self.path(item["digest"]).exists():  # an engine may have only some platforms
-                yield from self._images(json.loads(self.read(item["digest"])), elsewhere)
+                yield from self._images(json.loads(self.read(item["digest"])))
         if "config" not in document:
             return
         config, layers = document["config"]["digest"], document["layers"] or ()
         digests = [config, *(layer["digest"] for layer in layers)]
         blobs = {digest: self.path(digest) for digest in digests if self.path(digest).exists()}
-        if config not in blobs or not all(digest in blobs or digest in elsewhere for digest in digests):
+        if not all(digest in blobs for digest in digests):
             return
         settings = json.loads(self.read(config))
         if settings.get("os", "unknown") == "unknown":  # the attestations of a build
@@ -98,7 +98,7 @@ def read_archive(stream: IO[bytes], folder: Path) -> list[SavedImage]:
 
     Raise InvalidArgument if the archive is damaged or has no complete image, and OSError if `folder` is full.
     """
-    blobs = BlobFolder(folder)
+    blobs = _BlobFolder(folder)
     try:
         digests = _unpack(stream, blobs)
         if "index.json" in digests:
@@ -115,7 +115,7 @@ def read_archive(stream: IO[bytes], folder: Path) -> list[SavedImage]:
     return blobs.images(document)
 
 
-def _unpack(stream: IO[bytes], blobs: BlobFolder) -> dict[str, str]:
+def _unpack(stream: IO[bytes], blobs: _BlobFolder) -> dict[str, str]:
     """Store the archive's files, and return their digests by their names."""
     digests, links = {}, {}
     with tarfile.open(fileobj=stream, mode="r|", bufsize=_CHUNK) as archive:

@@ -5,7 +5,6 @@ import base64
 import json
 import os
 import re
-import subprocess
 import tarfile
 from dataclasses import replace
 from pathlib import Path
@@ -175,19 +174,12 @@ async def test_end_of_the_client_ends_its_build(project, socket_path, node):
     await eventually("the build's folder is removed", lambda: not (node.build_folder / "work").exists())
 
 
-async def test_engine_on_the_same_machine_hands_over_only_new_layers(project, engine, socket_path):
-    async def deploy() -> str:
-        command = (*COMMAND, "-H", f"unix://{socket_path}", *project.arguments("deploy"))
-        process = engine.run("env", f"DOCKER_HOST={engine.url}", *command, stdout=subprocess.PIPE)
-        return (await asyncio.to_thread(process.communicate))[0].decode()
-
+async def test_only_new_layers_are_sent(project, engine):
     project.write({"Dockerfile": f"{COPY}COPY last /\n", "page": os.urandom(400_000).hex(), "last": "1"})
-    await deploy()
+    await project.deploy(DOCKER_HOST=engine.url)
     project.write({"last": "2"})
-    assert re.search(r"image: sent ([\d.]+KiB) of \1\n", await deploy()), "the large layer was not even read"
+    assert re.search(r"image: sent \d(\.\d+)?KiB of 78\d", await project.deploy(DOCKER_HOST=engine.url))
     assert project.files("shop_web") == {"page": (project.folder / "page").read_bytes(), "last": b"2"}
-    names = [name for image in engine.request("GET", "/images/json") for name in image["RepoTags"] or ()]
-    assert not [name for name in names if name.startswith("127.")]
 
 
 async def test_image_is_built_only_if_its_registry_says_that_it_lacks_it(project, engine, tmp_path):

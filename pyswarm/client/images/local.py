@@ -2,7 +2,7 @@
 
 import re
 import tempfile
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from core.errors import InvalidArgument
@@ -10,10 +10,9 @@ from core.images import DEFAULT_TAG, DOCKER_HUB, check_name, registry_of
 from core.oci import Descriptor, digest_of, index_of
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.formatting import short_image_name
-from pyswarm.client.images.upload import BLOBS, IMAGES, Progress, check_daemon, send_blobs, store_image
+from pyswarm.client.images.upload import IMAGES, Progress, check_daemon, send_blobs, store_image
 from pyswarm.client.progress.report import Line
 from pyswarm.common.builds.docker import Docker
-from pyswarm.common.builds.export import export_image
 
 ENGINE_ID = "pyswarm.image-id"
 """The label of a stored image with its id in the engine from which it came."""
@@ -40,13 +39,9 @@ def push_image(client: Client, docker: Docker, image: str, name: str, tag: str, 
 
 def send_local_image(client: Client, docker: Docker, image_id: str, progress: Progress) -> list[Descriptor]:
     """Send the blobs that the cluster lacks. Return the manifests: one for each platform that the engine has."""
-
-    def stored_sizes(digests: Collection[str]) -> Mapping[str, int]:
-        return dict(client.post(f"{BLOBS}/missing", {"Digests": list(digests)})["Sizes"])
-
     progress([Line("image", "reading it from the engine")])
     with tempfile.TemporaryDirectory(prefix="pyswarm-image-") as folder:
-        images = export_image(docker, image_id, Path(folder), stored_sizes)
+        images = docker.save(image_id, Path(folder))
         send_blobs(
             client, {digest: path for image in images for digest, path in image.blobs.items()}, "image", progress
         )

@@ -17,7 +17,6 @@ from core.image_archive import SavedImage
 from core.images import MAX_BLOB
 from core.oci import Descriptor
 from pyswarm.common.builds.docker import Docker, Output
-from pyswarm.common.builds.export import StoredSizes, export_image
 from pyswarm.common.builds.listing import MAX_SIZE, parse_listing, write_folder
 from pyswarm.common.builds.recipe import Recipe, Sources
 from worker.images.store import CHUNK, BlobStore
@@ -54,19 +53,17 @@ class NodeBuilds:
         self._engine_url = engine_url
         self._lock = asyncio.Lock()
 
-    async def build(
-        self, job: Job, blobs: BlobStore, stored_sizes: StoredSizes, output: Output
-    ) -> tuple[str, list[Descriptor]]:
-        """Build an image, and write the blobs that the cluster lacks to `blobs`. Return its id and its manifests.
+    async def build(self, job: Job, blobs: BlobStore, output: Output) -> tuple[str, list[Descriptor]]:
+        """Build an image, and write its blobs to `blobs`. Return its id and its manifests.
 
-        `stored_sizes` and `output` are called in other threads.
+        `output` is called in another thread.
         """
         if self._lock.locked():
             output("Waiting for another build on this node")
         async with self._lock:
             inherited = {name: value for name, value in os.environ.items() if name != "DOCKER_CONTEXT"}
             docker = Docker({"HOME": str(Path.home()), **inherited, "DOCKER_HOST": self._engine_url})
-            thread = asyncio.create_task(asyncio.to_thread(self._build, docker, job, blobs, stored_sizes, output))
+            thread = asyncio.create_task(asyncio.to_thread(self._build, docker, job, blobs, output))
             try:
                 return await asyncio.shield(thread)
             except asyncio.CancelledError:
@@ -88,9 +85,7 @@ class NodeBuilds:
         self.pieces.discard(newest, now - _KEPT_SECONDS)
         self.pieces.empty_trash()
 
-    def _build(
-        self, docker: Docker, job: Job, blobs: BlobStore, stored_sizes: StoredSizes, output: Output
-    ) -> tuple[str, list[Descriptor]]:
+    def _build(self, docker: Docker, job: Job, blobs: BlobStore, output: Output) -> tuple[str, list[Descriptor]]:
         shutil.rmtree(self._work, ignore_errors=True)
         with ExitStack() as stack:
             stack.callback(self.remove_pieces)
@@ -102,8 +97,8 @@ class NodeBuilds:
                 image_id = docker.build(job.recipe, Sources(folders, secrets), job.tags, output)
                 if job.known is None or image_id in job.known:
                     return image_id, []
-                images = export_image(docker, image_id, self._work, stored_sizes)
-                _keep(images, blobs, stored_sizes)
+                images = docker.save(image_id, self._work)
+                _keep(images, blobs)
             except OSError as error:
                 raise FailedPrecondition(f"cannot write to {self._work}: {error.strerror}") from None
         return image_id, [image.manifest for image in images]
@@ -126,9 +121,9 @@ def _in_memory(secret: bytes, stack: ExitStack) -> Path:
     return Path(f"/proc/{os.getpid()}/fd/{descriptor}")
 
 
-def _keep(images: Iterable[SavedImage], blobs: BlobStore, stored_sizes: StoredSizes) -> None:
+def _keep(images: Iterable[SavedImage], blobs: BlobStore) -> None:
     paths = {digest: path for image in images for digest, path in image.blobs.items()}
-    for digest in paths.keys() - stored_sizes(paths).keys():
+    for digest in [digest for digest in paths if not blobs.touch(digest)]:
         with paths[digest].open("rb") as file, blobs.writer(digest, MAX_BLOB) as writer:
             while chunk := file.read(CHUNK):
                 writer.write(chunk)

@@ -23,15 +23,12 @@ _MAX_DIGITS = 20
 
 
 async def missing(request: web.Request) -> web.Response:
-    """Return in `Missing` those of `Digests` that neither this manager nor a reachable holder has.
-
-    `Sizes` has the size of each other blob.
-    """
+    """Return in `Missing` those of `Digests` that neither this manager nor a reachable holder has."""
     cluster, digests = control(request), read_digests(await read_body(request))
     await cluster.check_kind(Image)
     view, _ = await cluster.read_state()
     sizes = await present_blobs(view, request.app[NODE].images().store, digests)
-    return json_response({"Missing": [digest for digest in digests if digest not in sizes], "Sizes": sizes})
+    return json_response({"Missing": [digest for digest in digests if digest not in sizes]})
 
 
 async def upload(request: web.Request) -> web.Response:

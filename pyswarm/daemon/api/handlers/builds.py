@@ -2,7 +2,6 @@
 
 import asyncio
 import base64
-from collections.abc import Collection, Mapping
 from functools import cache
 from pathlib import Path
 
@@ -12,7 +11,7 @@ from core.errors import InvalidArgument, PyswarmError
 from core.model import Image
 from pyswarm.common.builds.recipe import MAIN, Recipe
 from pyswarm.common.http import JSON, as_json, json_response, read_body
-from pyswarm.daemon.api.handlers.blobs import present_blobs, read_digests, receive_blob
+from pyswarm.daemon.api.handlers.blobs import read_digests, receive_blob
 from pyswarm.daemon.api.node_builds import MAX_PIECE, Folder, Job, NodeBuilds
 from pyswarm.daemon.http.request import NODE, control
 from pyswarm.daemon.http.response import done
@@ -46,24 +45,17 @@ async def build(request: web.Request) -> web.StreamResponse:
     its `Manifests`. Closing the connection ends the build. `pyswarm/client/images/builders.py` writes the body.
     """
     builds, job = await _builds(request), _read_job(Fields(await read_body(request)))
-    cluster, blobs, loop = control(request), request.app[NODE].images().store, asyncio.get_running_loop()
+    blobs, loop = request.app[NODE].images().store, asyncio.get_running_loop()
     response = web.StreamResponse(headers=JSON)
     await response.prepare(request)
     messages: asyncio.Queue[Json] = asyncio.Queue()
-
-    async def sizes_of(digests: Collection[str]) -> Mapping[str, int]:
-        view, _ = await cluster.read_state()
-        return await present_blobs(view, blobs, digests)
-
-    def stored_sizes(digests: Collection[str]) -> Mapping[str, int]:
-        return asyncio.run_coroutine_threadsafe(sizes_of(digests), loop).result()
 
     def output(line: str) -> None:
         loop.call_soon_threadsafe(messages.put_nowait, {"Output": line})
 
     async def run() -> None:
         try:
-            image_id, manifests = await builds.build(job, blobs, stored_sizes, output)
+            image_id, manifests = await builds.build(job, blobs, output)
             messages.put_nowait({"ID": image_id, "Manifests": manifests})
         except PyswarmError as error:
             messages.put_nowait({"Error": error.message})

@@ -214,8 +214,8 @@ def test_later_files_or_documents(data, keys, count, in_one_file):
 @given(st.data(), KEYS, st.sampled_from(["extends", "include"]))
 def test_extends_and_include(data, keys, kind):
     base, own = data.draw(service(keys, False, "image: x:$LIB")), data.draw(service(keys, True))
-    # If a service repeats an item of an included service that was replaced since, Compose overlooks it.
-    other = data.draw(service(keys if kind == "extends" else [], True, "extends: web"))
+    # In a chain of three, Compose overlooks a value that equals the first one. So the third has other keys.
+    other = data.draw(service([key for key in data.draw(KEYS) if key not in keys], True, "extends: web"))
     files = {**ENV_FILES, "lib/a.env": "A=lib\n", "lib/b.env": "Z=$A\n", "lib/.env": "LIB=1\n"}
     files["lib/base.yml"] = f"services:\n  web:\n{base}"
     start, extends = (

@@ -17,7 +17,7 @@ _COMMANDS = ("command", "entrypoint")
 _REPLACED = frozenset({*_COMMANDS, "healthcheck.test", "ulimits.*", "build.ulimits.*", "environment.*", "build.args.*"})
 """The values that a later file replaces as a whole, even by an empty value."""
 _NAMED = ("networks", "ulimits", "build.ulimits", "environment", "build.args")
-_ORDERED = ("dns", "dns_search", "env_file", "post_start", "pre_start", "pre_stop")
+_ORDERED = ("dns", "dns_search", "env_file", "label_file", "post_start", "pre_start", "pre_stop")
 """In these lists, a repeated item keeps its first position, because the order has a meaning."""
 _ALL_ADDRESSES = "0.0.0.0"  # noqa: S104
 _DATA = ("file", "environment", "content")

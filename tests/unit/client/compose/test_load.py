@@ -268,6 +268,12 @@ def test_label_files_add_labels(folder):
     }
 
 
+def test_label_file_that_a_later_file_repeats_keeps_its_position(folder):
+    write(one_label="a=1\n", two_label="a=2\n", a_yml=f"{WEB}    label_file: [one.label, two.label]")
+    write(b_yml=f"{WEB}    label_file: one.label")
+    assert load(["a.yml", "b.yml"], {}).services["web"]["labels"] == {"a": "2"}
+
+
 def test_files_and_dependencies_of_other_profiles_may_be_missing(folder):
     other = "other: {profiles: [p], env_file: nosuch.env, depends_on: [nosuch], secrets: [key]}"
     stack = load_text(f"{WEB}  {other}\nsecrets: {{key: {{file: nosuch}}}}")

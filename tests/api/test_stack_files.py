@@ -5,6 +5,7 @@ The files are in `stacks/`. The environment variable PYSWARM_STACKS can name a f
 """
 
 import os
+import re
 from pathlib import Path
 from typing import Any
 
@@ -18,12 +19,17 @@ FOLDERS = [OWN, *map(Path, filter(None, [os.environ.get("PYSWARM_STACKS")]))]
 FILES = [file for folder in FOLDERS for file in sorted(folder.glob("*.y*ml"))]
 
 
-def without_additions(ours: Any, theirs: Any) -> Any:
-    """Return `ours` without the labels of paths, and without the effects of keys that Docker's command ignores."""
+def without_additions(ours: Any, theirs: Any, text: str) -> Any:
+    """Return `ours` without the labels of paths, and the effects of keys in `text` that Docker's command ignores."""
+    names = re.findall(r"container_name: *[\"']?([\w.-]+)", text)
     for name, service in ours["services"].items():
         service.pop("DependsOn", None)
         service["Labels"] = {key: text for key, text in service["Labels"].items() if not key.startswith(paths.PREFIX)}
         container = service["TaskTemplate"]["ContainerSpec"]
+        container.pop("RunOptions", None)
+        for network in service["TaskTemplate"].get("Networks", ()):
+            if network.get("Aliases", [""])[-1] in set(names) - {name.removeprefix("s_")}:
+                network["Aliases"].pop()
         known = theirs["services"][name]["TaskTemplate"]["ContainerSpec"].get("Mounts", [])
         mounts = [item for item in container.pop("Mounts", []) if item in known or item["Type"] != "tmpfs"]
         container.update({"Mounts": mounts} if mounts else {})
@@ -41,7 +47,7 @@ async def test_both_commands_create_the_same_objects(file, tmp_path):
     assert docker.exit == 0 or file.parent != OWN, docker.stderr
     if docker.exit == 0:
         assert pyswarm.exit == 0, pyswarm.stderr
-        assert without_additions(ours, theirs) == theirs
+        assert without_additions(ours, theirs, file.read_text()) == theirs
     else:
         # pyswarm may accept a file that Docker refuses. If pyswarm also refuses the file, it prints an error without a
         # traceback.

@@ -19,7 +19,7 @@ SINCE = 5
 """The first feature level at which the labels take effect."""
 MAX_PATHS = 1_000
 """The maximum number of paths that the nodes check."""
-PLACEHOLDERS = frozenset({".gitkeep", ".gitignore", ".keep", ".empty", "lost+found"})
+PLACEHOLDERS = frozenset({".gitkeep", ".gitignore", ".keep", ".empty", ".DS_Store", "lost+found"})
 """A folder with only these entries is empty."""
 
 _EVERYWHERE = ("/", "/etc", "/etc/localtime", "/run", "/run/docker.sock", "/tmp", "/var/log", "/dev")  # noqa: S108

@@ -28,7 +28,9 @@ def test_changed_content_rolls_its_services_and_a_rollback_returns_to_the_earlie
     assert project.shell("web", "cd /www; echo more >>new/conf; cat gr* key new/conf; ls cache") == "onekeyconfmore\n"
     assert project.shell("api", "cat /conf") == "conf"
     tasks = project.tasks()
-    assert "No changes." in project.run("plan")
+    plan = project.run("plan")
+    assert "No changes." in plan
+    assert str(project.folder) not in plan + cluster.pyswarm("m1", "service", "inspect", "shop_web")
 
     project.write({"html/größe.txt": "two"})
     project.deploy()

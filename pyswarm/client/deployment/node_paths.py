@@ -64,12 +64,12 @@ def label_paths(
 
 
 def _bind_mounts(specs: Sequence[Json]) -> Mapping[tuple[str, str], Json]:
-    """Return the bind mounts by service name and target."""
+    """Return the bind mounts by service name and target, without the copies of a project's files."""
     return {
         (spec["Name"], mount["Target"]): mount
         for spec in specs
         for mount in spec["TaskTemplate"]["ContainerSpec"].get("Mounts") or ()
-        if mount["Type"] == "bind"
+        if mount["Type"] == "bind" and not mount.get("Files")
     }
 
 

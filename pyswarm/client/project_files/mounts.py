@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from core.errors import FailedPrecondition, ResourceExhausted
 from core.images import CLUSTER_REGISTRY, PROJECT_PATH
+from core.paths import PLACEHOLDERS
 from core.project_files import CONTENT_LABEL, FILES_LABEL, SINGLE_FILE_LABEL
 from core.units import format_size
 from core.volumes import GROUP, PLACEMENT, SHARING, Policy, Sharing
@@ -21,8 +22,6 @@ from pyswarm.client.project_files.deployed import Deployed, mounts_of
 from pyswarm.client.project_files.layout import Content, Use, groups_of, hidden_paths, place, unused_paths, volume_name
 from pyswarm.client.project_files.upload import Archive, archive_of
 
-_PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore", ".DS_Store"}
-"""A folder with only such files counts as empty."""
 _DATABASE = b"SQLite format 3\0"
 _ON_NODE = "write an absolute path, which means a path on the node"
 
@@ -151,9 +150,8 @@ class Conversion:
         subpath = self._subpath(use, folder)
         options = {"NoCopy": True, "Labels": labels} | ({"Subpath": subpath} if subpath else {})
         mount = {"Type": "volume", "Source": self._name(folder), "VolumeOptions": options}
-        return mount | (
-            {"Files": files} if files else {}
-        ), f"{subpath} in {meaning}" if use.source != folder else meaning
+        mount |= {"Files": files} if files else {}
+        return mount, meaning if use.source == folder else f"{subpath} in {meaning}"
 
     def _volume(self, folder: PurePosixPath) -> tuple[dict[str, str], str, str]:
         """Return the labels and the first files of a folder's volume, and what they mean."""
@@ -281,7 +279,7 @@ def _content_of(bind: Bind, is_in_volume: bool) -> Content:
 def _is_empty(folder: str | PurePosixPath) -> bool:
     try:
         with os.scandir(folder) as entries:
-            return all(entry.name in _PLACEHOLDERS for entry in entries)
+            return all(entry.name in PLACEHOLDERS for entry in entries)
     except PermissionError:  # a database has written it
         return False
 

@@ -18,6 +18,7 @@ from core.model import (
     Task,
     TaskSpec,
 )
+from core.model.paths import is_lost, is_same
 from core.paths import (
     PATHS,
     PREFIX,
@@ -121,28 +122,6 @@ def state_on(node: Node | None, path: HostPath) -> PathState | None:
     return state if state is not None and (state.path_id, state.since) == (path.id, path.since) else None
 
 
-def is_same(data: PathState, other: PathState) -> bool:
-    """Return whether another node sees the same folder as the node with the data.
-
-    A server of NFS has the folder on its own disk, with the inode number that its clients see.
-    """
-    if not (data.exists and other.exists):
-        return False
-    both_network, has_same_inode = data.is_network and other.is_network, data.inode == other.inode
-    if has_same_inode and (both_network or data.device == other.device):
-        return True
-    if data.kind is PathKind.CONTENT and other.kind is PathKind.EMPTY:
-        return False
-    return both_network or (has_same_inode and (data.is_network or other.is_network))
-
-
-def is_lost(before: PathState, now: PathState) -> bool:
-    """Return whether a node no longer has the folder, for example because a filesystem is not mounted."""
-    if not now.exists or (before.is_network and not now.is_network):
-        return True
-    return before.kind is PathKind.CONTENT and now.kind is PathKind.EMPTY and before.inode != now.inode
-
-
 def is_checked(uses: Iterable[Use]) -> bool:
     return all(use.stored is not None and use.stored.is_checked for use in uses)
 
@@ -182,10 +161,22 @@ def is_only_place(view: View, task: Task) -> bool:
 
 def orders_of(view: View, node_id: str) -> tuple[PathOrder, ...]:
     return tuple(
-        PathOrder(path.id, path.since, path.spec.name, path.is_creating and path.node_id == node_id)
+        PathOrder(
+            path.id,
+            path.since,
+            path.spec.name,
+            creates=path.is_creating and path.node_id == node_id,
+            data=data_of(path),
+            is_home=path.is_home and path.node_id == node_id,
+        )
         for path in sorted(view.all(HostPath), key=attrgetter("id"))
         if path.since
     )
+
+
+def data_of(path: HostPath) -> PathState | None:
+    """Return the state of the folder that tasks must find; None if the path has no home, or no folder yet."""
+    return path.state if path.is_home and path.state.exists else None
 
 
 def changed_paths(view: View, event: Event) -> list[HostPath]:

@@ -3364,10 +3364,15 @@ class PathOrder(_message.Message):
     SINCE_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
     CREATES_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    IS_HOME_FIELD_NUMBER: _builtins.int
     path_id: _builtins.str
     since: _builtins.int
     path: _builtins.str
     creates: _builtins.bool
+    is_home: _builtins.bool
+    @_builtins.property
+    def data(self) -> Global___PathState: ...
     def __init__(
         self,
         *,
@@ -3375,10 +3380,12 @@ class PathOrder(_message.Message):
         since: _builtins.int = ...,
         path: _builtins.str = ...,
         creates: _builtins.bool = ...,
+        data: Global___PathState | None = ...,
+        is_home: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["data", b"data"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["creates", b"creates", "path", b"path", "path_id", b"path_id", "since", b"since"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["creates", b"creates", "data", b"data", "is_home", b"is_home", "path", b"path", "path_id", b"path_id", "since", b"since"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4474,11 +4481,13 @@ class ImageOrder(_message.Message):
     TICKET_FIELD_NUMBER: _builtins.int
     KEY_FIELD_NUMBER: _builtins.int
     HELD_SINCE_FIELD_NUMBER: _builtins.int
+    IS_LAST_COPY_FIELD_NUMBER: _builtins.int
     image_id: _builtins.str
     reference: _builtins.str
     ticket: _builtins.str
     key: _builtins.bytes
     held_since: _builtins.int
+    is_last_copy: _builtins.bool
     @_builtins.property
     def blobs(self) -> _containers.RepeatedCompositeFieldContainer[Global___Blob]: ...
     @_builtins.property
@@ -4493,10 +4502,11 @@ class ImageOrder(_message.Message):
         ticket: _builtins.str = ...,
         key: _builtins.bytes = ...,
         held_since: _builtins.int = ...,
+        is_last_copy: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blobs", b"blobs", "held_since", b"held_since", "image_id", b"image_id", "key", b"key", "reference", b"reference", "sources", b"sources", "ticket", b"ticket"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blobs", b"blobs", "held_since", b"held_since", "image_id", b"image_id", "is_last_copy", b"is_last_copy", "key", b"key", "reference", b"reference", "sources", b"sources", "ticket", b"ticket"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

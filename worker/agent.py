@@ -151,6 +151,9 @@ class Agent:
         """While `connected`, the leader's address comes first."""
         return self._managers.addrs
 
+    def has_assignments(self) -> bool:
+        return self._worker.has_assignments
+
     def find_task(self, task_id: str) -> Task | None:
         """Return the task with the later of its statuses on this node and on the managers; None if it is unknown."""
         manager = self._worker.tasks.get(task_id)

@@ -1,4 +1,4 @@
-"""Checks the paths that services mount, and creates the folders that the managers order."""
+"""Checks the paths that services mount, creates the folders that the managers order, and guards the starts of tasks."""
 
 import asyncio
 import os
@@ -6,18 +6,24 @@ import stat
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
 
-from core.model import NodeVolumes, PathKind, PathOrder, PathState
-from core.paths import PLACEHOLDERS
+from core.model import MountType, NodeVolumes, PathKind, PathOrder, PathState, Task
+from core.model.paths import is_lost, is_same
+from core.paths import PLACEHOLDERS, holds_data, is_everywhere
+from core.socket_mounts import normal_path
+from worker.executor import VolumeGuard
+from worker.task_errors import TaskError, TemporaryError
 
 INTERVAL = 3.0
 """Seconds between two checks."""
 TIMEOUT = 2.0
 """Seconds after which a check counts as failed. A call on a lost network filesystem may never return."""
+START_TIMEOUT = 30.0
+"""Replaces TIMEOUT before the start of a task, which fails with the check."""
 _NETWORK_TYPES = frozenset(
     "nfs nfs4 cifs smb3 ceph glusterfs lustre gpfs beegfs gfs2 ocfs2 afs 9p virtiofs vboxsf fuse.glusterfs fuse.ceph "  # noqa: SIM905
     "fuse.ceph-fuse fuse.sshfs fuse.s3fs fuse.rclone fuse.juicefs fuse.seaweedfs fuse.mfs fuse.gcsfuse".split()
@@ -46,6 +52,14 @@ class PathWatch:
         self._volumes = report
         self._report()
 
+    def order_for(self, path: str) -> PathOrder | None:
+        return next((order for order in self._orders if order.path == path), None)
+
+    async def check_now(self, order: PathOrder) -> PathState:
+        check = _in_thread(replace(order, creates=False))
+        await asyncio.wait([check], timeout=START_TIMEOUT)
+        return self._result(order, check)
+
     async def run(self) -> None:
         """Run until cancelled."""
         while True:
@@ -62,16 +76,60 @@ class PathWatch:
         self._checks = blocked | new
         if new:
             await asyncio.wait(new.values(), timeout=TIMEOUT)
-        states = {}
-        for order in orders:
-            check = self._checks[order]
-            state = check.result() if check.done() else _failed(order, f"gets no response from {order.path}")
-            states[order.path_id] = _keep_content(self._states.get(order.path_id), state)
-        self._states = states
+        self._states = {order.path_id: self._result(order, self._checks[order]) for order in orders}
+
+    def _result(self, order: PathOrder, check: "asyncio.Future[PathState]") -> PathState:
+        state = check.result() if check.done() else _failed(order, f"gets no response from {order.path}")
+        return _keep_content(self._states.get(order.path_id), state)
 
     def _report(self) -> None:
         if self._send is not None and self._volumes is not None:
             self._send(replace(self._volumes, paths=tuple(self._states.values())))
+
+
+class PathGuard:
+    """Implements `worker.executor.VolumeGuard`: adds a check of the folders with a home to the guard of volumes.
+
+    The leader places a task by the node's last report, which may be older than a reboot or an unmount.
+    `has_assignments` returns whether a leader has sent tasks, and thus its orders, since the daemon's start.
+    """
+
+    def __init__(self, volumes: VolumeGuard, watch: PathWatch, has_assignments: Callable[[], bool]) -> None:
+        self._volumes = volumes
+        self._watch = watch
+        self._has_assignments = has_assignments
+
+    async def before_create(self, task: Task) -> None:
+        await self._volumes.before_create(task)
+        await self._check(task)  # the engine may create a missing folder
+
+    async def before_start(self, task: Task) -> Callable[[], None]:
+        with ExitStack() as locks:
+            locks.callback(await self._volumes.before_start(task))
+            await self._check(task)
+            return locks.pop_all().close
+
+    async def _check(self, task: Task) -> None:
+        sources = (normal_path(mount.source) for mount in task.spec.container.mounts if mount.type is MountType.BIND)
+        for path in (path for path in sources if holds_data(path) and not is_everywhere(path)):
+            order = self._watch.order_for(path)
+            if order is not None and order.data is not None:
+                state = await self._watch.check_now(order)
+                if _lacks_data(task, order.data, state, order.is_home):
+                    cause = f"this node {state.error}" if state.error else f"{path} does not have its data on this node"
+                    raise TaskError(f"{cause}: mount or restore the folder; see `pyswarm path ls`")
+            elif order is None and not self._has_assignments():
+                state = await self._watch.check_now(PathOrder(path=path))
+                if state.kind is not PathKind.CONTENT:
+                    raise TemporaryError(f"waiting for a manager, which knows whether {path} must have data")
+
+
+def _lacks_data(task: Task, data: PathState, found: PathState, is_home: bool) -> bool:
+    """Apart from the home, a global service and a node with its own content may be meant to use another folder."""
+    if is_home:
+        return is_lost(data, found)
+    is_emptier = data.kind is PathKind.CONTENT and found.kind is not PathKind.CONTENT
+    return bool(task.slot) and is_emptier and not is_same(data, found)
 
 
 def _in_thread(order: PathOrder) -> "asyncio.Future[PathState]":

@@ -42,6 +42,11 @@ class Worker:
     def tasks(self) -> Mapping[str, TaskManager]:
         return self._managers
 
+    @property
+    def has_assignments(self) -> bool:
+        """False while the tasks are only those of the database."""
+        return self._sweeper is not None
+
     def statuses(self) -> dict[str, TaskStatus]:
         return {key: manager.status for key, manager in self._managers.items()}
 

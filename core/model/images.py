@@ -77,6 +77,8 @@ class ImageOrder:
     """Only for holders, which check other nodes' tickets with it."""
     held_since: int = 0
     """`ImageHolder.since`; 0 if the node is not a holder."""
+    is_last_copy: bool = False
+    """Whether the image is lost if this node leaves the cluster."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,6 +44,9 @@ class PathOrder:
     path: str = ""
     creates: bool = False
     """Whether the node must create a folder if the path is missing."""
+    data: PathState | None = None
+    """What the path's home reported when it last had the data. The node checks this before it starts a task."""
+    is_home: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,3 +58,25 @@ class HostPathSpec:
     """The node that a user has chosen as the home, if any."""
     creates: bool = False
     """Whether the user allows an empty folder on that node."""
+
+
+def is_same(data: PathState, other: PathState) -> bool:
+    """Return whether another node sees the same folder as the node with the data.
+
+    A server of NFS has the folder on its own disk, with the inode number that its clients see.
+    """
+    if not (data.exists and other.exists):
+        return False
+    both_network, has_same_inode = data.is_network and other.is_network, data.inode == other.inode
+    if has_same_inode and (both_network or data.device == other.device):
+        return True
+    if data.kind is PathKind.CONTENT and other.kind is PathKind.EMPTY:
+        return False
+    return both_network or (has_same_inode and (data.is_network or other.is_network))
+
+
+def is_lost(before: PathState, now: PathState) -> bool:
+    """Return whether a node no longer has the folder, for example because a filesystem is not mounted."""
+    if not now.exists or (before.is_network and not now.is_network):
+        return True
+    return before.kind is PathKind.CONTENT and now.kind is PathKind.EMPTY and before.inode != now.inode

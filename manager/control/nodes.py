@@ -4,10 +4,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from core.errors import FailedPrecondition, NotFound, OutOfSequence
+from core.images import engine_name, reference_of
 from core.model import ManagerStatus, Node, NodeSpec, NodeState, Reachability, Role, TaskState, TaskStatus
 from core.words import shortened
 from manager.ca.cluster import with_removed_node
 from manager.control.lookup import find_node
+from manager.images.usage import last_copies_on
 from manager.paths.advice import folders_on
 from manager.store import Transaction, View
 from manager.volumes.problems import homed_on
@@ -66,8 +68,9 @@ def check_demotion(view: View, node_id: str, members: Sequence[Member]) -> None:
 def remove_node(tx: Transaction, ref: str, force: bool, members: Sequence[Member], now: int) -> None:
     """Remove a node. Its certificates are refused from now on, and its running tasks become orphaned.
 
-    Raise FailedPrecondition for a manager, and unless `force` is set, for a ready node and the home of a volume or
-    folder. A manager that failed to join has no description, and can be removed.
+    Raise FailedPrecondition for a manager, and unless `force` is set, for a ready node, the home of a volume or
+    folder, and the last holder of an image that is needed. A manager that failed to join has no description, and can
+    be removed.
     """
     node = find_node(tx, ref)
     is_member = any(member.node_id == node.id for member in members)
@@ -87,6 +90,12 @@ def remove_node(tx: Transaction, ref: str, force: bool, members: Sequence[Member
         raise FailedPrecondition(
             f"node {ref} has the data of these folders: {shortened(', '.join(folders), _LONGEST_LIST)}. Run "
             "`pyswarm path adopt` or `pyswarm path forget` first, or add --force"
+        )
+    if not force and (images := last_copies_on(tx, node.id)):
+        names = shortened(", ".join(sorted(engine_name(reference_of(image.spec)) for image in images)), _LONGEST_LIST)
+        raise FailedPrecondition(
+            f"node {ref} has the last copy of these images: {names}. Start it until `pyswarm image ls --all` shows "
+            "another copy, push or deploy them again, or add --force"
         )
     forget_node(tx, node, now)
 

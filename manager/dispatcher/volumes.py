@@ -8,6 +8,7 @@ from core.errors import InvalidArgument
 from core.model import Cluster, HostPath, Node, NodeVolumes, Volume
 from core.paths import MAX_PATHS
 from core.volumes import is_name
+from manager.path_access import data_of
 from manager.store import Event, EventKind, View
 from manager.store.kinds import STORED
 from manager.volumes.runs import MAX_SNAPSHOTS
@@ -56,7 +57,8 @@ def concerned_nodes(view: View, event: Event) -> Iterator[str]:
             for volume in view.find(Volume, "node", item.id):
                 yield from _nodes_of(volume)
     elif isinstance(item, HostPath):
-        if event.kind is not EventKind.UPDATE or not isinstance(old, HostPath) or old.since != item.since:
+        is_update = event.kind is EventKind.UPDATE
+        if not (is_update and isinstance(old, HostPath) and (old.since, data_of(old)) == (item.since, data_of(item))):
             yield from (node.id for node in view.nodes())
         else:
             yield from (old.node_id, item.node_id)

@@ -4,8 +4,10 @@ from collections.abc import Iterable
 from heapq import nsmallest
 from itertools import islice
 
+from core.clock import SECOND
+from core.image_cache import ORIGIN
 from core.images import SINCE
-from core.model import Availability, Image, ImageHolder, Node, NodeState, Role
+from core.model import Availability, Image, ImageHolder, ImageSpec, Node, NodeState, Role
 from manager.images.cache import is_private
 from manager.store import View
 
@@ -14,6 +16,11 @@ FIRST_COPIES = 2
 """A push ends when this many copies exist."""
 MAX_FAILED = 5
 """If this many holders fail, no further one is added: the cause is probably not theirs. They keep retrying."""
+MAX_LATE = 2
+"""At most this many late holders of an image get a replacement."""
+_LEAST_COPY_TIME = 60 * SECOND
+_SLOWEST_RATE = 2_000_000
+"""In bytes per second."""
 
 
 def supports_images(node: Node | None) -> bool:
@@ -40,6 +47,32 @@ def copying(view: View, image: Image) -> list[ImageHolder]:
     return [holder for holder in waiting if is_up(view.node(holder.node_id))]
 
 
+def has_last_copy(view: View, image: Image, node_id: str) -> bool:
+    """Return whether only this node has the image. Nodes that are down count, and so does a cached image's registry."""
+    complete = [holder.node_id for holder in image.holders if holder.is_complete and view.node(holder.node_id)]
+    return complete == [node_id] and ORIGIN not in image.spec.labels
+
+
+def copy_time(spec: ImageSpec) -> int:
+    """Return the time (ns) after which a holder without a complete copy is late."""
+    return _LEAST_COPY_TIME + spec.size * SECOND // _SLOWEST_RATE
+
+
+def late_times(view: View, image: Image) -> list[int]:
+    """Return when each holder that is copying becomes late."""
+    return [holder.since + copy_time(image.spec) for holder in copying(view, image)]
+
+
+def lacking_holders(view: View, image: Image, now: int) -> int:
+    """Return how many holders must be added.
+
+    A late holder keeps copying beside its replacement, because its link may only be slow. No progress is lost in this
+    way, and MAX_LATE limits the further traffic.
+    """
+    times = late_times(view, image)
+    return COPIES - len(copies_of(view, image)) - len(times) + min(MAX_LATE, sum(at <= now for at in times))
+
+
 def wanted_copies(view: View, image: Image) -> int:
     """Return how many copies the image should have. Nodes that are down count, so their copies are missed."""
     return max(1, len(list(islice(filter(supports_images, _possible_holders(view, image)), COPIES))))
@@ -53,14 +86,14 @@ def first_copies(view: View) -> int:
 def next_holders(view: View, image: Image, now: int) -> tuple[ImageHolder, ...]:
     """Return the holders that the image should have now.
 
-    A holder that is down or has failed is dropped only when enough other copies exist, because it may have the last
-    copy of a blob. New holders are added only while they can fetch from a complete copy.
+    A holder that is down, late or has failed is dropped only when enough other copies exist, because it may have the
+    last copy of a blob. New holders are added only while they can fetch from a complete copy.
     """
     copies = copies_of(view, image)
     if len(copies) >= COPIES:
         return tuple(copies[:COPIES])
     kept = tuple(holder for holder in image.holders if view.node(holder.node_id) is not None)
-    lacking = COPIES - len(copies) - len(copying(view, image))
+    lacking = lacking_holders(view, image, now)
     if not copies or lacking <= 0 or sum(bool(holder.error) for holder in kept) >= MAX_FAILED:
         return kept
     return (*kept, *(ImageHolder(node.id, now) for node in _best_candidates(view, image, lacking)))

@@ -1,12 +1,14 @@
 """Keeps enough copies of each image, and deletes unused images."""
 
 from collections.abc import Sequence
+from dataclasses import replace
+from heapq import heappop, heappush
 
 from core.clock import MILLISECOND, SECOND
 from core.images import KEPT_BUILDS, MIN_AGE
 from core.model import Image, Node
 from manager.images.catalog import prune_images
-from manager.images.holders import COPIES, is_candidate, is_up, next_holders
+from manager.images.holders import is_candidate, is_up, lacking_holders, late_times, next_holders
 from manager.images.usage import last_upload
 from manager.store import Event, EventKind, Transaction
 from manager.worklist import Worklist
@@ -26,6 +28,8 @@ class ImageKeeper:
         self._images: Worklist[str] = Worklist()
         self._incomplete: dict[str, None] = {}
         """The images that a further node may become a holder of."""
+        self._checks: list[tuple[int, str]] = []
+        """A heap of the times at which a holder becomes late, with the ids of the images."""
         self._clean_up_at: int | None = None
         self._paused_until = 0
 
@@ -44,9 +48,13 @@ class ImageKeeper:
                 self._clean_up_at = now + CLEAN_UP_DELAY
         elif self._clean_up_at <= now:
             self._clean_up(tx, now)
+        while self._checks and self._checks[0][0] <= now:
+            self._images.add(heappop(self._checks)[1])
         if not now < self._paused_until <= now + MILLISECOND:
             self._place_copies(tx, now)
-        return self._paused_until if self._images else self._clean_up_at
+        if self._images:
+            return self._paused_until
+        return min(filter(None, (self._clean_up_at, self._checks[0][0] if self._checks else None)), default=None)
 
     def _node_changed(self, tx: Transaction, event: Event, node: Node) -> None:
         old = event.old if isinstance(event.old, Node) else None
@@ -68,8 +76,11 @@ class ImageKeeper:
             budget -= max(_LEAST_COST, len(image.spec.blobs))
             if (holders := next_holders(tx, image, now)) != image.holders:
                 tx.change(image, holders=holders)
-            if sum(not holder.error and is_up(tx.node(holder.node_id)) for holder in holders) < COPIES:
+                image = replace(image, holders=holders)
+            if lacking_holders(tx, image, now) > 0:
                 self._incomplete[image_id] = None
+            if late_at := min((at for at in late_times(tx, image) if at > now), default=0):
+                heappush(self._checks, (late_at, image_id))
 
     def _clean_up(self, tx: Transaction, now: int) -> None:
         prune_images(tx, now, MIN_AGE, KEPT_BUILDS)

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from core.images import reference_of, ticket_for
 from core.model import Image, ImageHolder, ImageOrder, ImageSource, ImageStatus
-from manager.images.holders import is_up
+from manager.images.holders import has_last_copy, is_up
 from manager.store import Transaction, View
 
 
@@ -24,6 +24,7 @@ def order_for(view: View, image: Image, node_id: str) -> ImageOrder:
         ticket=ticket_for(image.key, node_id),
         key=image.key if own is not None else b"",
         held_since=own.since if own is not None else 0,
+        is_last_copy=has_last_copy(view, image, node_id),
     )
 
 

@@ -10,6 +10,7 @@ from core.images import CLUSTER_REGISTRY, KEPT_BUILDS, MIN_AGE, PROJECT_PATH, im
 from core.labels import STACK, STACK_RECORD
 from core.model import Image, TaskSpec
 from manager.images.cache import cached_for
+from manager.images.holders import has_last_copy
 from manager.store import View
 from manager.tasks import is_dead
 
@@ -42,6 +43,13 @@ def unused_images(view: View, now: int, min_age: int = MIN_AGE, kept_builds: int
         if not is_recent and reference_of(image.spec) not in users:
             unused.append(image)
     return unused
+
+
+def last_copies_on(view: View, node_id: str) -> list[Image]:
+    """Return the images that only this node has, and that are in use or hold a project's files."""
+    images = [image for image in view.find(Image, "node", node_id) if has_last_copy(view, image, node_id)]
+    users = users_by_image(view) if images else {}
+    return [image for image in images if reference_of(image.spec) in users or PROJECT_PATH in image.spec.labels]
 
 
 def last_upload(image: Image) -> int:

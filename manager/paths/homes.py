@@ -6,12 +6,11 @@ from functools import partial
 from pathlib import PurePosixPath
 
 from core.model import HostPath, Node, NodeState, PathKind, PathState, Volume
+from core.model.paths import is_lost, is_same
 from core.paths import holds_data, may_be_created
 from manager.path_access import (
     Use,
     checks_paths,
-    is_lost,
-    is_same,
     is_single,
     state_on,
     tasks_using,
@@ -71,12 +70,17 @@ def _follow_node(view: View, path: HostPath, states: _States) -> HostPath:
         for node in view.nodes():
             state = states.get(node.id)
             is_again = hostname_of(node) == path.hostname and node.status.state is NodeState.READY
-            if is_again and state is not None and state.exists and state.inode == path.state.inode:
+            if is_again and state is not None and _is_same_folder(path.state, state):
                 home = node
     state = states.get(home.id) if home is not None else None
     if home is None or state is None or is_lost(path.state, state):
         return path
     return replace(_on(path, home, state), is_creating=False)
+
+
+def _is_same_folder(data: PathState, state: PathState) -> bool:
+    """Return whether a new node has the folder. The inode is not enough: the roots of two disks have the same one."""
+    return state.exists and state.inode == data.inode and state.kind in (data.kind, PathKind.CONTENT)
 
 
 def _may_create(view: View, path: HostPath, uses: Sequence[Use], states: _States) -> bool:

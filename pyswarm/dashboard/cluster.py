@@ -15,6 +15,7 @@ class Cluster:
     nodes: dict[str, Json] = field(default_factory=dict)
     networks: dict[str, Json] = field(default_factory=dict)
     volumes: dict[str, Json] = field(default_factory=dict)
+    paths: dict[str, Json] = field(default_factory=dict)
     images: dict[str, Json] = field(default_factory=dict)
     tasks: dict[str, Json] = field(default_factory=dict)
     tasks_of: dict[str, dict[str, Json]] = field(default_factory=dict)

@@ -35,6 +35,7 @@ _LISTS: dict[str, tuple[str, Json, str]] = {
     "nodes": ("/nodes", None, "ID"),
     "networks": ("/networks", _SWARM, "Id"),
     "volumes": ("/pyswarm/volumes", None, "ID"),
+    "paths": ("/pyswarm/paths", None, "ID"),
     "images": ("/pyswarm/images", None, "ID"),
 }
 """Path, query and the field with the ID for each list of objects."""

@@ -37,7 +37,7 @@ def blocks() -> Iterator[str]:
     yield _table(LeaderCollector(Store(), ()).collect())
     yield "## Volumes"
     yield "Every manager serves these metrics. Those of backups and standby copies need a schedule."
-    yield _table(map(volumes.family, volumes.HELP))
+    yield _table([*map(volumes.family, volumes.HELP), volumes.path_metric(Store())])
     yield "## Images"
     yield "Every manager serves these metrics of the images that the cluster stores."
     yield _table(image_metrics(Store()))

@@ -1,4 +1,4 @@
-"""Images in backups, with real managers and blob stores."""
+"""Images in backups and on a node that leaves, with real managers and blob stores."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -86,3 +86,18 @@ async def test_backup_with_a_damaged_only_copy_is_refused(daemons, tmp_path):
     result = await old.run("backup", file, "--with-images")
     assert V1.reference("web") in result.stderr
     assert not file.exists()
+
+
+async def test_node_with_the_last_copy_leaves_only_by_force(daemons):
+    old, new = daemons
+    await new.node.join_as_manager(old.node)  # without a relay, it cannot fetch the images
+    await eventually("both managers are members", lambda: new.node.reachable == 2)
+    await new.pyswarm("node", "demote", old.node.api.status().node_id)
+    await eventually(
+        "the first node is a worker with orders",
+        lambda: old.node.api.manager is None and len(old.node.api.images().last_copies()) == 2,
+    )
+    refused = await old.pyswarm.run("leave")
+    assert "this node has the last copy of these images: pyswarm.invalid/web:sha-" in refused.stderr
+    assert old.node.api.images().store.has(V2.digest)
+    await old.pyswarm("leave", "--force")

@@ -73,6 +73,10 @@ class ImageService:
         self._send = send
         self._changed.set()
 
+    def last_copies(self) -> list[str]:
+        """Return the names of the images that only this node has, according to the leader's latest orders."""
+        return sorted(engine_name(order.reference) for order in self._orders.all if order.is_last_copy)
+
     async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
         try:
             if is_cluster_image(image):

@@ -293,7 +293,12 @@ def _print_progress(client: Client, done: threading.Event) -> None:
 
 
 @command("leave", "Leave the cluster: this node's tasks, published ports and state are removed.")
-@click.option("-f", "--force", is_flag=True, help="Leave even if this node is a manager. The quorum may be lost.")
+@click.option(
+    "-f",
+    "--force",
+    is_flag=True,
+    help="Leave even as a manager, which may lose the quorum, or with the last copy of an image.",
+)
 @click.pass_obj
 def leave(client: Client, force: bool) -> None:
     require_one_node(client, "leave")

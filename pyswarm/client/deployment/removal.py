@@ -9,6 +9,7 @@ from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import ApiError
 from pyswarm.client.lookups import name_of, objects_of
+from pyswarm.client.paths import folders_used_by
 from pyswarm.client.retry import INTERVAL, with_retries
 from pyswarm.client.texts.volumes import kept_volumes
 from pyswarm.client.volumes import volumes_of_stack
@@ -24,6 +25,7 @@ def remove_stack(client: Client, stack: str, reporter: Reporter, wait: bool = Tr
         reporter.warn(f"Nothing found in stack: {stack}")
         return []
     volumes = volumes_of_stack(client, stack, found["services"])
+    folders = folders_used_by(client, found["services"])
     errors = []
     for collection, items in found.items():
         errors += remove_objects(client, collection, items, reporter)
@@ -33,6 +35,8 @@ def remove_stack(client: Client, stack: str, reporter: Reporter, wait: bool = Tr
         _wait_for_tasks(client, stack, reporter)
     for line in kept_volumes(volumes):
         reporter.warn(line)
+    for folder in folders:
+        reporter.warn(f"Folder {folder['Path']} stays on {folder['Hostname']}, and the next deployment uses it there")
     return errors
 
 

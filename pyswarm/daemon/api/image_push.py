@@ -5,6 +5,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
+from core.clock import SECOND
 from core.errors import AlreadyExists, InvalidArgument, NotFound, Unavailable
 from core.images import MAX_MANIFEST, check_name, cluster_reference
 from core.model import Blob, Image, ImageSpec
@@ -19,9 +20,8 @@ from pyswarm.daemon.node_api import NodeApi
 _POLL = 0.02
 _STUCK = 5.0
 """A push fails after this many seconds in which no holder is expected to complete its copy."""
-_LEAST_TIMEOUT = 120.0
-_SLOWEST_RATE = 1e6
-"""In bytes per second. It extends the timeout of large images."""
+_COPY_TIMES = 2
+"""The timeout of a push leaves time for a late holder, and then for its replacement."""
 _LONGEST_LIST = 800
 
 
@@ -46,7 +46,7 @@ async def push(node: NodeApi, name: str, tag: str, digest: str, labels: Mapping[
     is_stored = known is not None and bool(holders.copies_of(view, known))
     spec = known.spec if known is not None and is_stored else await _collect(node, view, name, digest)
     image_id = await cluster.add_image(replace(spec, labels=labels), node.status().node_id)
-    await _wait_for_copies(node, image_id, _LEAST_TIMEOUT + spec.size / _SLOWEST_RATE)
+    await _wait_for_copies(node, image_id, _COPY_TIMES * holders.copy_time(spec) / SECOND)
     await cluster.tag_image(image_id, tag, labels)
     return image_id
 

@@ -160,8 +160,9 @@ class NodeCollector(Collector):
         yield GaugeMetricFamily("swarm_raft_applied_index", "Index of the last applied log entry", manager.store.index)
         from pyswarm.daemon.metrics.cluster import total_metrics
         from pyswarm.daemon.metrics.images import image_metrics
-        from pyswarm.daemon.metrics.volumes import volume_metrics
+        from pyswarm.daemon.metrics.volumes import path_metric, volume_metrics
 
         yield from total_metrics(manager.store)
         yield from volume_metrics(manager.store, time.time_ns())
+        yield path_metric(manager.store)
         yield from image_metrics(manager.store)

@@ -1,4 +1,4 @@
-"""The metrics of the cluster's volumes, which each manager exports."""
+"""The metrics of the cluster's volumes and of folders with a home, which each manager exports."""
 
 from collections.abc import Iterator
 
@@ -6,7 +6,7 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
 from core.clock import SECOND
-from core.model import NodeState, Volume
+from core.model import HostPath, NodeState, Volume
 from core.volumes import Policy, settings_of
 from manager.store import View
 from manager.volumes.binding import policy_of
@@ -43,15 +43,29 @@ def volume_metrics(view: View, now: int) -> Iterator[Metric]:
     yield from families.values()
 
 
+def path_metric(view: View) -> Metric:
+    """Return the metric of the folders whose data is on their home's own disk."""
+    text = "Whether the node with the data of a written folder is ready"
+    metric = GaugeMetricFamily("swarm_path_home_up", text, labels=["path", "home"])
+    for path in view.all(HostPath):
+        if path.is_home and not path.state.is_network:
+            metric.add_metric([path.spec.name, path.hostname], _is_ready(view, path.node_id))
+    return metric
+
+
 def family(name: str) -> GaugeMetricFamily:
     """Return the metric for a key of HELP, without samples."""
     return GaugeMetricFamily(f"swarm_volume_{name}", HELP[name], labels=["volume", "home"])
 
 
+def _is_ready(view: View, node_id: str) -> bool:
+    node = view.node(node_id)
+    return node is not None and node.status.state is NodeState.READY
+
+
 def _values(view: View, volume: Volume, now: int) -> Iterator[tuple[str, float]]:
-    home = view.node(volume.node_id)
     if volume.has_data:
-        yield "home_up", home is not None and home.status.state is NodeState.READY
+        yield "home_up", _is_ready(view, volume.node_id)
     yield "missing", is_missing(view, volume)
     if (local := report_of(view, volume)) is not None:
         yield "size_bytes", local.size

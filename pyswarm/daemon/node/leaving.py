@@ -7,13 +7,14 @@ case, `take_down` removes the containers and the relay.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from core.clock import SteadyClock
 from core.errors import FailedPrecondition, PyswarmError
 from core.logs import logger
+from core.words import shortened
 from identity.files import load_identity
 from identity.model import NodeIdentity
 from ingress.client import end_relay
@@ -34,6 +35,8 @@ if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
     from manager.manager import Manager
 
 _ENGINE_SECONDS = 60.0
+_LONGEST_LIST = 300
+"""In bytes."""
 
 log = logger("node")
 
@@ -91,6 +94,13 @@ def leave_warning(manager: Manager) -> str:
         f"leaves {managers - 1} managers out of {managers}. Without a Raft quorum your swarm will be inaccessible. "
         "The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. "
         "Use `--force` to suppress this message."
+    )
+
+
+def last_copies_warning(images: Sequence[str]) -> str:
+    return (
+        f"this node has the last copy of these images: {shortened(', '.join(images), _LONGEST_LIST)}. Wait until "
+        "`pyswarm image ls --all` on a manager shows another copy, or add --force"
     )
 
 

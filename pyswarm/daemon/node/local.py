@@ -27,7 +27,7 @@ from pyswarm.daemon.node.engine import engine_info
 from pyswarm.daemon.node.failed_start import report_failed_start
 from pyswarm.daemon.node.joining import join_cluster
 from pyswarm.daemon.node.keychain import load_keychain
-from pyswarm.daemon.node.leaving import leave_warning, take_down, wipe_state
+from pyswarm.daemon.node.leaving import last_copies_warning, leave_warning, take_down, wipe_state
 from pyswarm.daemon.node.member import Member
 from pyswarm.daemon.node.state import StateDir
 from pyswarm.daemon.node_api import (
@@ -232,6 +232,8 @@ class LocalNodeApi:
             if self._member is not None:
                 if self._member.manager is not None and not force:
                     raise Unavailable(leave_warning(self._member.manager))
+                if not force and (images := self._member.images.last_copies()):
+                    raise Unavailable(last_copies_warning(images))
                 await self._member.leave()
                 self._member = None
             else:

@@ -164,7 +164,14 @@ class Member:
         engine, state = self._config.engine, self._state
         port = BulkPort(self._credentials, state.relay_socket)
         images = ImageService(state.blobs, engine, self._credentials, port, lambda: self._agent.connected)
-        return images, VolumeServices(engine, state, port, images, lambda task_id: self._agent.find_task(task_id))
+        return images, VolumeServices(
+            engine,
+            state,
+            port,
+            images,
+            lambda task_id: self._agent.find_task(task_id),
+            lambda: self._agent.has_assignments(),
+        )
 
     def _new_attachments(self, engine: LocalEngine) -> NodeAttachments:
         return NodeAttachments(

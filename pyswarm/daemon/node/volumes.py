@@ -13,7 +13,7 @@ from pyswarm.daemon.node.state import StateDir
 from worker.bulk.port import BulkPort
 from worker.executor.docker.pauses import PausingEngine
 from worker.images import Puller
-from worker.paths import PathWatch
+from worker.paths import PathGuard, PathWatch
 from worker.volumes.backups import Backups
 from worker.volumes.claim_guard import ClaimGuard
 from worker.volumes.docker import DockerVolumes
@@ -29,7 +29,13 @@ class VolumeServices:
     """Implements `worker.volumes.Volumes`. `find_task` returns the node's task with the given id, or None."""
 
     def __init__(
-        self, engine_url: str, state: StateDir, port: BulkPort, puller: Puller, find_task: Callable[[str], Task | None]
+        self,
+        engine_url: str,
+        state: StateDir,
+        port: BulkPort,
+        puller: Puller,
+        find_task: Callable[[str], Task | None],
+        has_assignments: Callable[[], bool],
     ) -> None:
         clock = WallClock()
         self.storage = LocalStorage(DockerVolumes(engine_url, puller), clock)
@@ -45,7 +51,9 @@ class VolumeServices:
         }
         self._reconciler = VolumeReconciler(self.storage, jobs, clock)
         self._paths = PathWatch()
-        self.volume_guard = ClaimGuard(self.storage, self._reconciler, find_task)
+        self.volume_guard = PathGuard(
+            ClaimGuard(self.storage, self._reconciler, find_task), self._paths, has_assignments
+        )
 
     @property
     def features(self) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ from pyswarm.dashboard.views.figures import plots, show_size, usage_columns
 from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, facts, link, missing, table
 from pyswarm.dashboard.views.task_table import tasks_table
 from pyswarm.dashboard.views.tasks import Slot, is_running, is_wanted, node_name
-from pyswarm.dashboard.views.volume_table import volumes_on, volumes_tables
+from pyswarm.dashboard.views.volume_table import folders_tables, volumes_on, volumes_tables
 
 _AVAILABILITIES = {"pause": "paused", "drain": "drained"}
 
@@ -61,6 +61,7 @@ def node_page(context: Context) -> Json:
             *plots(context.usage.nodes.get(node["ID"]), node["ID"]),
             tasks_table(context, tasks, empty="No task runs on this node."),
             *volumes_tables(context, volumes),
+            *folders_tables(context, node["ID"]),
         ],
     }
 

@@ -139,7 +139,9 @@ def _of_nodes(cluster: Cluster) -> Iterator[Problem]:
         elif status["State"] != "ready":
             used = (volume for volume in volumes_on(cluster, node["ID"]) if volume["Services"])
             has_waiting = any(Policy(volume["Placement"]).waits for volume in used)
-            but = ", except those that stay with its volumes" if has_waiting else ""
+            has_folders = any(path["NodeID"] == node["ID"] and path["Services"] for path in cluster.paths.values())
+            data = " and ".join(["volumes"] * has_waiting + ["folders"] * has_folders)
+            but = f", except those that stay with its {data}" if data else ""
             effect = f"its tasks run on other nodes if there is room{but}"
             yield Problem(key, name, to, f"node is {status['State']}: {effect}")
         elif status.get("Message"):

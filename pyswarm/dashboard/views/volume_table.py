@@ -1,4 +1,4 @@
-"""The table of volumes on the pages Volumes and Find, and on the pages of services, stacks and nodes."""
+"""The tables of volumes and of folders with a home, which several pages show."""
 
 from collections.abc import Iterable
 
@@ -26,6 +26,27 @@ def volumes_tables(context: Context, volumes: Iterable[Json]) -> list[Json]:
     ]
     rows = sorted(volumes, key=lambda item: (not item["Problems"], _by_name(item)))
     return [table(context.page, columns, rows, lambda item: str(item["ID"]), title="Volumes")] if rows else []
+
+
+def folders_tables(context: Context, node_id: str = "") -> list[Json]:
+    """Return a table of the folders with a home, or of those on one node. Return no table if there are none."""
+    cluster = context.cluster
+    columns: list[Column[Json]] = [
+        Column("Folder", lambda item: item["Path"], lambda item: item["Path"], is_long=True),
+        Column("State", lambda item: _folder_state(cluster, item)),
+        Column("Node", lambda item: show_node(cluster, item), lambda item: natural_sort_key(item["Hostname"])),
+        Column("Used by", show_users, is_minor=True),
+    ]
+    rows = [path for path in cluster.paths.values() if path["NodeID"] and node_id in ("", path["NodeID"])]
+    return [table(context.page, columns, rows, lambda item: str(item["ID"]), title="Folders")] if rows else []
+
+
+def _folder_state(cluster: Cluster, path: Json) -> Json:
+    home = cluster.nodes.get(path["NodeID"])
+    state = home["Status"]["State"] if home else "removed"
+    if state != "ready":
+        return cell(f"node {state}", tone="bad")
+    return cell("in use", tone="good") if path["Services"] else cell("unused", tone="idle")
 
 
 def volumes_of(cluster: Cluster, services: Iterable[Json]) -> list[Json]:

@@ -9,7 +9,14 @@ from pyswarm.dashboard.views.home import show_problems
 from pyswarm.dashboard.views.parts import Column, Context, age, cell, facts, missing, table
 from pyswarm.dashboard.views.problems import problems_of_volumes
 from pyswarm.dashboard.views.services import services_table
-from pyswarm.dashboard.views.volume_table import show_node, show_runs, show_state, show_volume_size, volumes_tables
+from pyswarm.dashboard.views.volume_table import (
+    folders_tables,
+    show_node,
+    show_runs,
+    show_state,
+    show_volume_size,
+    volumes_tables,
+)
 
 _NO_VOLUMES = "The cluster tracks no volume yet. It does so when a service with one replica uses a named volume:"
 _FIRST_VOLUME = "pyswarm service create --name store --mount source=store_data,target=/data redis"
@@ -26,7 +33,11 @@ _SHORT_ID = 8
 
 def volumes_page(context: Context) -> Json:
     volumes = context.cluster.volumes.values()
-    parts = [*show_problems(context, problems_of_volumes(volumes)), *volumes_tables(context, volumes)]
+    parts = [
+        *show_problems(context, problems_of_volumes(volumes)),
+        *volumes_tables(context, volumes),
+        *folders_tables(context),
+    ]
     nothing = {"kind": "empty", "text": _NO_VOLUMES, "command": _FIRST_VOLUME}
     return {"title": "Volumes", "area": "volumes", "parts": parts or [nothing]}
 

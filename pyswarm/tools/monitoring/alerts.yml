@@ -142,6 +142,13 @@ groups:
         annotations:
           summary: "the standby copy of {{ $labels.volume }} is too old; see `pyswarm volume inspect {{ $labels.volume }}`"
 
+      - alert: SwarmPathHomeUnavailable
+        expr: min by (path, home) (swarm_path_home_up) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "node {{ $labels.home }} with the data of {{ $labels.path }} is unavailable; see `pyswarm path ls`"
+
       - alert: SwarmImageCopiesMissing
         expr: min by (image) ((swarm_image_copies > 0) < swarm_image_copies_wanted)
         for: 10m

@@ -65,7 +65,7 @@ if len(seeds()) >= SEEDS_FOR_ALL_ACTIONS:
         assert [act for act in ACTS if not DONE[act]] == []
 
     def test_images_are_deleted_and_their_holders_replaced() -> None:
-        assert {"image deleted", "holder replaced"} <= OUTCOMES.keys()
+        assert {"image deleted", "holder replaced", "late holder replaced"} <= OUTCOMES.keys()
 
     def test_volumes_are_moved_and_restored_with_failures_at_each_step() -> None:
         print(dict(OUTCOMES))

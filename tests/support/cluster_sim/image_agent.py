@@ -27,6 +27,8 @@ class ImageAgent(SimAgent):
         self.uploads: set[str] = set()
         """The blobs that no order has named since their upload."""
         self.is_full = False
+        self.is_stalled = False
+        """A stalled node stays up, but neither copies nor reports."""
         self.orders: dict[str, ImageOrder] = {}
         self.sent_images = NodeImageOrders(node_id)
         self._errors: dict[str, str] = {}
@@ -39,6 +41,8 @@ class ImageAgent(SimAgent):
 
     def reconcile(self) -> None:
         """Delete the blobs that nothing needs, begin the missing copies, and report."""
+        if self.is_stalled:
+            return
         needed = {blob.digest for order in self.orders.values() for blob in order.blobs}
         self.uploads -= needed
         self.blobs &= needed | self.uploads
@@ -97,7 +101,8 @@ class ImageAgent(SimAgent):
 
     def _copy(self, image_id: str) -> None:
         self._copying.discard(image_id)
-        if (order := self.orders.get(image_id)) is not None and (error := self._fetch(order)):
+        order = self.orders.get(image_id)
+        if order is not None and not self.is_stalled and (error := self._fetch(order)):
             self._errors[image_id] = error
         self.reconcile()
 

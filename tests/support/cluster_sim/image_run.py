@@ -3,6 +3,7 @@
 - Every image that a service, its previous spec or an unfinished task uses stays in the store.
 - The leader drops a complete copy only if three others are on nodes that are up.
 - After the failures, every image that still has a copy gets three, and the holders really have the blobs.
+- A holder that stays up, but never reports, does not keep a new image from getting three copies.
 - When nothing uses an image, the clean-up empties all disks.
 
 `image_agent` checks that a node gets tickets only for what it holds or runs, and gets them before its tasks.
@@ -123,12 +124,36 @@ class ImageSimulation(Simulation):
         self.run(30)
         for image in cluster.store.all(Image):
             self._check_copies(image)
+        self._push_with_stalled_holder()
         super().settle()
         cluster.write(lambda tx: catalog.prune_images(tx, cluster.now, 0, 0))
         self.run(10)
         assert not cluster.store.all(Image), "an unused image is left over"
         left = [key for key, agent in agents.items() if self.world.in_cluster(agent) and agent.blobs - agent.uploads]
         assert not left, f"blobs are left over on {left}"
+
+    def _push_with_stalled_holder(self) -> None:
+        world, store = self.world, self.world.cluster.store
+        if sum(agent.connected for agent in world.agents.values() if world.in_cluster(agent)) <= COPIES:
+            return
+        spec = image_spec("late", "late")
+        spec = replace(spec, blobs=spec.blobs[:1])
+        self.users.push(spec)
+        image = store.named(Image, reference_of(spec))
+        stalled = [agent for key, agent in world.agents.items() if key != image.holders[0].node_id]
+        for agent in stalled:
+            agent.is_stalled = True
+        self.run(5)
+        silent = world.agents[store.get(Image, image.id).holders[1].node_id]
+        for agent in stalled:
+            agent.is_stalled = agent is silent
+            agent.reconcile()
+        self.run(60)
+        self.run(10)  # an idle world delivers the new order only in the next run
+        self._check_copies(store.get(Image, image.id))
+        world.volume_rules.outcomes["late holder replaced"] += 1
+        silent.is_stalled = False
+        silent.reconcile()
 
     def _check_copies(self, image: Image) -> None:
         name = reference_of(image.spec)

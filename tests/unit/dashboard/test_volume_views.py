@@ -104,3 +104,22 @@ def test_page_of_a_volume_shows_its_copies_and_the_newest_backup_first():
     newest, oldest = rows(shown, "Backups").values()
     assert (newest["Snapshot"], newest["Data"], bool(oldest["Data"])) == ("bbbbbbbb", "", True)
     assert "There is no volume none" in view(shop(), "/volume/none")["parts"][0]["text"]
+
+
+@pytest.mark.parametrize("address", ["/volumes", "/node/w1"])
+def test_folders_with_a_home_are_listed(address: str):
+    shown = shop("down")
+    shown.paths = {
+        name: {"ID": name, "Path": name, "NodeID": host and f"id-{host}", "Hostname": host, "Services": ["db"]}
+        for name, host in (("/srv/data", "w1"), ("/srv/html", ""))
+    }
+    assert rows(view(shown, address), "Folders") == {
+        "/srv/data": {
+            "Folder": "/srv/data",
+            "State": {"text": "node down", "tone": "bad"},
+            "Node": {"text": "w1", "to": "/node/id-w1"},
+            "Used by": {"list": [{"text": "db", "to": "/service/db"}]},
+        }
+    }
+    assert "Folders" not in str(view(shown, "/node/w2"))
+    assert problems(view(shown, "/"))["w1"]["text"].endswith("stay with its volumes and folders")

@@ -1,6 +1,7 @@
 """Tasks go to nodes that have the sources of their bind mounts, and stay with the folders that they write."""
 
 from dataclasses import replace
+from io import BytesIO
 
 import pytest
 
@@ -23,12 +24,17 @@ from core.model import (
     UpdateOrder,
 )
 from core.paths import MAX_PATHS, PATHS, PREFIX, SHARED
+from manager.backup import read_copy, write_copy
 from manager.control.explain import Scratch, explain_service
 from manager.control.nodes import remove_node
 from manager.control.validation import validate_service_spec
 from manager.dispatcher.nodes import register, set_state
+from manager.dispatcher.volumes import concerned_nodes
 from manager.path_access import orders_of
 from manager.paths import advice, commands
+from manager.recovery import with_first_node
+from manager.store import Commit
+from pyswarm.daemon.metrics.volumes import path_metric
 from tests.support.path_specs import PROJECT, mounting
 from tests.support.small_cluster import SmallCluster
 from tests.support.stage import make_node
@@ -218,6 +224,17 @@ def test_task_stays_on_its_home_while_that_is_down(hosts: Hosts, db: Service) ->
     assert hosts.places(db) == "c"
 
 
+def test_metric_says_whether_the_home_is_up(hosts: Hosts, db: Service) -> None:
+    def samples() -> list[tuple[dict[str, str], float]]:
+        return [(sample.labels, sample.value) for sample in path_metric(hosts.store).samples]
+
+    hosts.put("abc", NFS, LOGS)
+    hosts.deploy(mounting(LOGS, name="logs"))
+    assert samples() == [({"path": DATA, "home": "b"}, 1)]
+    hosts.power_off("b")
+    assert samples() == [({"path": DATA, "home": "b"}, 0)]
+
+
 def test_drained_home_stops_the_task(hosts: Hosts, db: Service) -> None:
     hosts.drain("b")
     assert hosts.places(db) == ""
@@ -239,6 +256,15 @@ def test_removed_home_is_not_replaced_until_it_joins_again(hosts: Hosts, db: Ser
     assert hosts.places(db) == "d"
 
 
+def test_reinstalled_home_with_a_new_disk_gets_no_task(hosts: Hosts, db: Service) -> None:
+    hosts.power_off("b")
+    hosts.write(lambda tx: remove_node(tx, "b", True, (), hosts.now))
+    hosts.add("d", hostname="b")
+    hosts.put("d", replace(EMPTY, inode=hosts.disks["b"][DATA].inode))
+    hosts.run()
+    assert hosts.places(db) == ""
+
+
 @pytest.mark.parametrize("mount_point", [None, replace(EMPTY, inode=5)])
 def test_task_waits_if_the_data_is_not_mounted_after_a_reboot(
     hosts: Hosts, db: Service, mount_point: PathState | None
@@ -254,6 +280,48 @@ def test_task_waits_if_the_data_is_not_mounted_after_a_reboot(
     assert f"{DATA} is no longer on b" in hosts.explain(db)
     hosts.adopt("b", creates=True)
     assert hosts.places(db) == "b"
+
+
+def test_orders_keep_the_state_of_the_data_until_a_user_gives_it_up(hosts: Hosts, db: Service) -> None:
+    def ordered() -> list[tuple[bool, PathState | None]]:
+        return [(order.is_home, order.data) for name in "ab" for order in orders_of(hosts.store, name)]
+
+    def note(commit: Commit) -> None:
+        notified.update(name for event in commit.events for name in concerned_nodes(hosts.store, event))
+
+    data = hosts.store.all(HostPath)[0].state
+    assert (data.kind, data.inode) == (PathKind.CONTENT, ord("b"))
+    hosts.put("b", replace(EMPTY, inode=5))
+    hosts.run()
+    assert ordered() == [(False, data), (True, data)]
+    hosts.adopt("b")
+    assert [state and state.inode for _, state in ordered()] == [5, 5]
+    notified: set[str] = set()
+    hosts.store.watch(note)
+    hosts.put("b", replace(FULL, inode=5))
+    hosts.run()
+    assert notified >= set("abc")
+
+
+@pytest.mark.parametrize("is_deployed", [True, False])
+def test_restored_cluster_waits_for_the_home(hosts: Hosts, db: Service, is_deployed: bool) -> None:
+    if not is_deployed:
+        hosts.remove_service(db.id)
+        hosts.run()
+    backup = b"".join(write_copy(hosts.store, "a long passphrase"))
+    hosts.store, hosts.follower = (read_copy(BytesIO(backup), "a long passphrase") for _ in range(2))
+    hosts.write(lambda tx: with_first_node(tx, make_node("first"), hosts.now))
+    hosts.lead()
+    hosts.add("first")
+    hosts.add("a2", hostname="a")
+    hosts.disks["a2"] = hosts.disks["a"]
+    db = hosts.deploy(mounting(DATA, options="project,create,node=first"))
+    assert (hosts.places(db), hosts.disks["first"]) == ("", {})
+    assert f"{DATA} is on b, which was removed: let it join again" in hosts.explain(db)
+    hosts.add("b2", hostname="b")
+    hosts.disks["b2"] = hosts.disks["b"]
+    hosts.run()
+    assert hosts.places(db) == "b2"
 
 
 def test_folder_that_is_deleted_between_deployments_is_created_again(hosts: Hosts, db: Service) -> None:

@@ -5,10 +5,16 @@ import threading
 from pathlib import Path
 
 import pytest
+import uvloop
 
-from core.model import NodeVolumes, PathKind, PathOrder, PathState
+from core.model import NodeVolumes, PathKind, PathOrder, PathState, Task
+from tests.support.path_specs import mounting
 from worker import paths
-from worker.paths import PathWatch, check_path, filesystem_type
+from worker.executor import NoVolumeGuard
+from worker.paths import PathGuard, PathWatch, check_path, filesystem_type
+from worker.task_errors import TaskError, TemporaryError
+
+LOOP = uvloop.Loop
 
 
 def kind_of(path: Path, creates: bool = False) -> PathKind:
@@ -67,3 +73,38 @@ async def test_blocked_check_does_not_delay_other_paths(tmp_path: Path, monkeypa
         unblocked.set()
         await reported(PathKind.CONTENT, PathKind.EMPTY)
     running.cancel()
+
+
+@pytest.mark.parametrize("is_home", [True, False])
+@pytest.mark.parametrize("has_mount_point", [True, False])
+async def test_task_does_not_start_on_a_folder_that_has_lost_its_data(
+    tmp_path: Path, is_home: bool, has_mount_point: bool
+) -> None:
+    folder, watch = tmp_path / "data", PathWatch()
+    (folder / "rows").mkdir(parents=True)
+    data = check_path(PathOrder(path=str(folder)))
+    watch.offer((PathOrder("id", 1, str(folder), data=data, is_home=is_home),), lambda _: None)
+    guard, task = PathGuard(NoVolumeGuard(), watch, lambda: True), Task(slot=1, spec=mounting(f"{folder}/").task)
+    folder.rename(tmp_path / "disk")
+    if has_mount_point:
+        folder.mkdir()
+    for check in (guard.before_create, guard.before_start):
+        with pytest.raises(TaskError, match="does not have its data on this node"):
+            await check(task)
+    if not is_home:
+        await guard.before_start(Task(spec=task.spec))  # a global service uses each node's own folder
+    assert folder.exists() == has_mount_point
+    (tmp_path / "disk").rename(folder)
+    await guard.before_start(task)
+    (folder / "rows").rmdir()  # the service itself has deleted its files
+    await guard.before_start(task)
+
+
+async def test_resumed_task_starts_on_an_empty_folder_only_with_a_manager(tmp_path: Path) -> None:
+    task = Task(slot=1, spec=mounting(str(tmp_path), "/run/missing.sock").task)
+    alone, connected = (PathGuard(NoVolumeGuard(), PathWatch(), lambda has=has: has) for has in (False, True))
+    with pytest.raises(TemporaryError, match="waiting for a manager"):
+        await alone.before_start(task)
+    await connected.before_start(task)
+    (tmp_path / "rows").touch()
+    await alone.before_start(task)

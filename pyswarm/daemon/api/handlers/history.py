@@ -6,7 +6,7 @@ from aiohttp import web
 
 from core.clock import SECOND
 from core.errors import NotFound
-from core.model import Network, Node, Service, Task, Volume
+from core.model import HostPath, Network, Node, Service, Task, Volume
 from manager.control.api import ControlApi
 from manager.watch import Selector
 from pyswarm.common.http import json_response
@@ -38,14 +38,14 @@ async def _history(cluster: ControlApi, ref: str, since: int, now: int) -> Json:
     selectors = [
         Selector(kinds=frozenset({Service}), id=service_id),
         Selector(kinds=frozenset({Task}), service_id=service_id),
-        Selector(kinds=frozenset({Node, Volume})),
+        Selector(kinds=frozenset({Node, Volume, HostPath})),
     ]
     changes, _ = await rpc(cluster.changes_since(selectors, since))
     tasks = await rpc(cluster.list_tasks({"service": [service_id]})) if service is not None else []
     names = {network.id: network.spec.name for network in await rpc(cluster.list_objects(Network, {}))}
     names |= {network_id(name): name for name in NODE_NETWORKS}
     nodes, volumes = await rpc(cluster.list_nodes({})), await rpc(cluster.list_objects(Volume, {}))
-    stored = Stored(service, tasks, nodes, volumes, names)
+    stored = Stored(service, tasks, nodes, volumes, await rpc(cluster.list_objects(HostPath, {})), names)
     complete_since = min(await cluster.complete_since(selectors), now)
     return {
         **omit_zero(CompleteSince=complete_since > since and show_time(complete_since)),

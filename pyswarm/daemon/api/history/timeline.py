@@ -1,16 +1,29 @@
-"""Describes what happened to a service, in order: its changes, its tasks, their nodes and their volumes."""
+"""Describes what happened to a service, in order: its changes, its tasks, their nodes, volumes and folders."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from core.clock import SECOND
-from core.model import Availability, DataLeft, MountType, Node, NodeState, Service, Task, TaskState, TaskStatus, Volume
+from core.model import (
+    Availability,
+    DataLeft,
+    HostPath,
+    MountType,
+    Node,
+    NodeState,
+    Service,
+    Task,
+    TaskState,
+    TaskStatus,
+    Volume,
+)
 from manager.store import Event, EventKind
+from manager.store.kinds import paths_in
 from manager.tasks import is_wanted
 from manager.watch import NEVER, Changes
 from pyswarm.daemon.api.history.entries import ENDS, STARTED, STOPPED, Entry, Occurrence, Place, grouped
 from pyswarm.daemon.api.history.service_changes import Step, created, removed, steps
-from pyswarm.daemon.api.history.volume_changes import failed_runs, left_step, stop_reason, volume_steps
+from pyswarm.daemon.api.history.volume_changes import failed_runs, folder_steps, left_step, stop_reason, volume_steps
 
 _REPLACED_WITHIN = 5 * SECOND
 """If a task with volumes is not stopped within this time (ns) after its node went down, it waits for the node."""
@@ -24,6 +37,7 @@ class Stored(NamedTuple):
     tasks: Sequence[Task]
     nodes: Sequence[Node]
     volumes: Sequence[Volume]
+    paths: Sequence[HostPath]
     network_names: Mapping[str, str]
     """Maps the networks' ids to their names."""
 
@@ -31,15 +45,15 @@ class Stored(NamedTuple):
 def history(service_id: str, changes: Sequence[Changes], stored: Stored, since: int) -> list[Entry]:
     """Return what happened since the time `since` (ns).
 
-    `changes` are the latest changes of the service, its tasks, all nodes and all volumes. For tasks and volumes
-    that are not in `changes`, use the times in `stored`.
+    `changes` are the latest changes of the service, its tasks, and all nodes, volumes and paths. For tasks and
+    volumes that are not in `changes`, use the times in `stored`.
     """
     past = _Past(service_id, changes, stored)
     for at, task, step in sorted(_of_stored(changes, stored, since), key=lambda item: item[0]):
         past.add(at, step, task)
     for entry in changes:
-        # A change of a volume is the cause of the other changes in its entry.
-        for event in sorted(entry.events, key=lambda event: not isinstance(event.object, Volume)):
+        # A change of a volume or path is the cause of the other changes in its entry.
+        for event in sorted(entry.events, key=lambda event: not isinstance(event.object, Volume | HostPath)):
             past.take(entry.at, event)
     return grouped(past.occurrences)
 
@@ -56,8 +70,9 @@ class _Past:
         self._hosts = {node.id: _host_of(node) for node in stored.nodes}
         self._used = {task.node_id for task in stored.tasks}
         """Ids of the nodes that had a task of the service."""
-        self._claimants = {task.id: task for task in stored.tasks if task.volumes}
-        """The tasks with bound volumes."""
+        self._claimants = {task.id: task for task in stored.tasks if _may_have_data(task)}
+        """The tasks with bound volumes or with paths."""
+        self._paths = {path.id: path for path in stored.paths}
         self._claimed = {claim.name for task in stored.tasks for claim in task.volumes}
         """The names of the volumes that a task of the service has used."""
         self._volumes: dict[str, Volume] = {}
@@ -75,6 +90,8 @@ class _Past:
                     self._nodes[node.id] = event.old
                 else:
                     self._nodes.pop(node.id, None)
+            case HostPath() as path:
+                self._put_path(path.id, event.old)
             case Service():
                 self._service = event.old if isinstance(event.old, Service) else None
             case Task() as task:
@@ -82,8 +99,14 @@ class _Past:
                 self._claimed.update(claim.name for claim in task.volumes)
                 self._put_task(task.id, event.old if isinstance(event.old, Task) else None)
 
+    def _put_path(self, path_id: str, path: object) -> None:
+        if isinstance(path, HostPath):
+            self._paths[path_id] = path
+        else:
+            self._paths.pop(path_id, None)
+
     def _put_task(self, task_id: str, task: Task | None) -> None:
-        if task is not None and task.volumes:
+        if task is not None and _may_have_data(task):
             self._claimants[task_id] = task
         else:
             self._claimants.pop(task_id, None)
@@ -109,6 +132,13 @@ class _Past:
                 self._put_task(task.id, task)
             case Task() as task:
                 self._put_task(task.id, None)
+            case HostPath() as path if event.kind is not EventKind.DELETE:
+                if self._service is not None and path.spec.name in paths_in(self._service.spec.task):
+                    for step in folder_steps(self._paths.get(path.id), path):
+                        self.add(at, step)
+                self._put_path(path.id, path)
+            case HostPath() as path:
+                self._put_path(path.id, None)
             case Volume() as volume if self._uses(volume.spec.name):
                 old = event.old if isinstance(event.old, Volume) else None
                 for step in volume_steps(old, None if event.kind is EventKind.DELETE else volume, self._hosts):
@@ -125,11 +155,12 @@ class _Past:
         return name in self._claimed or any(item.type is MountType.VOLUME and item.source == name for item in mounts)
 
     def _add_waiting(self, at: int, node: Node) -> None:
-        """Add the tasks that stay with their volumes on a node that has gone down."""
+        """Add the tasks that stay with their volumes or folders on a node that has gone down."""
+        folders = {path.spec.name for path in self._paths.values() if path.is_home and path.node_id == node.id}
         for task in self._claimants.values():
             is_replaced = self._stopped_at.get(task.id, NEVER) <= at + _REPLACED_WITHIN
-            if task.node_id == node.id and is_wanted(task) and not is_replaced:
-                names = ", ".join(claim.name for claim in task.volumes)
+            names = ", ".join([*(claim.name for claim in task.volumes), *sorted(folders & set(paths_in(task.spec)))])
+            if names and task.node_id == node.id and is_wanted(task) and not is_replaced:
                 self.add(at, Step("waiting", f"the node is down, and has the data of {names}"), task)
 
     def add(self, at: int, step: Step, task: Task | None = None) -> None:
@@ -176,6 +207,10 @@ class _Past:
         if service.rebalance is not None and not service.rebalance.completed_at:
             return "moved by the rebalance"
         return "fewer tasks are wanted" if task.desired_state is TaskState.REMOVE else ""
+
+
+def _may_have_data(task: Task) -> bool:
+    return bool(task.volumes or paths_in(task.spec))
 
 
 def _stop_times(changes: Sequence[Changes]) -> dict[str, int]:

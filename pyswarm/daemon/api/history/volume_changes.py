@@ -1,8 +1,8 @@
-"""Describes the changes of a volume, for the history of the services that use it."""
+"""Describes the changes of volumes and of folders with a home, for the history of the services that use them."""
 
 from collections.abc import Iterator, Mapping
 
-from core.model import DataLeft, TransferStep, Volume, VolumeTransfer
+from core.model import DataLeft, HostPath, TransferStep, Volume, VolumeTransfer
 from core.model.volumes import LATEST, STANDBY
 from manager.volumes.advice import LOST
 from manager.volumes.homes import OTHER_COPY
@@ -29,6 +29,13 @@ def volume_steps(old: Volume | None, new: Volume | None, hosts: Mapping[str, str
         yield left_step(new, new.left)
     elif change := _on_home(old, new):
         yield Step(_VOLUME, change)
+
+
+def folder_steps(old: HostPath | None, new: HostPath) -> Iterator[Step]:
+    """Yield a step if the path has a new home."""
+    if new.is_home and not (old is not None and old.is_home and old.node_id == new.node_id):
+        change = "is created" if new.is_creating and not new.spec.node else "was adopted" if new.spec.node else "stays"
+        yield Step("folder", f"{new.spec.name} {change} on {new.hostname}")
 
 
 def left_step(volume: Volume, left: DataLeft) -> Step:

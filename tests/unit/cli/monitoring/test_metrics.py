@@ -77,6 +77,11 @@ SERIES = {
         for volume, values in (("fine", f"{good}x70"), ("db", f"{good}x10 {bad}x60"))
     },
     **{
+        f'swarm_path_home_up{{path="{path}",home="w1",instance="{manager}"}}': values
+        for manager in ("m1", "m2")
+        for path, values in (("/fine", "1x70"), ("/data", "1x10 0x60"))
+    },
+    **{
         f'swarm_image_{metric}{{image="{image}",instance="{manager}"}}': values
         for manager in ("m1", "m2")
         for image, copies in (("fine", 3), ("few", 1), ("lost", 0))
@@ -100,6 +105,9 @@ LASTING = {
     "SwarmServiceDegraded": {f"blog_web 2/3: some tasks do not run; see {EXPLAIN}": WEB},
     "SwarmTasksWait": {f"tasks of blog_web that wait for a node: 1; {EXPLAIN} shows why": WEB},
     "SwarmUpdatePaused": {f"the update of blog_web is paused; {EXPLAIN} shows why": WEB},
+    "SwarmPathHomeUnavailable": {
+        "node w1 with the data of /data is unavailable; see `pyswarm path ls`": {"path": "/data", "home": "w1"}
+    },
     "SwarmImageCopiesMissing": {
         "a build of the image few has too few copies: 1; see `pyswarm image ls`": {"image": "few"}
     },

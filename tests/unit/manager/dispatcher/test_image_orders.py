@@ -49,6 +49,8 @@ async def test_only_the_holder_gets_an_order_and_its_report_is_stored(leader):
         await two.send(images=encode(NodeImages((ImageStatus(image.id, order.held_since, error="no holder"),))))
         await one.send(images=encode(NodeImages((ImageStatus(image.id, order.held_since, error="x" * 9999),))))
         await eventually("the report is stored", lambda: leader.store.all(Image)[0].holders[0].error == "x" * 500)
+        assert order.is_last_copy
+        assert not (await orders(one)).orders[0].is_last_copy
         leader.apply(lambda tx: tx.delete(Image, image.id))
         assert await orders(one) == ImageOrders(removed=(image.id,))
         with pytest.raises(TimeoutError):

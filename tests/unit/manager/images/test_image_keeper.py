@@ -27,10 +27,11 @@ from core.model import (
     TaskState,
 )
 from manager.control.findings import Kind, Severity, of_service
+from manager.control.nodes import remove_node
 from manager.images import catalog
 from manager.images.holders import MAX_FAILED
 from manager.images.keeper import CLEAN_UP_DELAY
-from manager.images.orders import record_status
+from manager.images.orders import order_for, record_status
 from manager.images.problems import problem_of
 from manager.images.usage import users_by_image
 from pyswarm.daemon.metrics.images import image_metrics
@@ -158,6 +159,57 @@ def test_failing_holders_do_not_spread_over_the_cluster():
     for _ in range(10):
         cluster.copied(image, error="no route")
     assert len(cluster.image(image).holders) <= MAX_FAILED + 2
+
+
+@pytest.mark.parametrize("new_leader", [False, True])
+def test_silent_holders_are_replaced_after_a_time_that_grows_with_the_size(new_leader):
+    cluster = Cluster("m1 m2 m3 a b")
+    image = cluster.push()  # 201 MiB, so the limit is 165 s
+    cluster.wait(160)
+    if new_leader:
+        cluster.change_leader()
+    assert cluster.holders(image) == "m1 m2 m3"
+    cluster.wait(10)
+    cluster.copied(image, "a", "b")
+    assert cluster.holders(image) == "a b m1"
+
+
+def test_slow_holders_keep_their_orders_and_get_only_one_replacement_each():
+    cluster = Cluster("m1 m2 m3 a b c d e")
+    first = cluster.image(image := cluster.push()).holders
+    cluster.wait(CLEAN_UP)
+    assert (cluster.holders(image), cluster.image(image).holders[:3]) == ("a b m1 m2 m3", first)
+    cluster.copied(image, "m2", "m3")
+    assert cluster.holders(image) == "m1 m2 m3"
+
+
+def test_joining_node_replaces_a_late_holder():
+    cluster = Cluster("m1 m2 m3")
+    cluster.copied(image := cluster.push(), "m2")
+    cluster.wait(600)
+    cluster.add("a")
+    assert cluster.holders(image) == "a m1 m2 m3"
+
+
+@pytest.mark.parametrize("use", ["service", "files", "none"])
+def test_last_holder_of_a_needed_image_is_removed_only_by_force(use):
+    def remove(name: str, force: bool = False) -> None:
+        cluster.write(lambda tx: remove_node(tx, name, force, (), cluster.now))
+
+    cluster = Cluster("a b c")
+    cluster.copied(image := cluster.push(labels={PROJECT_PATH: "./html"} if use == "files" else None), "b")
+    if use == "service":
+        cluster.create(cluster.using(image))
+    for name in "abc":
+        cluster.set_state(name, NodeState.DOWN)
+    assert not order_for(cluster.store, cluster.image(image), "a").is_last_copy
+    remove("b")
+    assert [order_for(cluster.store, cluster.image(image), name).is_last_copy for name in "ac"] == [True, False]
+    if use != "none":
+        with pytest.raises(FailedPrecondition, match=r"node a has the last copy of these images: \S+/web:sha-"):
+            remove("a")
+    remove("a", force=use != "none")
+    remove("c")
 
 
 def test_status_for_an_earlier_order_is_ignored():

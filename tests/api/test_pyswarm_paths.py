@@ -1,0 +1,28 @@
+"""What `service history` and `stack rm` say about folders with a home."""
+
+import json
+from dataclasses import replace
+
+from core.labels import STACK
+from core.model import NodeState, NodeStatus
+from tests.support.memory_cluster import MemoryCluster
+from tests.support.pyswarm_cli import PyswarmCli
+
+
+async def test_history_and_stack_rm_name_the_home(pyswarm: PyswarmCli, cluster: MemoryCluster):
+    home = await cluster.add_node("w1")
+    await cluster.add_node("w2")
+    await pyswarm("path", "adopt", "/srv/other", "--node", "w2")
+    await pyswarm("path", "adopt", "/srv/data", "--node", "w2")
+    flags = ("--name", "shop_db", "--label", f"{STACK}=shop", "--mount", "type=bind,source=/srv/data,target=/data")
+    await pyswarm("service", "create", "-d", "--no-resolve-image", "--replicas", "0", *flags, "busybox")
+    await pyswarm("path", "adopt", "/srv/data", "--node", "w1")
+    await pyswarm("service", "scale", "-d", "shop_db=1")
+    await cluster.write(lambda tx: tx.update(replace(tx.node(home.id), status=NodeStatus(NodeState.DOWN))))
+    found = json.loads((await pyswarm("service", "history", "--since", "1", "--format", "json", "shop_db")).stdout)
+    assert [event["Details"] for event in found["Events"] if event["Event"] in ("folder", "waiting")] == [
+        "/srv/data was adopted on w1",
+        "shop_db.1 on w1: the node is down, and has the data of /srv/data",
+    ]
+    removed = await pyswarm("stack", "rm", "-d", "shop")
+    assert removed.stderr == "Folder /srv/data stays on w1, and the next deployment uses it there\n"

@@ -185,7 +185,7 @@ def _on_options(mounted: Mounted, nodes: list[Node]) -> str:
     return (
         f"volume {mounted.name} exists on {hosts} with another driver or other driver_opts than the service asks "
         f"for, and tasks there use the old ones. Give the volume a new name, or remove the service and run "
-        f"`docker volume rm {mounted.name}` there"
+        f"`docker volume rm {mounted.name}` there, which deletes the data that the volume keeps on that node"
     )
 
 

@@ -17,7 +17,7 @@ _IGNORED = ("TaskTemplate.ForceUpdate", "TaskTemplate.Runtime", "TaskTemplate.Pl
 _EMPTY: tuple[Json, ...] = (None, "", 0, False, [], {})
 _TEXTS = ("Env", "Labels", "Options", "DriverOpts", "Sysctls")
 """Mappings with keys of the user's choice. There, an empty text is different from a missing key."""
-_ZERO_IS_NOT_DEFAULT = ("StopGracePeriod", "Delay", "Init", "SwapBytes", "MemorySwappiness")
+_ZERO_IS_NOT_DEFAULT = ("StopGracePeriod", "Delay", "Init", "SwapBytes", "MemorySwappiness", "Replicas")
 _UPDATE = {"FailureAction": "pause", "Order": "stop-first"}
 """Defaults of UpdateConfig and RollbackConfig."""
 _RESTARTING = ("TaskTemplate.", "EndpointSpec.Ports")

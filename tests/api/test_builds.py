@@ -202,6 +202,21 @@ async def test_image_is_built_only_if_its_registry_says_that_it_lacks_it(project
     assert project.images() == second | {"shop_new": image}, "a registry that is down changes nothing"
 
 
+async def test_without_a_registry_a_failed_pull_names_the_flag_and_a_removed_service_is_built_again(project, pyswarm):
+    image = f"{ADDRESS}/web:1"
+    project.describe(web={"image": image, "build": "."})
+    for flags in ((), ("--rollback-on-failure",)):
+        arguments = [item for item in project.arguments("deploy", "--timeout=1s", *flags) if item != "--detach"]
+        failed = await pyswarm.run(*arguments)
+        assert failed.exit == 1
+        assert failed.stderr.endswith(f"\nService shop_web pulls {image}. To build it instead, use --build.\n")
+    await project.deploy("--build")
+    built = project.images()
+    await pyswarm("stack", "rm", "--detach", "shop")
+    assert "The build for shop_web is up to date" in await project.deploy()
+    assert project.images() == built
+
+
 async def test_pushed_image_is_listed_and_removed(project, pyswarm, engine):
     environment = {"DOCKER_HOST": engine.url}
     first = await pyswarm.run("image", "push", "busybox", environment=environment)

@@ -238,5 +238,6 @@ def _check_plain(volume: EngineVolume | None) -> None:
     if volume is not None and volume.options:
         raise VolumeError(
             f"volume {volume.name} has a driver or driver options on this node, so pyswarm cannot manage its data; "
-            "remove it there with `docker volume rm`, or give it the label pyswarm.volume.placement=any"
+            "give it the label pyswarm.volume.placement=any, or remove it there with `docker volume rm`, which deletes "
+            "the data that it keeps on this node"
         )

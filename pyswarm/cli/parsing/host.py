@@ -57,10 +57,11 @@ def local_client(ctx: click.Context, command: str) -> Client:
             return client
         remote = client.remote_addresses[0]
     if remote is not None:
-        advice = f"To run it there, use `{remote.ssh_command} pyswarm {command} ...`."
+        # The remote host may be one that `dev` simulates on this machine.
+        advice = "" if command == "dev" else f" To run it there, use `{remote.ssh_command} pyswarm {command} ...`."
         if has_flag:
-            raise FailedPrecondition(f"`pyswarm {command}` acts only on the machine on which it runs. {advice}")
-        click.echo(f"NOTE: `pyswarm {command}` acts on this machine, not on {remote.host}. {advice}", err=True)
+            raise FailedPrecondition(f"`pyswarm {command}` acts only on the machine on which it runs.{advice}")
+        click.echo(f"NOTE: `pyswarm {command}` acts on this machine, not on {remote.host}.{advice}", err=True)
     return Client(f"unix://{DEFAULT_SOCKET}")
 
 

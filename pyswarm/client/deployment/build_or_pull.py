@@ -3,6 +3,7 @@
 import re
 from collections.abc import Mapping
 from enum import Enum
+from typing import NamedTuple
 
 from pyswarm.client.compose.builds import built_name
 from pyswarm.client.compose.load import Stack
@@ -13,9 +14,10 @@ from pyswarm.client.deployment.images import registry_path
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.sending import image_of, registry_headers
-from pyswarm.client.errors import ApiError
+from pyswarm.client.errors import ApiError, unless_not_found
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.inputs import dockerfile_of
+from pyswarm.client.images.upload import IMAGES
 
 
 class Lookup(Enum):
@@ -36,6 +38,13 @@ class Runs(Enum):
     REGISTRY_IMAGE = "registry image"
     """The image that the file names, with a digest from its registry."""
     OTHER = "other"
+
+
+class Sources(NamedTuple):
+    owners: dict[str, str]
+    """The keys of the services that get a build. Each value is the key of the service that describes the build."""
+    hints: list[str]
+    """A line for each service that pulls its image although it has `build`."""
 
 
 def is_built(lookup: Lookup, runs: Runs) -> bool:
@@ -61,11 +70,9 @@ def named_image(stack: Stack, key: str) -> str:
 
 def built_services(
     client: Client, stack: Stack, name: str, existing: Mapping[str, Json], options: DeployOptions, reporter: Reporter
-) -> dict[str, str]:
-    """Return the keys of the services that get a build. Each value is the key of the service that describes the build.
-
-    A service without `build` gets the build of the first service with the same `image`.
-    """
+) -> Sources:
+    """Decide which services get a build. One without `build` gets the build of the first with the same `image`."""
+    hints = []
 
     def wants_build(key: str) -> bool:
         service, image = Section(stack.services[key], ""), named_image(stack, key)
@@ -75,8 +82,10 @@ def built_services(
         lookup = Lookup.UNKNOWN
         if options.resolve_image == "always" or (options.resolve_image == "changed" and runs is Runs.OTHER):
             lookup = _look_up(client, image, options.with_registry_auth)
-        if not is_built(lookup, runs):
-            reporter.warn(f"Service {scoped(name, key)} pulls {image}. To build it instead, use --build.")
+        is_undecided = lookup is Lookup.UNKNOWN and scoped(name, key) not in existing
+        if not (_is_stored(client, built_name(name, key)) if is_undecided else is_built(lookup, runs)):
+            hints.append(f"Service {scoped(name, key)} pulls {image}. To build it instead, use --build.")
+            reporter.warn(hints[-1])
             return False
         build = service.section("build")
         dockerfile = dockerfile_of(build.text("context"), build.text("dockerfile"))
@@ -90,7 +99,13 @@ def built_services(
     built = [key for key, service in stack.services.items() if "build" in service and wants_build(key)]
     by_image = {named_image(stack, key): key for key in sorted(built, reverse=True)}
     others = {key: named_image(stack, key) for key, service in stack.services.items() if "build" not in service}
-    return {key: key for key in built} | {key: by_image[image] for key, image in others.items() if image in by_image}
+    sharing = {key: by_image[image] for key, image in others.items() if image in by_image}
+    return Sources({key: key for key in built} | sharing, hints)
+
+
+def _is_stored(client: Client, built: str) -> bool:
+    """Return whether the cluster has an image with this name, as it does after `stack rm`."""
+    return any(image["Reference"].startswith(f"{built}@") for image in unless_not_found(client.get, IMAGES) or ())
 
 
 def _runs(service: Json | None, built: str, image: str) -> Runs:

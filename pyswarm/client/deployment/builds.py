@@ -53,12 +53,14 @@ class StackBuilds:
         self._jobs: list[_Job] = []
         self.services: set[str] = set()
         """The names of the services that get a build."""
+        self.hints: list[str] = []
+        """The lines to repeat if the deployment fails."""
         stack = desired.source
         if not any("build" in service for service in stack.services.values()):
             return
         existing = services_by_name(client, desired.name)
         self._running = {name: image_of(service["Spec"]) for name, service in existing.items()}
-        owners = built_services(client, stack, desired.name, existing, options, reporter)
+        owners, self.hints = built_services(client, stack, desired.name, existing, options, reporter)
         if not owners:
             return
         check_daemon(client)

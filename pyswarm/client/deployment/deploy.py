@@ -56,14 +56,15 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
                     advice = _how_to_undo(stack, bool(before))
                     reporter.info(f"--rollback-on-failure no longer applies. If the services do not come up, {advice}")
     except PyswarmError as error:
-        with _advice_in_errors(stack, bool(before)):
+        hints = "".join(f"\n{hint}" for hint in builds.hints)
+        with _advice_in_errors(stack, bool(before), hints):
             if not may_undo:
                 raise
             reporter.warn(f"{error.message}\nReturning to the earlier state of {stack}.")
             _undo(client, stack, earlier, before, known, options, reporter)
             write_record(client, stack, former)
         end = "its earlier state is back" if before else "all its new objects are removed"
-        raise OperationFailed(f"{stack} was not deployed: {end}") from None
+        raise OperationFailed(f"{stack} was not deployed: {end}{hints}") from None
 
 
 def _warn_of_rights(desired: DesiredStack, existing: Mapping[str, Json], reporter: Reporter) -> None:
@@ -85,13 +86,14 @@ def _how_to_undo(stack: str, existed: bool) -> str:
 
 
 @contextmanager
-def _advice_in_errors(stack: str, existed: bool) -> Iterator[None]:
+def _advice_in_errors(stack: str, existed: bool, hints: str) -> Iterator[None]:
     try:
         yield
     except PyswarmError as error:
         advice = _how_to_undo(stack, existed)
         raise OperationFailed(
             f"{error.message}\nThe changes so far stay in the cluster. Correct the cause and deploy again, or {advice}"
+            + hints
         ) from None
 
 

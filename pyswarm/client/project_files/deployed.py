@@ -11,6 +11,13 @@ from pyswarm.client.connection import Json
 from pyswarm.client.project_files.layout import Content, Use
 
 
+class Loss(NamedTuple):
+    text: str
+    """Which data a mount would leave behind, and how to keep it."""
+    replaced: str = ""
+    """The volume that a copy would replace."""
+
+
 class Deployed(NamedTuple):
     mounts: Mapping[tuple[str, PurePosixPath], Json]
     """The mounts of the stack's services, by service and target."""
@@ -58,37 +65,53 @@ class Deployed(NamedTuple):
         mounted = (mount for mount in self.mounts.values() if mount.get("Source") in self.volumes)
         return path in self.folders or any(mount.get("ProjectPath") == path for mount in mounted)
 
-    def loss_of(self, use: Use, new: tuple[str, str] | None, covering: str) -> str:
-        """Return which data the mount would leave behind, and how to keep it; empty if there is none.
+    def loss_of(self, use: Use, new: tuple[str, str] | None, covering: str) -> Loss | None:
+        """Return which data the mount would leave behind, if any.
 
         `new` is the mount's volume and subpath; None for a copy. `covering` names an existing volume that has the path.
         """
         old = self.mounts.get((use.service, use.target)) or {}
         if node_path := self._node_path(use, old, covering):
-            return (
+            return Loss(
                 f"the stack was deployed on a node, and has the data of {use.path} in {node_path} there. To keep it, "
                 f"deploy on that node, or write {node_path} in the file. Or copy the data to this machine"
             )
         had_volume = old.get("ProjectPath") and old["Type"] == "volume" and old["Source"] in self.volumes
         if had_volume and old["ProjectPath"] != use.path:
-            return (
+            return Loss(
                 f"the data at {use.target} is in volume {old['Source']}, which belongs to {old['ProjectPath']}. "
                 f"To keep it, write {old['ProjectPath']} in the file"
             )
         if had_volume and new is not None and new != (old["Source"], old["VolumeOptions"].get("Subpath", "")):
-            return f"the data at {use.target} is in volume {old['Source']}. To keep it, undo the move of the project"
+            return Loss(
+                f"the data at {use.target} is in volume {old['Source']}. To keep it, undo the move of the project"
+            )
         is_replaced = had_volume or (covering and use.content is not Content.FILE and not self.is_copied(use.path))
         if is_replaced and new is None:
-            return (
-                f"volume {covering or old['Source']} has what tasks have written to {use.path}, and the files of this "
-                f"machine would take its place. To keep the data, remove `:ro`, or remove {use.path} on this machine"
+            volume = covering or old["Source"]
+            return Loss(
+                f"volume {volume} may have data that tasks have written to {use.path}, and the files of this machine "
+                "would take its place. To keep the data, remove `:ro`",
+                volume,
             )
         if _is_copy(old) and use.content is Content.MISSING and not covering:
-            return f"the service has the files of {old['ProjectPath']} at {use.target}, but {use.source} is missing"
-        return ""
+            return Loss(
+                f"the service has the files of {old['ProjectPath']} at {use.target}, but {use.source} is missing"
+            )
+        return None
+
+    def has_copied_file(self, use: Use) -> bool:
+        """Return whether the service has a copy of a single file at the target. A copied folder is always read-only."""
+        old = self.mounts.get((use.service, use.target)) or {}
+        return _is_copy(old) and (not old.get("ReadOnly") or use.looks_like_file)
+
+    def paths_in(self, volume: str) -> set[str]:
+        """Return the project's path that a volume belongs to, and those that the stack's services mount from it."""
+        mounted = {mount.get("ProjectPath", "") for mount in self.mounts.values() if mount.get("Source") == volume}
+        return (mounted | {self.volumes[volume].get(PROJECT_PATH, "")}) - {""}
 
     def loss_on_node(self, service: str, target: str, overlapping: str, exists: bool) -> str:
-        """Like `loss_of`, for a mount that would get a path on a node.
+        """Return the text of a `Loss` for a mount that would get a path on a node; empty if there is none.
 
         `overlapping` names an existing volume that has the path or a part of it. `exists` is whether the client has it.
         """

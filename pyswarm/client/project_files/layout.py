@@ -40,6 +40,10 @@ class Use(NamedTuple):
     read_only: bool
     content: Content
 
+    @property
+    def looks_like_file(self) -> bool:
+        return bool(self.source.suffix or self.target.suffix)
+
 
 class Placed(NamedTuple):
     use: Use

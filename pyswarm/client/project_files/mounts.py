@@ -5,7 +5,7 @@ import stat
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path, PurePosixPath
-from typing import NamedTuple
+from typing import NamedTuple, NoReturn
 
 from core.errors import FailedPrecondition, ResourceExhausted
 from core.images import CLUSTER_REGISTRY, PROJECT_PATH
@@ -89,8 +89,12 @@ class Conversion:
                 continue
             around = [item for item in self._existing if use.source.is_relative_to(item)]
             covering = self._name(max(around)) if around else ""
+            if use.content is Content.MISSING and not covering and self._deployed.has_copied_file(use):
+                _refuse_missing(self._binds[use])
             new = (self._name(folder), self._subpath(use, folder)) if folder is not None else None
-            refuse_loss(self._binds[use], self._deployed.loss_of(use, new, covering))
+            if loss := self._deployed.loss_of(use, new, covering):
+                again = ". The flag is needed again after each `stack rm`, until you run "
+                refuse_loss(self._binds[use], loss.text, loss.replaced and again + self._removal(loss.replaced))
 
     def apply(self) -> Copied:
         users: dict[tuple[str, PurePosixPath, str], list[str]] = {}
@@ -117,6 +121,12 @@ class Conversion:
     def _name(self, folder: PurePosixPath) -> str:
         return volume_name(self._stack, self._paths[folder])
 
+    def _removal(self, volume: str) -> str:
+        """Return the command that removes a volume, and what it deletes."""
+        placed = {use.path for use, folder, _ in self._placed if folder is not None and self._name(folder) == volume}
+        paths = ", ".join(f"`{path}`" for path in sorted(placed | self._deployed.paths_in(volume)))
+        return f"`pyswarm volume rm {volume}`, which DELETES all that tasks have written to {paths}"
+
     def _subpath(self, use: Use, folder: PurePosixPath) -> str:
         return folder.name if folder in self._files else "/".join(use.source.relative_to(folder).parts)
 
@@ -125,8 +135,8 @@ class Conversion:
         root, points = Path(use.source), self._mount_points(use, use.source)
         if use.content is Content.MISSING and all(item.outer != use for item in self._placed):
             # Compose creates a folder even in place of a file, where it is always a mistake.
-            if not self._binds[use].creates or use.source.suffix or use.target.suffix or root.is_symlink():
-                self._binds[use].section.fail("", f"{root} does not exist: create it, or {_ON_NODE}")
+            if not self._binds[use].creates or use.looks_like_file or root.is_symlink():
+                _refuse_missing(self._binds[use])
             self._warnings[f"{root} does not exist, so {use.service} gets an empty folder at {use.target}"] = None
         key = (root, frozenset(points.items()))
         if key not in self._copies:
@@ -199,13 +209,14 @@ class Conversion:
         """Return the labels of a volume that has data. Warn if the client has other files than it was filled with."""
         name, path = self._name(folder), self._paths[folder]
         known = self._deployed.volumes[name]
-        is_copied = any(item.folder is None and item.use.source == folder for item in self._placed)
-        if not is_copied and not self._has_fingerprint(folder, hidden, known.get(CONTENT_LABEL, "")):
+        # The fingerprint describes the whole folder, so it says nothing about mounts of subfolders.
+        whole = {item.folder for item in self._placed if item.use.source == folder}
+        if whole == {folder} and not self._has_fingerprint(folder, hidden, known.get(CONTENT_LABEL, "")):
             self._warnings[
                 f"{path} is NOT deployed: it differs from the content that has filled volume {name}, and a "
                 f"deployment never overwrites a volume. If it is code or configuration, add `:ro` to the mounts of "
-                f"{path}, and deploy once with `--leave-data {path}`. To fill the volume again, remove the stack and "
-                f"run `pyswarm volume rm {name}`"
+                f"{path}, and deploy with `--leave-data {path}`. To fill the volume again, remove the stack and run "
+                f"{self._removal(name)}"
             ] = None
         return {key: known[key] for key in (CONTENT_LABEL, FILES_LABEL) if key in known}, "which keeps its data"
 
@@ -241,10 +252,14 @@ class Conversion:
         return self._archives.setdefault(archive.reference, archive)
 
 
-def refuse_loss(bind: Bind, loss: str) -> None:
+def refuse_loss(bind: Bind, loss: str, ending: str = "") -> None:
     if loss:
         way_out = f"To continue without that data, which is not deleted, add `--leave-data {bind.path}`"
-        bind.section.fail("", f"{loss}. {way_out}")
+        bind.section.fail("", f"{loss}. {way_out}{ending}")
+
+
+def _refuse_missing(bind: Bind) -> NoReturn:
+    bind.section.fail("", f"{bind.source} does not exist: create it, or {_ON_NODE}")
 
 
 def _use_of(bind: Bind, is_in_volume: bool) -> Use:

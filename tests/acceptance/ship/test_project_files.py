@@ -113,9 +113,9 @@ def test_code_without_ro_is_deployed_again_after_the_advised_change(project):
     project.service("web", "./app:/app", "/app/modules", deploy={"replicas": 2})
     project.deploy()
     project.write({"app/code": "two"})
-    assert "add `:ro` to the mounts of ./app, and deploy once with `--leave-data ./app`" in project.deploy()
+    assert "add `:ro` to the mounts of ./app, and deploy with `--leave-data ./app`" in project.deploy()
     project.service("web", "./app:/app:ro", "/app/modules", deploy={"replicas": 2})
-    assert "volume shop.app has what tasks have written" in project.run("deploy", check=False)
+    assert "volume shop.app may have data that tasks have written" in project.run("deploy", check=False)
     project.deploy("--leave-data", "./app")
     assert project.shell("web", "cat /app/code; ls /app/modules") == "twotwo"
 

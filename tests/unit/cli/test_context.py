@@ -94,12 +94,14 @@ def test_damaged_context_is_named_and_can_be_removed(folder, content):
 
 @pytest.mark.parametrize("command", ["daemon", "check", "dev", "raft"])
 def test_local_command_refuses_a_remote_flag_and_mentions_a_remote_context(command):
+    advice, has_advice = f"use `ssh root@m1 pyswarm {command} ...`", command != "dev"
     for flag in ("-H ssh://root@m1", "--context shop"):
         refused = pyswarm(f"{flag} {command} --help")
-        assert (refused.exit, f"use `ssh root@m1 pyswarm {command} ...`" in refused.stderr) == (1, True)
+        assert (refused.exit, advice in refused.stderr) == (1, has_advice)
     pyswarm("context use shop")
     noted = pyswarm(f"{command} --help")
     assert (noted.exit, noted.stderr.startswith(f"NOTE: `pyswarm {command}` acts on this machine")) == (0, True)
+    assert ("use `ssh " in noted.stderr) == has_advice
 
 
 @pytest.mark.parametrize("command", ["leave", "swarm leave", "unlock", "init --force-new-cluster", "join --token x m1"])

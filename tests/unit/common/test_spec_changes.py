@@ -49,6 +49,11 @@ def test_defaults_that_the_api_adds_are_no_change():
     assert changes(current, wanted, {"id1": "back"}) == []
 
 
+def test_zero_replicas_are_shown_as_a_number():
+    one, none = spec(), spec(Mode={"Replicated": {"Replicas": 0}})
+    assert [change.values for change in (*changes(one, none, {}), *changes(none, one, {}))] == ["1 -> 0", "0 -> 1"]
+
+
 def with_volume(**labels):
     return spec({"Mounts": [{"Type": "volume", "Source": "data", "Target": "/d", "VolumeOptions": {"Labels": labels}}]})
 

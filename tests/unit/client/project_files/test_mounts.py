@@ -206,10 +206,40 @@ def test_plan_has_one_line_for_equal_mounts(project):
 
 def test_adding_ro_needs_a_decision_once_and_removing_it_returns_to_the_volume(project):
     project.deploy(web="./html:/www")
-    with pytest.raises(StackError, match=r"volume shop\.html has what tasks have written.*--leave-data \./html"):
+    with pytest.raises(
+        StackError, match=r"volume shop\.html may have data that tasks.*`:ro`\. To .*--leave-data \./html"
+    ):
         project.deploy(web="./html:/www:ro")
     assert project.deploy("html/", web="./html:/www:ro") == project.deploy(web="./html:/www:ro") == {"web:/www": "copy"}
     assert project.deploy(web="./html:/www") == {"web:/www": "shop.html"}
+
+
+def test_refusal_of_ro_returns_after_a_removal_of_the_stack_until_the_volume_is_removed(project):
+    project.deploy(web="./html:/www")
+    project.deploy("./html", web="./html:/www:ro")
+    project.specs = []
+    with pytest.raises(StackError, match=r"`stack rm`, until you run `pyswarm volume rm shop\.html`, which DELETES"):
+        project.deploy(web="./html:/www:ro")
+    project.volumes = {}
+    assert project.deploy(web="./html:/www:ro") == {"web:/www": "copy"}
+
+
+def test_advice_to_remove_a_volume_names_all_paths_whose_data_it_deletes(project):
+    advice = "`pyswarm volume rm shop.project-cdb4ee`, which DELETES all that tasks have written to `.`, `./data`"
+    project.deploy(web=".:/app, ./data:/app/data")
+    project.write("app.conf", text="new")
+    project.deploy(web=".:/app")  # only the running service mounts ./data
+    assert project.result.warnings[0].endswith(advice)
+    with pytest.raises(StackError) as refusal:
+        project.deploy(web=".:/app:ro, ./data:/app/data")  # only the file does
+    assert advice in str(refusal.value)
+
+
+def test_changed_folder_is_no_warning_if_only_its_subfolder_is_mounted(project):
+    project.deploy(web=".:/app, ./data:/app/data")
+    project.write("app.conf", text="new")
+    assert project.deploy(web="./data:/app/data") == {"web:/app/data": "shop.project-cdb4ee/data"}
+    assert not project.result.warnings
 
 
 def test_adding_ro_keeps_the_volume_if_the_client_has_no_files(project):
@@ -230,11 +260,14 @@ def test_renamed_folder_is_refused(project):
         project.deploy(db="./db:/data")
 
 
-def test_missing_file_does_not_become_an_empty_volume(project):
-    project.deploy(web="./app.conf:/conf")
-    (project.folder / "app.conf").unlink()
-    with pytest.raises(StackError, match=r"app\.conf is missing"):
-        project.deploy(web="./app.conf:/conf")
+@pytest.mark.parametrize(("name", "earlier_mode"), [("app.conf", "rw"), ("app.conf", "ro"), ("Caddyfile", "rw")])
+def test_missing_file_does_not_become_an_empty_volume(project, name, earlier_mode):
+    project.write(name)
+    project.deploy(web=f"./{name}:/conf:{earlier_mode}")
+    (project.folder / name).unlink()
+    with pytest.raises(StackError, match=f"{name} does not exist: create it") as refusal:
+        project.deploy(web=f"./{name}:/conf")
+    assert "--leave-data" not in str(refusal.value)
 
 
 @pytest.mark.parametrize("later", [{"db": "./data:/data"}, {"renamed": "./data:/other"}])

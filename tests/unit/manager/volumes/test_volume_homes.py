@@ -134,6 +134,7 @@ def test_volume_with_other_options_is_a_problem(cluster):
     spec = using(mount(options={"device": ":/new"}), name="new", placement=on("a"))
     assert "exists on a with another driver or other driver_opts" in cluster.problems(cluster.deploy(spec))
     assert "other driver_opts" in problems.of_spec(cluster.store, spec)[0]
+    assert "there, which deletes the data" in problems.of_spec(cluster.store, spec)[0]
 
 
 def test_services_that_share_a_volume_run_on_its_home(cluster):

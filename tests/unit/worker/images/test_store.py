@@ -3,6 +3,7 @@
 import asyncio
 import hashlib
 import os
+import random
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -15,7 +16,7 @@ from worker.images import store as module
 from worker.images.store import CHUNK, BlobStore
 
 LOOP = uvloop.Loop
-DATA = os.urandom(2 * CHUNK + 5)
+DATA = random.Random(0).randbytes(2 * CHUNK + 5)
 DIGEST = "sha256:" + hashlib.sha256(DATA).hexdigest()
 
 

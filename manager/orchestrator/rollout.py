@@ -10,7 +10,18 @@ from heapq import heappop, heappush
 from itertools import chain
 
 from core.clock import SECOND
-from core.model import Availability, Node, NodeState, Service, Task, TaskState, UpdateConfig, UpdateOrder, UpdateState
+from core.model import (
+    Availability,
+    DependencyCondition,
+    Node,
+    NodeState,
+    Service,
+    Task,
+    TaskState,
+    UpdateConfig,
+    UpdateOrder,
+    UpdateState,
+)
 from core.units import format_duration
 from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.restart import delay_of, may_replace, may_still_run
@@ -150,7 +161,7 @@ class Rollout:
         replaced = len(tasks) > 1 and self._has_been_updated(tx, service, tasks)
         if replaced or slot in self._slots:
             self._slots.add(slot)
-            self._check_failure(slot, tasks, _monitor(config))
+            self._check_failure(tx, service, slot, tasks, _monitor(config), now)
         live = [task for task in tasks if is_live(task)]
         node_lost = isinstance(slot, str) and must_leave(tx.node(slot))
         if not live or node_lost:
@@ -229,12 +240,16 @@ class Rollout:
             known = self._since[slot] = (task.id, task.meta.updated_at or now)
         return known[1]
 
-    def _check_failure(self, slot: Slot, tasks: Sequence[Task], monitor: int) -> None:
+    def _check_failure(
+        self, tx: Transaction, service: Service, slot: Slot, tasks: Sequence[Task], monitor: int, now: int
+    ) -> None:
         """Record a failure if a task of this update did not start, or ended within `monitor` (ns) after its start."""
         if slot in self._failed:
             return
         for task in tasks:
             if task.spec_version == self.version and ended_by_itself(task) and run_time(task.status) <= monitor:
+                if _has_completed_as_meant(tx, service, task, tasks, now):
+                    continue
                 cause = task.status.err or ("exit code 0" if task.status.state is TaskState.COMPLETE else "")
                 self._failed[slot] = f"due to failure or early termination of task {task.id}: {cause}".rstrip(": ")
                 return
@@ -314,6 +329,20 @@ class OrderedRollout(Rollout):
             heappush(self._heap, -int(slot))
             if not any(is_live(task) and may_still_run(tx, task) for task in tx.tasks_of_slot(service.id, slot)):
                 self._unsettled[slot] = None  # its task waits for a node that is down
+
+
+def _has_completed_as_meant(tx: Transaction, service: Service, task: Task, slot: Sequence[Task], now: int) -> bool:
+    """Return whether the task has ended with exit code 0, and its service runs once, such as a database's migration.
+
+    The restart policy alone does not tell, because servers use `on-failure` too.
+    """
+    if task.status.state is not TaskState.COMPLETE or may_replace(tx, service, task, now):
+        return False
+    earlier = newest(other for other in slot if other.spec_version != task.spec_version)
+    awaited = (service.spec.name.lower(), DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY)
+    return (earlier is not None and earlier.status.state is TaskState.COMPLETE) or any(
+        (item.service.lower(), item.condition) == awaited for other in tx.services() for item in other.spec.depends_on
+    )
 
 
 def _is_disconnected(node: Node | None) -> bool:

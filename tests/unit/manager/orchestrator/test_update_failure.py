@@ -11,11 +11,13 @@ import pytest
 from core.clock import SECOND
 from core.model import (
     Availability,
+    DependencyCondition,
     FailureAction,
     NodeState,
     RestartCondition,
     RestartPolicy,
     Service,
+    ServiceDependency,
     ServiceMode,
     ServiceSpec,
     Task,
@@ -24,6 +26,7 @@ from core.model import (
     UpdateOrder,
     UpdateState,
 )
+from manager.orchestrator.update_status import state_of
 from tests.support.small_cluster import SmallCluster, spec
 from tests.support.updating import new_tasks, status
 
@@ -260,6 +263,35 @@ def test_UPD_06_failure_after_the_monitoring_period_does_not_count(
     cluster.report(first.id, TaskState.FAILED)
     run(cluster, service, lambda task: False)
     assert status(cluster, service)[0] is ends
+
+
+def complete(cluster: SmallCluster, service: Service) -> UpdateState:
+    """End the service's next task with exit code 0, and return the state in which the update ends."""
+    (task,) = cluster.live(service.id)
+    cluster.report(task.id, TaskState.COMPLETE)
+    cluster.wait(10)
+    return state_of(cluster.service(service.id))
+
+
+@pytest.mark.parametrize(("is_awaited", "ends"), [(False, UpdateState.PAUSED), (True, UpdateState.COMPLETED)])
+def test_UPD_06_exit_code_0_is_no_failure_if_a_service_waits_for_it(
+    cluster: SmallCluster, is_awaited: bool, ends: UpdateState
+) -> None:
+    condition = (
+        DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY if is_awaited else DependencyCondition.SERVICE_STARTED
+    )
+    cluster.create(replace(spec(name="api"), depends_on=(ServiceDependency("web", condition),)))
+    service = start_update(cluster, 1, UpdateConfig())
+    first_running(cluster, service)
+    assert complete(cluster, service) is ends
+
+
+def test_UPD_06_service_that_runs_once_can_be_updated_and_rolled_back(cluster: SmallCluster) -> None:
+    service = cluster.create(spec(restart=NEVER))
+    cluster.run_agents()
+    cluster.report(cluster.running(service.id)[0].id, TaskState.COMPLETE)
+    assert complete(cluster, cluster.update(service.id, wanted(1, UpdateConfig()))) is UpdateState.UNKNOWN  # no rollout
+    assert complete(cluster, cluster.roll_back(service.id)) is UpdateState.ROLLBACK_COMPLETED
 
 
 def test_UPD_06_loss_of_a_node_does_not_count_as_a_failure(cluster: SmallCluster) -> None:

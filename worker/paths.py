@@ -110,7 +110,8 @@ class PathGuard:
             return locks.pop_all().close
 
     async def _check(self, task: Task) -> None:
-        sources = (normal_path(mount.source) for mount in task.spec.container.mounts if mount.type is MountType.BIND)
+        binds = (mount for mount in task.spec.container.mounts if mount.type is MountType.BIND and not mount.files)
+        sources = (normal_path(mount.source) for mount in binds)
         for path in (path for path in sources if holds_data(path) and not is_everywhere(path)):
             order = self._watch.order_for(path)
             if order is not None and order.data is not None:

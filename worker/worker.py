@@ -37,15 +37,12 @@ class Worker:
         self._background: set[asyncio.Task[None]] = set()
         self._sweeper: asyncio.Task[None] | None = None
         self._task_added = asyncio.Event()
+        self.has_assignments = False
+        """False while the tasks are only those of the database."""
 
     @property
     def tasks(self) -> Mapping[str, TaskManager]:
         return self._managers
-
-    @property
-    def has_assignments(self) -> bool:
-        """False while the tasks are only those of the database."""
-        return self._sweeper is not None
 
     def statuses(self) -> dict[str, TaskStatus]:
         return {key: manager.status for key, manager in self._managers.items()}
@@ -69,6 +66,7 @@ class Worker:
 
     def assign(self, tasks: Collection[Task], kept: Iterable[str] = ()) -> None:
         """Add or change `tasks`, keep the tasks with the ids `kept`, and remove all other tasks."""
+        self.has_assignments = True
         assigned = {*kept, *(task.id for task in tasks)}
         self.update(tasks, [key for key in self._managers if key not in assigned])
         if self._sweeper is None:

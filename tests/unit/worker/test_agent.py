@@ -43,6 +43,16 @@ async def test_assigned_task_runs_and_is_reported(cluster, start_agent):
     assert session.statuses()["task-1"].container.address == "172.17.0.2"
 
 
+async def test_agent_knows_whether_a_leader_has_sent_assignments(cluster, start_agent):
+    agent = start_agent()
+    session = await open_session(cluster)
+    assert not agent.has_assignments()
+    session.complete(make_task())
+    await session.until(lambda s: state(s) == S.RUNNING)
+    await asyncio.sleep(1)
+    assert agent.has_assignments()
+
+
 async def test_node_registers_with_its_address_and_description(cluster, start_agent):
     start_agent(addr="10.0.0.7")
     session = await cluster.managers["m1:2377"].session()

@@ -10,7 +10,7 @@ from unittest.mock import patch
 from pyswarm.tools.dev.host import OTHER_ENGINE, Host
 
 _FOLDER = Path("/var/cache/pyswarm-images/engine-debian-13")
-_SOURCE = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian trixie main\n"
+_SOURCE = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {mirror} trixie main\n"
 
 
 def use_containerd_store(host: Host) -> None:
@@ -29,7 +29,9 @@ def _unpacked() -> Path:
     if not _FOLDER.exists():
         _FOLDER.parent.mkdir(exist_ok=True)
         with tempfile.TemporaryDirectory(dir=_FOLDER.parent) as work:
-            Path(work, "sources.list").write_text(_SOURCE)
+            listing = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian"]
+            mirror = subprocess.check_output(listing, text=True).split()[0]
+            Path(work, "sources.list").write_text(_SOURCE.format(mirror=mirror))
             Path(work, "lists/partial").mkdir(parents=True)
             folders = {
                 "Etc::sourcelist": f"{work}/sources.list",

@@ -1,5 +1,6 @@
 """The discovery socket answers only reading calls, and shows no confidential field."""
 
+import re
 from collections.abc import AsyncIterator
 
 import aiohttp
@@ -68,6 +69,6 @@ async def test_all_other_calls_of_the_main_socket_are_refused(discovery, engine)
     calls |= {(method, f"/{noun}/x") for noun in NOUNS for method in ("GET", "POST", "DELETE")}
     for method, path in calls:
         for prefix in ("", "/v1.41"):
-            response = await discovery.request(method, prefix + path.format(ref="web", id="web"))
+            response = await discovery.request(method, prefix + re.sub(r"\{.*?\}", "web", path))
             assert response.status == 403, (method, path)
             assert "discovery socket does not allow" in (await response.json())["message"]

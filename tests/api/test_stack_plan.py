@@ -26,7 +26,12 @@ async def test_second_deployment_of_the_same_file_changes_nothing(name, tmp_path
         assert [result.exit for result in await deployments.deploy([file])] == [0, 0]
         for command in ("docker", "pyswarm"):
             plan = await PyswarmCli(tmp_path / f"{command}.sock").run("stack", "plan", f"-c={file}", "s")
-            assert (plan.exit, plan.stdout) == (0, "No changes.\n")
+            if (command, name) == ("docker", "storage.yml"):  # only pyswarm's command labels the paths of bind mounts
+                heading, *changes = plan.stdout.partition("\n\n")[0].splitlines()
+                assert (plan.exit, heading) == (2, "~ service s_db: restarts no task")
+                assert all(line.startswith("    Labels.pyswarm.path.") for line in changes)
+            else:
+                assert (plan.exit, plan.stdout) == (0, "No changes.\n")
         before = [tasks_by_service(cluster) for cluster in deployments.clusters]
         assert [result.exit for result in await deployments.deploy([file])] == [0, 0]
         assert [tasks_by_service(cluster) for cluster in deployments.clusters] == before

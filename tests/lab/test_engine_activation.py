@@ -46,6 +46,7 @@ class ActivatedEngine:
     """
 
     def __init__(self, folder: Path) -> None:
+        self.directory = folder
         self.socket = folder / "docker.sock"
         self.url = f"unix://{self.socket}"
         self._starts = folder / "starts"

@@ -106,6 +106,7 @@ def test_prometheus_answers_all_queries_of_dashboards_and_loads_the_alert_rules(
     cluster: Cluster, prometheus: str
 ) -> None:
     add_volume_with_copies(cluster)
+    cluster.host("m1").run("pyswarm", "image", "push", "busybox")
     board = json.loads(cluster.pyswarm("m1", "metrics", "grafana"))
     queries = [target["expr"] for panel in board["panels"] for target in panel["targets"]]
     assert len(queries) > len(board["panels"])

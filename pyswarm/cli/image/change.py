@@ -67,7 +67,7 @@ def prune(client: Client, keep: int | None, min_age: int | None, dry_run: bool, 
     limits = {name: value for name, value in (("Keep", keep), ("MinAge", min_age)) if value is not None}
     result = client.post(f"{IMAGES}/prune", {**limits, "DryRun": dry_run})
     if not dry_run:
-        client.post(f"{BUILDS}/prune")
+        client.delete(f"{BUILDS}/pieces")
     if deleted := result["ImagesDeleted"]:
         print_text("\n".join(["Would delete:" if dry_run else "Deleted Images:", *deleted, ""]))
     print_text(f"Total {'reclaimable' if dry_run else 'reclaimed'} space: {format_size(result['SpaceReclaimed'])}")

@@ -123,7 +123,7 @@ ROUTES: tuple[Route, ...] = (
     ("DELETE", "/pyswarm/images/{ref:.+}", images.remove),
     ("GET", "/distribution/pyswarm.invalid/{ref:.+}/json", images.distribution),
     ("POST", "/pyswarm/builds", builds.build),
-    ("POST", "/pyswarm/builds/prune", builds.prune),
+    ("DELETE", "/pyswarm/builds/pieces", builds.prune),
     ("POST", "/pyswarm/builds/pieces/missing", builds.missing),
     ("PUT", "/pyswarm/builds/pieces/{digest}", builds.upload),
     ("GET", "/pyswarm/paths", paths.list_paths),

@@ -2,6 +2,7 @@
 
 from aiohttp import web
 
+from core.errors import InvalidArgument
 from core.images import KEPT_BUILDS, MIN_AGE, reference_of
 from core.model import Image
 from manager.control.filters import filter_objects
@@ -39,6 +40,7 @@ async def create(request: web.Request) -> web.Response:
     The body has the `Name`, the digest of the `Manifest` or index, and optionally a `Tag` and `Labels`. A cluster with
     one node needs one copy. The status 409 means that blobs are missing.
     """
+    control(request)  # raises NotManager
     fields = Fields(await read_body(request))
     wanted = fields.text("Name"), fields.text("Tag"), fields.text("Manifest"), fields.labels("Labels")
     fields.refuse_others()
@@ -59,7 +61,10 @@ async def prune(request: web.Request) -> web.Response:
     The body may set `MinAge` (nanoseconds; default one hour), the number of builds to `Keep` of each name (default 5),
     and `DryRun`.
     """
-    cluster, fields = control(request), Fields(await read_body(request) if request.body_exists else {})
+    cluster, body = control(request), await read_body(request)
+    if body is None:
+        raise InvalidArgument("the body is null: send an object, such as {}")
+    fields = Fields(body)
     min_age, keep, is_dry_run = fields.maybe_integer("MinAge"), fields.maybe_integer("Keep"), fields.flag("DryRun")
     fields.refuse_others()
     limits = MIN_AGE if min_age is None else min_age, KEPT_BUILDS if keep is None else keep

@@ -235,7 +235,7 @@ async def test_prune_takes_an_age_and_a_number_of_builds(session, cluster):
     cluster.clock.advance(MIN_AGE // 2)
     await push(session, "web", V2)
     nothing = {"ImagesDeleted": [], "SpaceReclaimed": 0}
-    for body in ({"Keep": 0}, {"MinAge": 0}):
+    for body in ({}, {"Keep": 0}, {"MinAge": 0}):
         assert await call(session, "POST", f"{IMAGES}/prune", json=body) == (200, nothing)
     own = sum(len(data) for digest, data in V1.blobs.items() if digest not in V2.blobs)
     for is_dry_run, left in ((True, [V1, V2]), (False, [V2])):

@@ -38,6 +38,7 @@ class FakeMember:
         self.manager = SimpleNamespace(members=range(managers), control="control") if managers else None
         self.calls: list[str] = []
         self.keychain = SimpleNamespace(unlock_key=b"")
+        self.images = SimpleNamespace(last_copies=list)
 
     async def enter(self) -> None:
         self.calls.append("enter")

@@ -2,7 +2,7 @@
 
 import asyncio
 import zlib
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator
 
 from aiohttp import web
 
@@ -11,7 +11,6 @@ from core.images import MAX_BLOB
 from core.model import Image
 from core.units import format_size
 from manager.images.catalog import source_of
-from manager.store import View
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.request import NODE, control
 from pyswarm.daemon.http.response import done
@@ -27,8 +26,10 @@ async def missing(request: web.Request) -> web.Response:
     cluster, digests = control(request), read_digests(await read_body(request))
     await cluster.check_kind(Image)
     view, _ = await cluster.read_state()
-    sizes = await present_blobs(view, request.app[NODE].images().store, digests)
-    return json_response({"Missing": [digest for digest in digests if digest not in sizes]})
+    store = request.app[NODE].images().store
+    # `touch` keeps a present blob for as long as a new upload.
+    elsewhere = await asyncio.to_thread(lambda: [digest for digest in digests if not store.touch(digest)])
+    return json_response({"Missing": [digest for digest in elsewhere if source_of(view, digest) is None]})
 
 
 async def upload(request: web.Request) -> web.Response:
@@ -46,18 +47,6 @@ def read_digests(body: object) -> list[str]:
     digests = list(dict.fromkeys(fields.texts("Digests")))
     fields.refuse_others()
     return digests
-
-
-async def present_blobs(view: View, store: BlobStore, digests: Iterable[str]) -> dict[str, int]:
-    """Return the sizes of the blobs that need no upload. Those in `store` are kept as long as new uploads."""
-    local = await asyncio.to_thread(lambda: {key: store.size(key) if store.touch(key) else None for key in digests})
-    sizes = {}
-    for digest, size in local.items():
-        if size is not None:
-            sizes[digest] = size
-        elif (image := source_of(view, digest)) is not None:
-            sizes[digest] = next(blob.size for blob in image.spec.blobs if blob.digest == digest)
-    return sizes
 
 
 async def receive_blob(request: web.Request, store: BlobStore, limit: int = MAX_BLOB) -> None:

@@ -16,7 +16,7 @@ class PathKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class PathState:
-    """What a node has found at a path."""
+    """The result of a node's check of a path."""
 
     path_id: str = ""
     since: int = 0

@@ -56,7 +56,7 @@ async def test_options_take_effect_in_the_container(engine, node, tmp_path):
         security_opt=(f"seccomp={json.dumps(profile)}", "no-new-privileges"),
         pid="host",
         domainname="example.test",
-        tmpfs=("/work:exec,uid=7,gid=8,size=50%",),
+        tmpfs=("/scratch:exec,uid=7,gid=8,size=50%",),
         shm_size=256 << 20,
         cpuset="0",
         cpu_shares=512,
@@ -70,7 +70,7 @@ async def test_options_take_effect_in_the_container(engine, node, tmp_path):
         head -c 3 /dev/mine | wc -c
         awk '/^(NoNewPrivs|Cpus_allowed_list)/ {print $2}' /proc/self/status
         test $$ -gt 1 && cat /proc/sys/kernel/domainname
-        cp /bin/busybox /work/ && /work/busybox stat -c %u:%g /work
+        cp /bin/busybox /scratch/ && /scratch/busybox stat -c %u:%g /scratch
         df -m /dev/shm | awk 'END {print $2}'
         touch /labelled/file 2>&1 | grep -o Read-only
     """

@@ -9,7 +9,7 @@ T = TypeVar("T")
 
 
 class Difference(NamedTuple):
-    """What each program does. The texts contain no values, because a value may be a password."""
+    """How `docker stack` and Compose each read a line. The texts omit values, which may be passwords."""
 
     docker: str
     compose: str

@@ -21,7 +21,7 @@ from pyswarm.client.images.upload import IMAGES
 
 
 class Lookup(Enum):
-    """What a registry says about an image."""
+    """The result of looking up an image in its registry."""
 
     FOUND = "found"
     MISSING = "missing"
@@ -32,7 +32,7 @@ class Lookup(Enum):
 
 
 class Runs(Enum):
-    """What a service runs before the deployment."""
+    """The kind of image that a service has before the deployment."""
 
     BUILD = "build"
     REGISTRY_IMAGE = "registry image"

@@ -17,7 +17,7 @@ _ANY_NODE = "the path on the task's node"
 
 
 class OnNodes(NamedTuple):
-    """What users must know about the mounts that are paths on the nodes."""
+    """Notes and warnings about the mounts that are paths on the nodes."""
 
     notes: list[str]
     """A line of `stack plan` for each mount."""

@@ -15,7 +15,7 @@ _PLAIN_PATH = re.compile(r"\./[A-Za-z0-9_/-]{1,100}")
 
 
 class Content(Enum):
-    """What the client has at a path."""
+    """The kind of file or folder at a path on the client's machine."""
 
     MISSING = "missing"
     EMPTY = "an empty folder"

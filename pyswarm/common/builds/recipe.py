@@ -18,7 +18,7 @@ _READ_BY_DOCKER = re.compile(
 
 @dataclass(frozen=True)
 class Recipe:
-    """What to build. It has no path of the machine that builds, and no secret."""
+    """The settings of a build, without local paths and secrets."""
 
     dockerfile: str = ""
     """The Dockerfile's text. If the main context is a URL, this may be empty, and `dockerfile_name` is used."""
@@ -36,7 +36,7 @@ class Recipe:
 
 @dataclass(frozen=True)
 class Sources:
-    """What a build reads on the machine that builds."""
+    """The local folders and secret files of a build."""
 
     folders: Mapping[str, Path] = field(default_factory=dict)
     """The contexts that are folders, by their names."""

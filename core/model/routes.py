@@ -1,0 +1,37 @@
+"""Routes: the host names and paths under which services answer. core/routes.py reads them from labels."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    host: str = ""
+    """In lower case and ASCII, without a final dot. A leading `*.` stands for exactly one label."""
+    path: str = "/"
+    """A prefix of whole segments. Only the root ends with a slash. The longest matching prefix wins."""
+    port: int = 0
+    """The port in the tasks."""
+    tls: str = "auto"
+    """`auto`, `internal`, `off` or `secret:NAME`. See `core.routes.tls_of`."""
+    protocol: str = "http"
+    """What the router speaks to the tasks: `http`, or `h2c` for HTTP/2 without TLS, as gRPC needs it."""
+    sticky: bool = False
+    redirects: tuple[str, ...] = ()
+    """Other host names, whose requests are all redirected to `host`."""
+    allow: tuple[str, ...] = ()
+    """The networks of the accepted clients, in CIDR notation. If empty, all clients are accepted."""
+
+    @property
+    def key(self) -> str:
+        """Host and path, such as `shop.example.com/api`. Unique in the cluster."""
+        return self.host + self.path
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        """All host names for which the route needs ownership and certificates."""
+        return (self.host, *self.redirects)
+
+    @property
+    def secrets(self) -> tuple[str, ...]:
+        """The names of the one or two secrets that hold the route's own certificate and its key."""
+        return tuple(self.tls.removeprefix("secret:").split("+")) if self.tls.startswith("secret:") else ()

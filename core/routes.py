@@ -1,0 +1,291 @@
+"""The service labels `pyswarm.route.NAME.KEY`, which hold routes. Flags and compose files use the same keys.
+
+They are labels, so that Docker's clients can set them too.
+"""
+
+import ipaddress
+import re
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any
+
+from core.errors import InvalidArgument
+from core.model import Task, TaskSpec
+from core.model.routes import Route
+from core.words import shortened
+
+PREFIX = "pyswarm.route."
+SINCE = 5
+"""The first feature level at which the labels take effect."""
+
+ROUTER_NAME = "pyswarm-router"
+ROUTER_RUNTIME = "pyswarm-router"
+"""`TaskSpec.runtime` of the router's service. Every version refuses this value in a user's spec."""
+HTTP_PORT = 8080
+HTTPS_PORT = 8443
+"""The ports on which the proxy listens inside its container."""
+
+AUTO, INTERNAL, OFF, SECRET = "auto", "internal", "off", "secret:"
+"""The values of `Route.tls`. SECRET is followed by a secret's name, or by two names with `+`."""
+HTTP, H2C = "http", "h2c"
+"""The values of `Route.protocol`."""
+INTERNAL_DOMAINS = ("test", "internal")
+"""The top-level domains whose certificates come from the cluster's own authority."""
+CHALLENGE_PATH = "/.well-known/acme-challenge"
+
+MAX_ROUTES = 1_000
+"""The maximum number of routes of one service."""
+MAX_CLUSTER_HOSTS = 10_000
+"""The maximum number of host names in a cluster, including the names that redirect."""
+MAX_REDIRECTS = 20
+MAX_ALLOWED = 100
+MAX_HOST = 253
+MAX_PATH = 255
+
+_NAME = re.compile(r"[A-Za-z0-9_-]{1,63}")
+_HOST_LABEL = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
+_PATH = re.compile(r"(?:/(?!\.\.?(?:/|\Z))[A-Za-z0-9._~@:+=-]+)*/?")
+_SECRETS = re.compile(r"secret:[A-Za-z0-9][A-Za-z0-9_.-]{0,252}(?:\+[A-Za-z0-9][A-Za-z0-9_.-]{0,252})?")
+_LONGEST_QUOTE = 80
+
+Fields = Mapping[str, str]
+"""The keys and values of one route, as users write them. Commas separate the items of a list."""
+
+
+def is_router(item: Task | TaskSpec) -> bool:
+    """Return whether a task, or a service's `spec.task`, belongs to the router. Users cannot create such a spec."""
+    return (item.spec if isinstance(item, Task) else item).runtime == ROUTER_RUNTIME
+
+
+def routes_of(labels: Mapping[str, str]) -> tuple[Route, ...]:
+    """Return the routes in a service's labels. Raises InvalidArgument for a malformed route."""
+    groups = route_fields(labels)
+    if len(groups) > MAX_ROUTES:
+        raise InvalidArgument(f"a service can have at most {MAX_ROUTES} routes, not {len(groups)}")
+    routes = []
+    for name, fields in groups.items():
+        try:
+            routes.append(_named_route(name, tuple(fields.items())))
+        except InvalidArgument as error:
+            raise InvalidArgument(f"labels {PREFIX}{shortened(name, _LONGEST_QUOTE)}.*: {error.message}") from None
+    return tuple(routes)
+
+
+def valid_routes(labels: Mapping[str, str]) -> tuple[Route, ...]:
+    """Return the well-formed routes in the labels of a stored service. Earlier versions have stored any label."""
+    routes = []
+    for name, fields in route_fields(labels).items():
+        with suppress(InvalidArgument):
+            routes.append(_named_route(name, tuple(fields.items())))
+    return tuple(routes)
+
+
+def route_fields(labels: Mapping[str, str]) -> dict[str, dict[str, str]]:
+    """Return the fields under each route's name, unchecked. Numbers as names are in their order."""
+    groups: dict[str, dict[str, str]] = {}
+    for label, value in labels.items():
+        if label.startswith(PREFIX):
+            name, _, key = label.removeprefix(PREFIX).partition(".")
+            groups.setdefault(name, {})[key] = value
+    return {name: groups[name] for name in sorted(groups, key=lambda name: (len(name), name))}
+
+
+def route_labels(routes: Iterable[Route], first: int = 1) -> dict[str, str]:
+    """Return the labels for `routes`, which are numbered from `first`."""
+    return {
+        f"{PREFIX}{number}.{key}": value
+        for number, route in enumerate(routes, first)
+        for key, value in fields_of(route).items()
+    }
+
+
+def fields_of(route: Route) -> dict[str, str]:
+    """Return the fields from which `parse_route` makes `route`, without default values."""
+    fields = {
+        "host": route.host,
+        "path": route.path if route.path != "/" else "",
+        "port": str(route.port),
+        "tls": route.tls if route.tls != AUTO else "",
+        "protocol": route.protocol if route.protocol != HTTP else "",
+        "sticky": "true" if route.sticky else "",
+        "redirect": ",".join(route.redirects),
+        "allow": ",".join(route.allow),
+    }
+    return {key: value for key, value in fields.items() if value}
+
+
+def with_default_port(fields: Fields, target_ports: Collection[int]) -> Fields:
+    """Return `fields` with the service's only target port, if they name no port."""
+    ports = set(target_ports)
+    return {**fields, "port": str(min(ports))} if "port" not in fields and len(ports) == 1 else fields
+
+
+def parse_route(fields: Fields) -> Route:
+    """Return the route in its normal form. Raises InvalidArgument."""
+    values = {key: parse_field(key, text) for key, text in fields.items()}
+    if "host" not in values:
+        raise InvalidArgument("the route has no host: add one, such as shop.example.com")
+    host = values["host"]
+    if "port" not in values:
+        raise InvalidArgument(f"the route for {host} has no port: add the port on which the containers listen")
+    redirects = values.pop("redirect", ())
+    if redirects and is_wildcard(host):
+        raise InvalidArgument(f"no name can redirect to the wildcard {host}: leave out redirect")
+    redirects = tuple(dict.fromkeys(parse_host(f"www.{host}") if name == "www" else name for name in redirects))
+    if host in redirects:
+        raise InvalidArgument(f"{host} cannot redirect to itself: redirect lists the other names, such as www.{host}")
+    route = Route(**values, redirects=redirects)
+    if route.tls == INTERNAL and (public := [name for name in route.hosts if not is_internal(name)]):
+        raise InvalidArgument(
+            f"the cluster's authority signs only names that end with .{' or .'.join(INTERNAL_DOMAINS)}: "
+            f"use tls {AUTO} or {SECRET}NAME for {public[0]}"
+        )
+    return route
+
+
+def parse_field(key: str, text: str) -> Any:
+    """Return the value of one field of a route. Raises InvalidArgument."""
+    if key not in _PARSERS:
+        raise InvalidArgument(f"unknown key {_quoted(key)}: a route has the keys {', '.join(_PARSERS)}")
+    return _PARSERS[key](text)
+
+
+def parse_host(text: str) -> str:
+    """Return a host name in lower case and ASCII, without a final dot. Raises InvalidArgument."""
+
+    def invalid(advice: str) -> InvalidArgument:
+        return InvalidArgument(f"invalid host name {_quoted(text)}: {advice}")
+
+    if len(text) > MAX_HOST + 1:
+        raise invalid(f"use at most {MAX_HOST} characters")
+    if "/" in text or ":" in text:
+        raise invalid("write only the name, such as shop.example.com, without scheme, port or path")
+    name = text.removeprefix("*.")
+    if not name.isascii():
+        import idna  # its tables load slowly
+
+        try:
+            name = idna.encode(name, uts46=True).decode()
+        except ValueError:
+            raise invalid("it is not an internationalized domain name") from None
+    parts = name.lower().removesuffix(".").split(".")
+    if not all(map(_HOST_LABEL.fullmatch, parts)):
+        raise invalid("use parts of 1 to 63 letters, digits and inner hyphens, with dots. Only the first may be *")
+    if parts[-1].isdigit():
+        raise invalid("use a name, not an IP address")
+    if is_wildcard(text) and len(parts) < 2:
+        raise invalid("a wildcard needs a domain of its own, as in *.example.com")
+    host = "*." * is_wildcard(text) + ".".join(parts)
+    if len(host) > MAX_HOST:
+        raise invalid(f"use at most {MAX_HOST} characters")
+    return host
+
+
+def is_wildcard(host: str) -> bool:
+    return host.startswith("*.")
+
+
+def wildcard_of(host: str) -> str:
+    """Return the wildcard that matches `host`: `*.example.com` for `shop.example.com`, and for itself."""
+    return "*." + host.partition(".")[2]
+
+
+def is_internal(host: str) -> bool:
+    """Return whether the name is below one of INTERNAL_DOMAINS."""
+    return host.endswith(tuple(f".{domain}" for domain in INTERNAL_DOMAINS))
+
+
+def tls_of(route: Route, host: str) -> str:
+    """Return `route.tls` for one of `route.hosts`. AUTO is returned only for names that need an ACME authority."""
+    return INTERNAL if route.tls == AUTO and is_internal(host) else route.tls
+
+
+@lru_cache(maxsize=2 * MAX_CLUSTER_HOSTS)
+def _named_route(name: str, fields: tuple[tuple[str, str], ...]) -> Route:
+    if not _NAME.fullmatch(name):
+        raise InvalidArgument(f"use labels such as {PREFIX}1.host, with a number or a word as the route's name")
+    return parse_route(dict(fields))
+
+
+def _path(text: str) -> str:
+    if len(text) > MAX_PATH:
+        raise InvalidArgument(f"invalid path {_quoted(text)}: use at most {MAX_PATH} characters")
+    if not text or not _PATH.fullmatch(text):
+        raise InvalidArgument(
+            f"invalid path {_quoted(text)}: use a prefix such as /api/v1, with letters, digits and the signs ._~@:+=-"
+        )
+    path = text.removesuffix("/")
+    if f"{path}/".startswith(f"{CHALLENGE_PATH}/"):
+        raise InvalidArgument(f"the router itself answers requests for {CHALLENGE_PATH}: use another path")
+    return path or "/"
+
+
+def _port(text: str) -> int:
+    if not (text.isascii() and text.isdigit() and len(text) <= 5 and 0 < int(text) < 65536):
+        raise InvalidArgument(f"invalid port {_quoted(text)}: use a number from 1 to 65535")
+    return int(text)
+
+
+def _tls(text: str) -> str:
+    if text not in (AUTO, INTERNAL, OFF) and not _SECRETS.fullmatch(text):
+        raise InvalidArgument(f"invalid tls {_quoted(text)}: use {AUTO}, {INTERNAL}, {OFF} or {SECRET}NAME")
+    return text
+
+
+def _protocol(text: str) -> str:
+    if text not in (HTTP, H2C, "grpc"):
+        raise InvalidArgument(f"invalid protocol {_quoted(text)}: use {HTTP} (also for WebSocket), {H2C} or grpc")
+    return HTTP if text == HTTP else H2C
+
+
+def _sticky(text: str) -> bool:
+    if text.lower() not in ("true", "false"):
+        raise InvalidArgument(f"invalid sticky {_quoted(text)}: use true or false")
+    return text.lower() == "true"
+
+
+def _redirects(text: str) -> tuple[str, ...]:
+    names = tuple(map(parse_host, _items("redirect", text, MAX_REDIRECTS)))
+    if wildcard := next(filter(is_wildcard, names), ""):
+        raise InvalidArgument(f"the wildcard {wildcard} cannot redirect: list its names")
+    return names
+
+
+def _networks(text: str) -> tuple[str, ...]:
+    networks = []
+    for item in _items("allow", text, MAX_ALLOWED):
+        try:
+            network = ipaddress.ip_network(item) if "%" not in item else None  # a zone can be any text
+        except ValueError:
+            network = None
+        if network is None:
+            raise InvalidArgument(
+                f"invalid allow {_quoted(item)}: use an address, or a network without host bits, such as 10.1.0.0/16"
+            )
+        networks.append(str(network))
+    return tuple(dict.fromkeys(networks))
+
+
+def _items(key: str, text: str, most: int) -> list[str]:
+    if text.count(",") >= most:
+        raise InvalidArgument(f"{key} can have at most {most} items, not {text.count(',') + 1}")
+    return [item.strip() for item in text.split(",")]
+
+
+def _quoted(text: str) -> str:
+    return repr(shortened(text, _LONGEST_QUOTE))
+
+
+_PARSERS: Mapping[str, Callable[[str], object]] = {
+    "host": parse_host,
+    "path": _path,
+    "port": _port,
+    "tls": _tls,
+    "protocol": _protocol,
+    "sticky": _sticky,
+    "redirect": _redirects,
+    "allow": _networks,
+}
+KEYS = tuple(_PARSERS)
+LIST_KEYS = ("redirect", "allow")

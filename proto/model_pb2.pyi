@@ -4301,6 +4301,172 @@ class Explanation(_message.Message):
 Global___Explanation: _TypeAlias = Explanation  # noqa: Y015
 
 @_typing.final
+class AcmeSettings(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DIRECTORY_FIELD_NUMBER: _builtins.int
+    EMAIL_FIELD_NUMBER: _builtins.int
+    ACCEPTED_DIRECTORY_FIELD_NUMBER: _builtins.int
+    CA_FIELD_NUMBER: _builtins.int
+    EAB_KEY_ID_FIELD_NUMBER: _builtins.int
+    EAB_SECRET_FIELD_NUMBER: _builtins.int
+    SKIP_DNS_CHECK_FIELD_NUMBER: _builtins.int
+    DNS_IMAGE_FIELD_NUMBER: _builtins.int
+    DNS_COMMAND_FIELD_NUMBER: _builtins.int
+    DNS_SECRETS_FIELD_NUMBER: _builtins.int
+    DNS_ENV_FIELD_NUMBER: _builtins.int
+    DNS_NAMES_FIELD_NUMBER: _builtins.int
+    directory: _builtins.str
+    email: _builtins.str
+    accepted_directory: _builtins.str
+    ca: _builtins.str
+    eab_key_id: _builtins.str
+    eab_secret: _builtins.str
+    skip_dns_check: _builtins.bool
+    dns_image: _builtins.str
+    @_builtins.property
+    def dns_command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def dns_secrets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def dns_env(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def dns_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        directory: _builtins.str = ...,
+        email: _builtins.str = ...,
+        accepted_directory: _builtins.str = ...,
+        ca: _builtins.str = ...,
+        eab_key_id: _builtins.str = ...,
+        eab_secret: _builtins.str = ...,
+        skip_dns_check: _builtins.bool = ...,
+        dns_image: _builtins.str = ...,
+        dns_command: _abc.Iterable[_builtins.str] | None = ...,
+        dns_secrets: _abc.Iterable[_builtins.str] | None = ...,
+        dns_env: _abc.Iterable[_builtins.str] | None = ...,
+        dns_names: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_directory", b"accepted_directory", "ca", b"ca", "directory", b"directory", "dns_command", b"dns_command", "dns_env", b"dns_env", "dns_image", b"dns_image", "dns_names", b"dns_names", "dns_secrets", b"dns_secrets", "eab_key_id", b"eab_key_id", "eab_secret", b"eab_secret", "email", b"email", "skip_dns_check", b"skip_dns_check"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AcmeSettings: _TypeAlias = AcmeSettings  # noqa: Y015
+
+@_typing.final
+class RouterSpec(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HTTP_PORT_FIELD_NUMBER: _builtins.int
+    HTTPS_PORT_FIELD_NUMBER: _builtins.int
+    TLS_FIELD_NUMBER: _builtins.int
+    TRUSTED_PROXIES_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    REPLICAS_FIELD_NUMBER: _builtins.int
+    IS_GLOBAL_FIELD_NUMBER: _builtins.int
+    ACME_FIELD_NUMBER: _builtins.int
+    http_port: _builtins.int
+    https_port: _builtins.int
+    tls: _builtins.bool
+    image: _builtins.str
+    replicas: _builtins.int
+    is_global: _builtins.bool
+    @_builtins.property
+    def trusted_proxies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def acme(self) -> Global___AcmeSettings: ...
+    def __init__(
+        self,
+        *,
+        http_port: _builtins.int = ...,
+        https_port: _builtins.int = ...,
+        tls: _builtins.bool = ...,
+        trusted_proxies: _abc.Iterable[_builtins.str] | None = ...,
+        image: _builtins.str = ...,
+        replicas: _builtins.int = ...,
+        is_global: _builtins.bool = ...,
+        acme: Global___AcmeSettings | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "http_port", b"http_port", "https_port", b"https_port", "image", b"image", "is_global", b"is_global", "replicas", b"replicas", "tls", b"tls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouterSpec: _TypeAlias = RouterSpec  # noqa: Y015
+
+@_typing.final
+class AcmeAccount(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DIRECTORY_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    URL_FIELD_NUMBER: _builtins.int
+    THUMBPRINT_FIELD_NUMBER: _builtins.int
+    EMAIL_FIELD_NUMBER: _builtins.int
+    directory: _builtins.str
+    key: _builtins.bytes
+    url: _builtins.str
+    thumbprint: _builtins.str
+    email: _builtins.str
+    def __init__(
+        self,
+        *,
+        directory: _builtins.str = ...,
+        key: _builtins.bytes = ...,
+        url: _builtins.str = ...,
+        thumbprint: _builtins.str = ...,
+        email: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["directory", b"directory", "email", b"email", "key", b"key", "thumbprint", b"thumbprint", "url", b"url"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AcmeAccount: _TypeAlias = AcmeAccount  # noqa: Y015
+
+@_typing.final
+class Router(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    META_FIELD_NUMBER: _builtins.int
+    SPEC_FIELD_NUMBER: _builtins.int
+    COOKIE_KEY_FIELD_NUMBER: _builtins.int
+    ACME_ACCOUNT_FIELD_NUMBER: _builtins.int
+    DEFAULT_IMAGE_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    cookie_key: _builtins.str
+    default_image: _builtins.str
+    @_builtins.property
+    def meta(self) -> Global___Meta: ...
+    @_builtins.property
+    def spec(self) -> Global___RouterSpec: ...
+    @_builtins.property
+    def acme_account(self) -> Global___AcmeAccount: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        meta: Global___Meta | None = ...,
+        spec: Global___RouterSpec | None = ...,
+        cookie_key: _builtins.str = ...,
+        acme_account: Global___AcmeAccount | None = ...,
+        default_image: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acme_account", b"acme_account", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_account", b"acme_account", "cookie_key", b"cookie_key", "default_image", b"default_image", "id", b"id", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Router: _TypeAlias = Router  # noqa: Y015
+
+@_typing.final
 class Blob(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

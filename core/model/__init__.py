@@ -67,6 +67,7 @@ from core.model.objects import (
     Rebalance,
     RootCA,
     RootRotation,
+    Router,
     Secret,
     Service,
     StoreObject,
@@ -74,6 +75,7 @@ from core.model.objects import (
     Volume,
 )
 from core.model.paths import HostPathSpec, PathKind, PathOrder, PathState
+from core.model.router import AcmeAccount, AcmeSettings, RouterSpec
 from core.model.run_options import Hook, RunOptions
 from core.model.secrets_and_configs import (
     Reference,
@@ -156,6 +158,8 @@ from core.model.volumes import (
 )
 
 __all__ = [
+    "AcmeAccount",
+    "AcmeSettings",
     "AttachedContainer",
     "Availability",
     "Backend",
@@ -256,6 +260,8 @@ __all__ = [
     "Role",
     "RootCA",
     "RootRotation",
+    "Router",
+    "RouterSpec",
     "RunOptions",
     "SELinuxContext",
     "Secret",

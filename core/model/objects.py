@@ -7,6 +7,7 @@ from core.levels import LEVEL
 from core.model.images import ImageHolder, ImageSpec
 from core.model.network import NetworkAddress, NetworkError, NetworkReference, NetworkSpec, Subnet
 from core.model.paths import HostPathSpec, PathState
+from core.model.router import AcmeAccount, RouterSpec
 from core.model.spec import (
     ClusterSpec,
     ConfigSpec,
@@ -383,6 +384,20 @@ class HostPath:
     """Maps the names of the services that last wrote the path to the targets of their mounts."""
 
 
+@dataclass(frozen=True, slots=True)
+class Router:
+    """The router's settings and keys. A cluster has at most one such object, and keeps it after the last route."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    spec: RouterSpec = field(default_factory=RouterSpec)
+    cookie_key: str = field(default="", repr=False)
+    """Makes the cookies of sticky sessions equal on all of the router's tasks. Set with the first route."""
+    acme_account: AcmeAccount | None = None
+    default_image: str = ""
+    """The reference of the image that a leader has made from its host's HAProxy."""
+
+
 StoreObject = (
     Cluster
     | Node
@@ -396,4 +411,5 @@ StoreObject = (
     | BackupTarget
     | Image
     | HostPath
+    | Router
 )

@@ -17,6 +17,7 @@ from core.model import (
     Image,
     Network,
     Node,
+    Router,
     Secret,
     Service,
     StoreObject,
@@ -31,7 +32,7 @@ from manager.control.validation import validate_network_spec, validate_secret_or
 from manager.control.validation.checks import check_size
 from manager.paths import commands as paths
 from manager.store import STORED, Transaction, View
-from manager.store.kinds import without_key
+from manager.store.kinds import without_key, without_router_keys
 from manager.volumes import commands
 
 T = TypeVar("T", bound=StoreObject)
@@ -103,6 +104,7 @@ _ALL: tuple[ControlKind[Any], ...] = (
     ),
     ControlKind(Image, public=without_key),
     ControlKind(HostPath, writes=Writes(paths.check_spec, paths.adopt, paths.forget)),
+    ControlKind(Router, public=without_router_keys),
 )
 CONTROLLED: Mapping[type[Any], ControlKind[Any]] = {item.kind: item for item in _ALL}
 

@@ -4,7 +4,7 @@ CONTRIBUTING.md lists the steps for a new kind.
 """
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from operator import attrgetter
 from typing import Any, Generic, TypeVar
 
@@ -19,6 +19,7 @@ from core.model import (
     MountType,
     Network,
     Node,
+    Router,
     Secret,
     Service,
     StoreObject,
@@ -111,6 +112,11 @@ def without_key(image: Image) -> Image:
     return changed(image, key=b"")
 
 
+def without_router_keys(router: Router) -> Router:
+    account = router.acme_account
+    return changed(router, cookie_key="", acme_account=account and replace(account, key=b""))
+
+
 _ALL: tuple[StoredKind[Any], ...] = (
     StoredKind(Cluster, "cluster"),
     StoredKind(
@@ -169,6 +175,7 @@ _ALL: tuple[StoredKind[Any], ...] = (
         watched=without_key,
     ),
     StoredKind(HostPath, "path", name=lambda path: path.spec.name, ignores_case=False, finds_prefixes=False),
+    StoredKind(Router, "router", shown_name=lambda _: "router", labels=lambda _: {}, watched=without_router_keys),
 )
 STORED: Mapping[type[Any], StoredKind[Any]] = {item.kind: item for item in _ALL}
 KINDS: Mapping[str, Kind] = {item.key: item.kind for item in _ALL}

@@ -16,6 +16,7 @@ from core.model import (
     Image,
     Network,
     Node,
+    Router,
     Service,
     StoreObject,
     Task,
@@ -31,7 +32,7 @@ from pyswarm.daemon.wire.kinds import SHOWN
 
 WITHOUT_EVENTS = {Cluster, Task, AttachedContainer}
 """Kinds that users do not create, and that have no entry in the API's table."""
-WITH_OWN_HANDLERS = {Node, Service, Network, Volume, Image, HostPath}
+WITH_OWN_HANDLERS = {Node, Service, Network, Volume, Image, HostPath, Router}
 
 
 def missing_parts(kind: Any) -> Iterator[str]:

@@ -11,6 +11,7 @@ from core.model import (
     Image,
     Network,
     Node,
+    Router,
     Secret,
     Service,
     ServiceMode,
@@ -81,6 +82,19 @@ def _of_image(image: Image) -> dict[str, str]:
     }
 
 
+def _of_router(router: Router) -> dict[str, str]:
+    spec = router.spec
+    return {
+        "http-port": str(spec.http_port),
+        "https-port": str(spec.https_port),
+        "tls": "on" if spec.tls else "off",
+        "trusted-proxies": ",".join(spec.trusted_proxies),
+        "image": spec.image or router.default_image,
+        "replicas": "global" if spec.is_global else str(spec.replicas or "auto"),
+        "acme-directory": spec.acme.directory,
+    }
+
+
 _ALL: tuple[WireKind[Any], ...] = (
     WireKind(Node, event_values=_of_node),
     WireKind(Service, event_values=_of_service),
@@ -91,5 +105,6 @@ _ALL: tuple[WireKind[Any], ...] = (
     WireKind(BackupTarget, Codec(read_target_spec, show_target)),
     WireKind(Image, event_values=_of_image, is_in_engine=True),
     WireKind(HostPath, event_values=lambda path: {"node": path.node_id if path.is_home else ""}),
+    WireKind(Router, event_values=_of_router),
 )
 SHOWN: Mapping[type[Any], WireKind[Any]] = {item.kind: item for item in _ALL}

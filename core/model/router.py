@@ -1,0 +1,52 @@
+"""The settings and the keys of the router, which serves the services' routes. docs/routes.md describes them."""
+
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True)
+class AcmeSettings:
+    directory: str = ""
+    """The URL of the authority's directory; empty for Let's Encrypt."""
+    email: str = ""
+    accepted_directory: str = ""
+    """The directory whose terms the user has accepted; empty without consent."""
+    ca: str = ""
+    """The roots (PEM) that verify the directory's server; empty for the host's roots."""
+    eab_key_id: str = ""
+    eab_secret: str = ""
+    """The name of the secret with the HMAC key of the external account binding."""
+    skip_dns_check: bool = False
+    dns_image: str = ""
+    """The image of the job that publishes DNS-01 records."""
+    dns_command: tuple[str, ...] = ()
+    dns_secrets: tuple[str, ...] = ()
+    """Names of secrets."""
+    dns_env: tuple[str, ...] = ()
+    dns_names: tuple[str, ...] = ()
+    """Host names and patterns that use DNS-01, although they are no wildcards."""
+
+
+@dataclass(frozen=True, slots=True)
+class RouterSpec:
+    http_port: int = 80
+    https_port: int = 443
+    tls: bool = True
+    """False if another proxy terminates TLS. The router then publishes only `http_port`, and has no certificates."""
+    trusted_proxies: tuple[str, ...] = ()
+    """The CIDRs of clients whose `X-Forwarded-*` headers count."""
+    image: str = ""
+    """Empty for `Router.default_image`."""
+    replicas: int = 0
+    """0 for a number that depends on the number of managers."""
+    is_global: bool = False
+    acme: AcmeSettings = field(default_factory=AcmeSettings)
+
+
+@dataclass(frozen=True, slots=True)
+class AcmeAccount:
+    directory: str = ""
+    key: bytes = field(default=b"", repr=False)
+    """PEM."""
+    url: str = ""
+    thumbprint: str = ""
+    email: str = ""

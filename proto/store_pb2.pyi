@@ -85,6 +85,7 @@ class Change(_message.Message):
     IMAGE_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
     ROUTER_FIELD_NUMBER: _builtins.int
+    CERTIFICATE_FIELD_NUMBER: _builtins.int
     kind: Global___Change.Kind.ValueType
     @_builtins.property
     def cluster(self) -> _model_pb2.Cluster: ...
@@ -112,6 +113,8 @@ class Change(_message.Message):
     def path(self) -> _model_pb2.HostPath: ...
     @_builtins.property
     def router(self) -> _model_pb2.Router: ...
+    @_builtins.property
+    def certificate(self) -> _model_pb2.Certificate: ...
     def __init__(
         self,
         *,
@@ -129,12 +132,13 @@ class Change(_message.Message):
         image: _model_pb2.Image | None = ...,
         path: _model_pb2.HostPath | None = ...,
         router: _model_pb2.Router | None = ...,
+        certificate: _model_pb2.Certificate | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "network", b"network", "node", b"node", "object", b"object", "path", b"path", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "network", b"network", "node", b"node", "object", b"object", "path", b"path", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "kind", b"kind", "network", b"network", "node", b"node", "object", b"object", "path", b"path", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "kind", b"kind", "network", b"network", "node", b"node", "object", b"object", "path", b"path", "router", b"router", "secret", b"secret", "service", b"service", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_object: _TypeAlias = _typing.Literal["cluster", "node", "service", "task", "secret", "config", "network", "attached_container", "volume", "backup_target", "image", "path", "router"]  # noqa: Y015
+    _WhichOneofReturnType_object: _TypeAlias = _typing.Literal["cluster", "node", "service", "task", "secret", "config", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate"]  # noqa: Y015
     _WhichOneofArgType_object: _TypeAlias = _typing.Literal["object", b"object"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_object) -> _WhichOneofReturnType_object | None: ...
 
@@ -161,6 +165,7 @@ class StoreSnapshotRecord(_message.Message):
     IMAGE_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
     ROUTER_FIELD_NUMBER: _builtins.int
+    CERTIFICATE_FIELD_NUMBER: _builtins.int
     level: _builtins.int
     """The first record if the feature level is above 1. Earlier versions of pyswarm refuse a snapshot with this
     record. Otherwise, they would lose the fields that they do not know.
@@ -193,6 +198,8 @@ class StoreSnapshotRecord(_message.Message):
     def path(self) -> _model_pb2.HostPath: ...
     @_builtins.property
     def router(self) -> _model_pb2.Router: ...
+    @_builtins.property
+    def certificate(self) -> _model_pb2.Certificate: ...
     def __init__(
         self,
         *,
@@ -211,12 +218,13 @@ class StoreSnapshotRecord(_message.Message):
         image: _model_pb2.Image | None = ...,
         path: _model_pb2.HostPath | None = ...,
         router: _model_pb2.Router | None = ...,
+        certificate: _model_pb2.Certificate | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "path", b"path", "record", b"record", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "path", b"path", "record", b"record", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "path", b"path", "record", b"record", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attached_container", b"attached_container", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "image", b"image", "level", b"level", "network", b"network", "node", b"node", "path", b"path", "record", b"record", "router", b"router", "secret", b"secret", "service", b"service", "spec", b"spec", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image", "path", "router"]  # noqa: Y015
+    _WhichOneofReturnType_record: _TypeAlias = _typing.Literal["spec", "cluster", "node", "service", "task", "secret", "config", "level", "network", "attached_container", "volume", "backup_target", "image", "path", "router", "certificate"]  # noqa: Y015
     _WhichOneofArgType_record: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_record) -> _WhichOneofReturnType_record | None: ...
 

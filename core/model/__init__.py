@@ -1,6 +1,7 @@
 """The data model, as frozen dataclasses. The module `spec` has the requested state, `status` the observed state, and
 `objects` the stored objects."""
 
+from core.model.certificates import CertificateSpec, PendingOrder
 from core.model.container import (
     BindOptions,
     ConfigReference,
@@ -55,6 +56,7 @@ from core.model.network import (
 from core.model.objects import (
     AttachedContainer,
     BackupTarget,
+    Certificate,
     Cluster,
     Config,
     Endpoint,
@@ -170,6 +172,8 @@ __all__ = [
     "Binding",
     "Blob",
     "CachedImage",
+    "Certificate",
+    "CertificateSpec",
     "Cluster",
     "ClusterSpec",
     "Config",
@@ -240,6 +244,7 @@ __all__ = [
     "PathKind",
     "PathOrder",
     "PathState",
+    "PendingOrder",
     "Placement",
     "Platform",
     "Plugin",

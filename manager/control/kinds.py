@@ -11,6 +11,7 @@ from core.errors import InvalidArgument
 from core.model import (
     AttachedContainer,
     BackupTarget,
+    Certificate,
     Cluster,
     Config,
     HostPath,
@@ -32,7 +33,7 @@ from manager.control.validation import validate_network_spec, validate_secret_or
 from manager.control.validation.checks import check_size
 from manager.paths import commands as paths
 from manager.store import STORED, Transaction, View
-from manager.store.kinds import without_key, without_router_keys
+from manager.store.kinds import without_key, without_private_keys, without_router_keys
 from manager.volumes import commands
 
 T = TypeVar("T", bound=StoreObject)
@@ -105,6 +106,7 @@ _ALL: tuple[ControlKind[Any], ...] = (
     ControlKind(Image, public=without_key),
     ControlKind(HostPath, writes=Writes(paths.check_spec, paths.adopt, paths.forget)),
     ControlKind(Router, public=without_router_keys),
+    ControlKind(Certificate, public=without_private_keys),
 )
 CONTROLLED: Mapping[type[Any], ControlKind[Any]] = {item.kind: item for item in _ALL}
 

@@ -12,6 +12,7 @@ from core.images import images_of, reference_of
 from core.model import (
     AttachedContainer,
     BackupTarget,
+    Certificate,
     Cluster,
     Config,
     HostPath,
@@ -117,6 +118,11 @@ def without_router_keys(router: Router) -> Router:
     return changed(router, cookie_key="", acme_account=account and replace(account, key=b""))
 
 
+def without_private_keys(certificate: Certificate) -> Certificate:
+    order = certificate.order
+    return changed(certificate, key=b"", order=order and replace(order, key=b""))
+
+
 _ALL: tuple[StoredKind[Any], ...] = (
     StoredKind(Cluster, "cluster"),
     StoredKind(
@@ -176,6 +182,13 @@ _ALL: tuple[StoredKind[Any], ...] = (
     ),
     StoredKind(HostPath, "path", name=lambda path: path.spec.name, ignores_case=False, finds_prefixes=False),
     StoredKind(Router, "router", shown_name=lambda _: "router", labels=lambda _: {}, watched=without_router_keys),
+    StoredKind(
+        Certificate,
+        "certificate",
+        name=lambda certificate: certificate.spec.name,
+        finds_prefixes=False,
+        watched=without_private_keys,
+    ),
 )
 STORED: Mapping[type[Any], StoredKind[Any]] = {item.kind: item for item in _ALL}
 KINDS: Mapping[str, Kind] = {item.key: item.kind for item in _ALL}

@@ -11,6 +11,7 @@ from core.codec import dump, load
 from core.model import (
     AttachedContainer,
     BackupTarget,
+    Certificate,
     Cluster,
     HostPath,
     Image,
@@ -32,7 +33,7 @@ from pyswarm.daemon.wire.kinds import SHOWN
 
 WITHOUT_EVENTS = {Cluster, Task, AttachedContainer}
 """Kinds that users do not create, and that have no entry in the API's table."""
-WITH_OWN_HANDLERS = {Node, Service, Network, Volume, Image, HostPath, Router}
+WITH_OWN_HANDLERS = {Node, Service, Network, Volume, Image, HostPath, Router, Certificate}
 
 
 def missing_parts(kind: Any) -> Iterator[str]:

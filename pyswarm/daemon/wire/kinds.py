@@ -6,6 +6,7 @@ from typing import Any, Generic, TypeVar
 
 from core.model import (
     BackupTarget,
+    Certificate,
     Config,
     HostPath,
     Image,
@@ -20,7 +21,7 @@ from core.model import (
 )
 from manager.store import STORED
 from pyswarm.daemon.wire.backup_targets import read_target_spec, show_target
-from pyswarm.daemon.wire.json_types import Json
+from pyswarm.daemon.wire.json_types import Json, show_time
 from pyswarm.daemon.wire.names import api_name
 from pyswarm.daemon.wire.secrets_and_configs import read_config_spec, read_secret_spec, show_config, show_secret
 
@@ -95,6 +96,10 @@ def _of_router(router: Router) -> dict[str, str]:
     }
 
 
+def _of_certificate(certificate: Certificate) -> dict[str, str]:
+    return {"expires": show_time(certificate.not_after) if certificate.chain else "", "error": certificate.error}
+
+
 _ALL: tuple[WireKind[Any], ...] = (
     WireKind(Node, event_values=_of_node),
     WireKind(Service, event_values=_of_service),
@@ -106,5 +111,6 @@ _ALL: tuple[WireKind[Any], ...] = (
     WireKind(Image, event_values=_of_image, is_in_engine=True),
     WireKind(HostPath, event_values=lambda path: {"node": path.node_id if path.is_home else ""}),
     WireKind(Router, event_values=_of_router),
+    WireKind(Certificate, event_values=_of_certificate),
 )
 SHOWN: Mapping[type[Any], WireKind[Any]] = {item.kind: item for item in _ALL}

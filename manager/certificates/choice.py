@@ -1,0 +1,62 @@
+"""Decides which certificate the routers serve for a host."""
+
+from dataclasses import dataclass
+
+from core.model import Certificate
+from core.routes import OFF, SECRET
+from manager.certificates.pem import covers
+from manager.store import View
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    certificate: Certificate | None = None
+    """None if the routers have no certificate for the host. An expired one is served until it is replaced."""
+    problem: str = ""
+    """Why there is no certificate, or why its latest renewal has failed."""
+    is_blocked: bool = False
+    """Whether only the user can solve the problem."""
+
+    @property
+    def id(self) -> str:
+        return self.certificate.id if self.certificate else ""
+
+    @property
+    def pem(self) -> bytes:
+        """The key and the chain; empty without a certificate."""
+        return self.certificate.key + self.certificate.chain if self.certificate else b""
+
+    @property
+    def not_after(self) -> int:
+        return self.certificate.not_after if self.certificate else 0
+
+
+def name_for(host: str, tls: str) -> str:
+    """Return the name of the Certificate object for a host whose routes have this `tls` value; empty for `off`."""
+    if tls == OFF:
+        return ""
+    return tls.lower() if tls.startswith(SECRET) else host
+
+
+def certificate_for(view: View, host: str, tls: str) -> Choice:
+    """Return the certificate for a host whose routes have this `tls` value.
+
+    A host never gets the wildcard certificate of another route, which may belong to another stack.
+    """
+    name = name_for(host, tls)
+    if not name:
+        return Choice()
+    found = view.named(Certificate, name)
+    if found is None or not (found.chain or found.error):
+        return Choice(problem=f"the certificate for {host} has not been issued yet")
+    if not found.chain:
+        return Choice(None, found.error, found.is_blocked)
+    if not covers(found.names, host):
+        return Choice(None, not_covered(name, found.names, host), is_blocked=True)
+    return Choice(found, found.error, found.is_blocked)
+
+
+def not_covered(name: str, names: tuple[str, ...], host: str) -> str:
+    shown = ", ".join(names[:5]) + (", ..." if len(names) > 5 else "")
+    has = f"it is for {shown}" if names else "it has no subject alternative names"
+    return f"the certificate in {name} is not valid for {host} ({has}): use a certificate for this name"

@@ -16,6 +16,14 @@ SINCE = 2
 _VERSIONS = {"": 2, "v1": 1, "v2": 2}
 
 
+def router_proxy_port(port: int) -> int:
+    """Return the port in the router's container that serves like `port`, but expects a header of version 2.
+
+    Only relays connect to it. So the kernel can still forward the other connections, which need no header.
+    """
+    return port + 1
+
+
 def proxy_versions(labels: Mapping[str, str]) -> dict[int, int]:
     """Return the version of the PROXY protocol for each published port in the label. Raises InvalidArgument."""
     if LABEL not in labels:

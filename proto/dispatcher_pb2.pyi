@@ -33,6 +33,8 @@ class AgentMessage(_message.Message):
     NETWORK_ACK_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
+    ROUTER_ACK_FIELD_NUMBER: _builtins.int
+    ROUTER_TRAFFIC_FIELD_NUMBER: _builtins.int
     FOLLOWING_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def register(self) -> Global___Register: ...
@@ -55,6 +57,12 @@ class AgentMessage(_message.Message):
         """after each change; an empty first report is not sent"""
 
     @_builtins.property
+    def router_ack(self) -> Global___RouterAck:
+        """after each RouterChange, and when the ack changes"""
+
+    @_builtins.property
+    def router_traffic(self) -> Global___RouterTraffic: ...
+    @_builtins.property
     def following(self) -> _containers.RepeatedCompositeFieldContainer[Global___AgentMessage]:
         """sent together with this message, if `Welcome.accepts_following` is set"""
 
@@ -69,13 +77,15 @@ class AgentMessage(_message.Message):
         network_ack: _model_pb2.NetworkAck | None = ...,
         volumes: _model_pb2.NodeVolumes | None = ...,
         images: _model_pb2.NodeImages | None = ...,
+        router_ack: Global___RouterAck | None = ...,
+        router_traffic: Global___RouterTraffic | None = ...,
         following: _abc.Iterable[Global___AgentMessage] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "certificate", b"certificate", "heartbeat", b"heartbeat", "images", b"images", "ingress_ack", b"ingress_ack", "network_ack", b"network_ack", "register", b"register", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "certificate", b"certificate", "heartbeat", b"heartbeat", "images", b"images", "ingress_ack", b"ingress_ack", "network_ack", b"network_ack", "register", b"register", "router_ack", b"router_ack", "router_traffic", b"router_traffic", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "certificate", b"certificate", "following", b"following", "heartbeat", b"heartbeat", "images", b"images", "ingress_ack", b"ingress_ack", "network_ack", b"network_ack", "register", b"register", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "certificate", b"certificate", "following", b"following", "heartbeat", b"heartbeat", "images", b"images", "ingress_ack", b"ingress_ack", "network_ack", b"network_ack", "register", b"register", "router_ack", b"router_ack", "router_traffic", b"router_traffic", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["register", "heartbeat", "status", "ingress_ack", "certificate", "network_ack", "volumes", "images"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["register", "heartbeat", "status", "ingress_ack", "certificate", "network_ack", "volumes", "images", "router_ack", "router_traffic"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -233,6 +243,7 @@ class DispatcherMessage(_message.Message):
     INGRESS_CHANGE_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
+    ROUTER_CHANGE_FIELD_NUMBER: _builtins.int
     FOLLOWING_FIELD_NUMBER: _builtins.int
     networks: _builtins.bytes
     """a serialized NetworkUpdate, so that changes for many nodes are serialized only once"""
@@ -265,6 +276,12 @@ class DispatcherMessage(_message.Message):
         """
 
     @_builtins.property
+    def router_change(self) -> Global___RouterChange:
+        """Only for nodes with a router task, and once after the last of these tasks. It contains private keys. Sent after
+        the networks that contain its servers.
+        """
+
+    @_builtins.property
     def following(self) -> _containers.RepeatedCompositeFieldContainer[Global___DispatcherMessage]:
         """sent together with this message, if `Register.accepts_following` is set"""
 
@@ -282,13 +299,14 @@ class DispatcherMessage(_message.Message):
         ingress_change: _model_pb2.IngressChange | None = ...,
         volumes: _model_pb2.VolumeOrders | None = ...,
         images: _model_pb2.ImageOrders | None = ...,
+        router_change: Global___RouterChange | None = ...,
         following: _abc.Iterable[Global___DispatcherMessage] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "images", b"images", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "status_ack", b"status_ack", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "images", b"images", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "router_change", b"router_change", "status_ack", b"status_ack", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "following", b"following", "images", b"images", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "status_ack", b"status_ack", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "body", b"body", "following", b"following", "images", b"images", "info", b"info", "ingress", b"ingress", "ingress_change", b"ingress_change", "invitation", b"invitation", "logs", b"logs", "networks", b"networks", "router_change", b"router_change", "status_ack", b"status_ack", "volumes", b"volumes", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["welcome", "info", "assignments", "status_ack", "ingress", "logs", "networks", "invitation", "ingress_change", "volumes", "images"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["welcome", "info", "assignments", "status_ack", "ingress", "logs", "networks", "invitation", "ingress_change", "volumes", "images", "router_change"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -425,6 +443,7 @@ class Assignments(_message.Message):
     CONNECTED_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
     RUNNING_FIELD_NUMBER: _builtins.int
+    DRAINING_FIELD_NUMBER: _builtins.int
     kind: Global___Assignments.Kind.ValueType
     applies_to: _builtins.int
     """the sequence number of the previous message; after a gap the agent opens a new session"""
@@ -465,6 +484,10 @@ class Assignments(_message.Message):
         agent that lacks one of them opens a new session without `has_tasks`.
         """
 
+    @_builtins.property
+    def draining(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Ids of tasks that must stop, but may have requests from routers in flight. Their release may take their grace period."""
+
     def __init__(
         self,
         *,
@@ -481,10 +504,11 @@ class Assignments(_message.Message):
         connected: _abc.Iterable[_builtins.str] | None = ...,
         more: _builtins.bool = ...,
         running: _abc.Iterable[Global___RunningTask] | None = ...,
+        draining: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["tasks", b"tasks"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applies_to", b"applies_to", "configs", b"configs", "connected", b"connected", "kind", b"kind", "more", b"more", "released", b"released", "removed", b"removed", "removed_configs", b"removed_configs", "removed_secrets", b"removed_secrets", "results_in", b"results_in", "running", b"running", "secrets", b"secrets", "tasks", b"tasks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applies_to", b"applies_to", "configs", b"configs", "connected", b"connected", "draining", b"draining", "kind", b"kind", "more", b"more", "released", b"released", "removed", b"removed", "removed_configs", b"removed_configs", "removed_secrets", b"removed_secrets", "results_in", b"results_in", "running", b"running", "secrets", b"secrets", "tasks", b"tasks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -534,6 +558,376 @@ class StatusAck(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StatusAck: _TypeAlias = StatusAck  # noqa: Y015
+
+@_typing.final
+class Route(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HOST_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    PORT_FIELD_NUMBER: _builtins.int
+    TLS_FIELD_NUMBER: _builtins.int
+    PROTOCOL_FIELD_NUMBER: _builtins.int
+    STICKY_FIELD_NUMBER: _builtins.int
+    REDIRECTS_FIELD_NUMBER: _builtins.int
+    ALLOW_FIELD_NUMBER: _builtins.int
+    host: _builtins.str
+    path: _builtins.str
+    port: _builtins.int
+    tls: _builtins.str
+    protocol: _builtins.str
+    sticky: _builtins.bool
+    @_builtins.property
+    def redirects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def allow(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        host: _builtins.str = ...,
+        path: _builtins.str = ...,
+        port: _builtins.int = ...,
+        tls: _builtins.str = ...,
+        protocol: _builtins.str = ...,
+        sticky: _builtins.bool = ...,
+        redirects: _abc.Iterable[_builtins.str] | None = ...,
+        allow: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow", b"allow", "host", b"host", "path", b"path", "port", b"port", "protocol", b"protocol", "redirects", b"redirects", "sticky", b"sticky", "tls", b"tls"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Route: _TypeAlias = Route  # noqa: Y015
+
+@_typing.final
+class RouteError(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    message: _builtins.str
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "message", b"message"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouteError: _TypeAlias = RouteError  # noqa: Y015
+
+@_typing.final
+class RouterSettings(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HTTP_PORT_FIELD_NUMBER: _builtins.int
+    HTTPS_PORT_FIELD_NUMBER: _builtins.int
+    TLS_FIELD_NUMBER: _builtins.int
+    TRUSTED_PROXIES_FIELD_NUMBER: _builtins.int
+    COOKIE_KEY_FIELD_NUMBER: _builtins.int
+    ACME_THUMBPRINT_FIELD_NUMBER: _builtins.int
+    http_port: _builtins.int
+    https_port: _builtins.int
+    tls: _builtins.bool
+    cookie_key: _builtins.str
+    acme_thumbprint: _builtins.str
+    @_builtins.property
+    def trusted_proxies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        http_port: _builtins.int = ...,
+        https_port: _builtins.int = ...,
+        tls: _builtins.bool = ...,
+        trusted_proxies: _abc.Iterable[_builtins.str] | None = ...,
+        cookie_key: _builtins.str = ...,
+        acme_thumbprint: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_thumbprint", b"acme_thumbprint", "cookie_key", b"cookie_key", "http_port", b"http_port", "https_port", b"https_port", "tls", b"tls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouterSettings: _TypeAlias = RouterSettings  # noqa: Y015
+
+@_typing.final
+class RouteServer(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class PortsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    IS_CANARY_FIELD_NUMBER: _builtins.int
+    PORTS_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    address: _builtins.str
+    is_canary: _builtins.bool
+    @_builtins.property
+    def ports(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]: ...
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+        address: _builtins.str = ...,
+        is_canary: _builtins.bool = ...,
+        ports: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "is_canary", b"is_canary", "ports", b"ports", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouteServer: _TypeAlias = RouteServer  # noqa: Y015
+
+@_typing.final
+class RoutedService(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    ROUTES_FIELD_NUMBER: _builtins.int
+    SERVERS_FIELD_NUMBER: _builtins.int
+    CANARY_SHARE_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    name: _builtins.str
+    canary_share: _builtins.int
+    @_builtins.property
+    def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Route]: ...
+    @_builtins.property
+    def servers(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteServer]: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        name: _builtins.str = ...,
+        routes: _abc.Iterable[Global___Route] | None = ...,
+        servers: _abc.Iterable[Global___RouteServer] | None = ...,
+        canary_share: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary_share", b"canary_share", "id", b"id", "name", b"name", "routes", b"routes", "servers", b"servers"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RoutedService: _TypeAlias = RoutedService  # noqa: Y015
+
+@_typing.final
+class RouteCertificate(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    HOSTS_FIELD_NUMBER: _builtins.int
+    PEM_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    pem: _builtins.bytes
+    @_builtins.property
+    def hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        hosts: _abc.Iterable[_builtins.str] | None = ...,
+        pem: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hosts", b"hosts", "id", b"id", "pem", b"pem"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouteCertificate: _TypeAlias = RouteCertificate  # noqa: Y015
+
+@_typing.final
+class RouterState(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERSION_FIELD_NUMBER: _builtins.int
+    SETTINGS_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
+    CERTIFICATES_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    @_builtins.property
+    def settings(self) -> Global___RouterSettings: ...
+    @_builtins.property
+    def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___RoutedService]: ...
+    @_builtins.property
+    def certificates(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteCertificate]: ...
+    def __init__(
+        self,
+        *,
+        version: _builtins.int = ...,
+        settings: Global___RouterSettings | None = ...,
+        services: _abc.Iterable[Global___RoutedService] | None = ...,
+        certificates: _abc.Iterable[Global___RouteCertificate] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["settings", b"settings"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "services", b"services", "settings", b"settings", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouterState: _TypeAlias = RouterState  # noqa: Y015
+
+@_typing.final
+class RouterChange(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERSION_FIELD_NUMBER: _builtins.int
+    COMPLETE_FIELD_NUMBER: _builtins.int
+    SETTINGS_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
+    CERTIFICATES_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
+    MORE_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    complete: _builtins.bool
+    more: _builtins.bool
+    @_builtins.property
+    def settings(self) -> Global___RouterSettings: ...
+    @_builtins.property
+    def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___RoutedService]: ...
+    @_builtins.property
+    def certificates(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteCertificate]: ...
+    @_builtins.property
+    def removed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        version: _builtins.int = ...,
+        complete: _builtins.bool = ...,
+        settings: Global___RouterSettings | None = ...,
+        services: _abc.Iterable[Global___RoutedService] | None = ...,
+        certificates: _abc.Iterable[Global___RouteCertificate] | None = ...,
+        removed: _abc.Iterable[_builtins.str] | None = ...,
+        more: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["settings", b"settings"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "complete", b"complete", "more", b"more", "removed", b"removed", "services", b"services", "settings", b"settings", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouterChange: _TypeAlias = RouterChange  # noqa: Y015
+
+@_typing.final
+class RouterAck(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERSION_FIELD_NUMBER: _builtins.int
+    ERRORS_FIELD_NUMBER: _builtins.int
+    DRAINING_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    @_builtins.property
+    def errors(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteError]: ...
+    @_builtins.property
+    def draining(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        version: _builtins.int = ...,
+        errors: _abc.Iterable[Global___RouteError] | None = ...,
+        draining: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["draining", b"draining", "errors", b"errors", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouterAck: _TypeAlias = RouterAck  # noqa: Y015
+
+@_typing.final
+class RouteTraffic(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_ID_FIELD_NUMBER: _builtins.int
+    ROUTE_KEY_FIELD_NUMBER: _builtins.int
+    IS_CANARY_FIELD_NUMBER: _builtins.int
+    REQUESTS_FIELD_NUMBER: _builtins.int
+    CLIENT_ERRORS_FIELD_NUMBER: _builtins.int
+    SERVER_ERRORS_FIELD_NUMBER: _builtins.int
+    FAILED_CONNECTIONS_FIELD_NUMBER: _builtins.int
+    LATENCY_FIELD_NUMBER: _builtins.int
+    REFUSING_FIELD_NUMBER: _builtins.int
+    service_id: _builtins.str
+    route_key: _builtins.str
+    is_canary: _builtins.bool
+    requests: _builtins.int
+    client_errors: _builtins.int
+    server_errors: _builtins.int
+    failed_connections: _builtins.int
+    latency: _builtins.int
+    @_builtins.property
+    def refusing(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        service_id: _builtins.str = ...,
+        route_key: _builtins.str = ...,
+        is_canary: _builtins.bool = ...,
+        requests: _builtins.int = ...,
+        client_errors: _builtins.int = ...,
+        server_errors: _builtins.int = ...,
+        failed_connections: _builtins.int = ...,
+        latency: _builtins.int = ...,
+        refusing: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_errors", b"client_errors", "failed_connections", b"failed_connections", "is_canary", b"is_canary", "latency", b"latency", "refusing", b"refusing", "requests", b"requests", "route_key", b"route_key", "server_errors", b"server_errors", "service_id", b"service_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouteTraffic: _TypeAlias = RouteTraffic  # noqa: Y015
+
+@_typing.final
+class RouterTraffic(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ROUTES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteTraffic]: ...
+    def __init__(
+        self,
+        *,
+        routes: _abc.Iterable[Global___RouteTraffic] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["routes", b"routes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouterTraffic: _TypeAlias = RouterTraffic  # noqa: Y015
 
 @_typing.final
 class LogOptions(_message.Message):

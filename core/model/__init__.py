@@ -124,6 +124,7 @@ from core.model.states import (
     UpdateState,
 )
 from core.model.status import (
+    CanaryStatus,
     ContainerStatus,
     JobStatus,
     ManagerStatus,
@@ -172,6 +173,7 @@ __all__ = [
     "Binding",
     "Blob",
     "CachedImage",
+    "CanaryStatus",
     "Certificate",
     "CertificateSpec",
     "Cluster",

@@ -21,7 +21,16 @@ from core.model.spec import (
     TaskSpec,
 )
 from core.model.states import Role, TaskState, UpdateOrder
-from core.model.status import JobStatus, ManagerStatus, NodeDescription, NodeStatus, PortError, TaskStatus, UpdateStatus
+from core.model.status import (
+    CanaryStatus,
+    JobStatus,
+    ManagerStatus,
+    NodeDescription,
+    NodeStatus,
+    PortError,
+    TaskStatus,
+    UpdateStatus,
+)
 from core.model.volumes import (
     BackupSnapshot,
     BackupTargetSpec,
@@ -113,6 +122,8 @@ class Service:
 
     Empty if unknown.
     """
+    canary: CanaryStatus | None = None
+    """Set from the start of a canary update until its promotion or rollback."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +170,8 @@ class Task:
     """The bound volumes that the task uses."""
     failures: FailureStreak | None = None
     """The failures of the tasks that this task replaces; None if it replaces no failed task with its spec."""
+    is_canary: bool = False
+    """Whether the task belongs to a canary update that was not promoted. Only routes send it requests."""
 
     @property
     def shown_slot(self) -> int:

@@ -92,6 +92,26 @@ class UpdateStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class CanaryStatus:
+    """The progress of a canary update. The old tasks have the service's `previous_spec`."""
+
+    old_version: int = 0
+    """The spec version of replacements for old tasks."""
+    step: int = 0
+    """The index of the current step, from 0."""
+    share: int = 0
+    """The percentage of requests that new tasks get. It is the previous step's share until the step's tasks run."""
+    step_started_at: int = 0
+    """When the step's share took effect; 0 while the step's tasks start."""
+    requests: int = 0
+    """The new tasks' requests in this step. The counts are stored only now and then, so they can be too low."""
+    errors: int = 0
+    """How many of these requests had a 5xx response or a failed connection."""
+    old_requests: int = 0
+    old_errors: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class JobStatus:
     iteration: int = 0
     """The index of the job's latest run, from 0. Each update starts a new run."""

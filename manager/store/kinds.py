@@ -29,6 +29,7 @@ from core.model import (
     Volume,
 )
 from core.model.secrets_and_configs import with_data
+from core.routes import valid_routes, wildcard_of
 from core.run_options import host_devices
 from core.socket_mounts import normal_path
 from manager.store.fast_replace import changed
@@ -92,6 +93,10 @@ def _volumes_of_service(service: Service) -> Iterable[str]:
     return [TEMPLATED if TEMPLATED in source else source for source in sources]
 
 
+def _hosts_of_service(service: Service) -> set[str]:
+    return {host for route in valid_routes(service.spec.labels) for host in route.hosts}
+
+
 def paths_in(spec: TaskSpec) -> list[str]:
     """Return the paths on the node that a task needs: the sources of its bind mounts, and its devices."""
     binds = [normal_path(mount.source) for mount in spec.container.mounts if mount.type is MountType.BIND]
@@ -146,6 +151,8 @@ _ALL: tuple[StoredKind[Any], ...] = (
             "volume": _volumes_of_service,
             "path": lambda service: paths_in(service.spec.task),
             "image": lambda service: images_of(service.spec.task),
+            "host": _hosts_of_service,
+            "domain": lambda service: set(map(wildcard_of, _hosts_of_service(service))),
             "network": lambda service: [reference.network_id for reference in service.spec.task.networks],
         },
     ),

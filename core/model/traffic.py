@@ -1,0 +1,50 @@
+"""The requests that routers have forwarded. The leader sums them in memory, and they are never stored."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class RouteCounts:
+    requests: int = 0
+    client_errors: int = 0
+    """Responses with a 4xx status."""
+    server_errors: int = 0
+    """Responses with a 5xx status, including those of the router itself."""
+    failed_connections: int = 0
+    """Failed attempts to connect to a task, also if another task has then served the request."""
+    duration: int = 0
+    """The sum of the requests' latencies, in nanoseconds."""
+
+    def __add__(self, other: "RouteCounts") -> "RouteCounts":
+        return self._combined(other, 1)
+
+    def __sub__(self, other: "RouteCounts") -> "RouteCounts":
+        return self._combined(other, -1)
+
+    def _combined(self, other: "RouteCounts", sign: int) -> "RouteCounts":
+        return RouteCounts(
+            self.requests + sign * other.requests,
+            self.client_errors + sign * other.client_errors,
+            self.server_errors + sign * other.server_errors,
+            self.failed_connections + sign * other.failed_connections,
+            self.duration + sign * other.duration,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class RouteStatus:
+    """What the leader knows about a route from all routers."""
+
+    service_id: str = ""
+    route_key: str = ""
+    recent: RouteCounts = RouteCounts()
+    """The counts of the last minute."""
+    refusing: tuple[str, ...] = ()
+    """The ids of the tasks that refuse a router's connections."""
+
+
+@dataclass(frozen=True, slots=True)
+class RoutingStatus:
+    routes: tuple[RouteStatus, ...] = ()
+    pending: tuple[str, ...] = ()
+    """The ids of the services whose current routes the routers have not confirmed yet."""

@@ -1,0 +1,133 @@
+"""Sums the traffic that the routers report to the leader."""
+
+from collections import deque
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from core.clock import SECOND
+from core.model import Service
+from core.model.routing import RouterTraffic, RouteTraffic
+from core.model.traffic import RouteCounts, RouteStatus
+from core.routes import is_router, valid_routes
+from manager.store import Commit, Store
+from manager.tasks import is_dead, is_live
+
+_RECENT = 60 * SECOND
+_BUCKET = 5 * SECOND
+
+
+class ServiceTraffic(NamedTuple):
+    stable: RouteCounts = RouteCounts()
+    canary: RouteCounts = RouteCounts()
+
+
+@dataclass(slots=True)
+class _RouteRow:
+    port: int
+    total: RouteCounts = field(default_factory=RouteCounts)
+    buckets: deque[tuple[int, RouteCounts]] = field(default_factory=lambda: deque(maxlen=_RECENT // _BUCKET + 1))
+    """The counts of recent periods, each with its start time."""
+    refusing: dict[tuple[str, bool], frozenset[str]] = field(default_factory=dict)
+    """Maps (node id, is canary) to the task ids in the last report."""
+
+    def count(self, counts: RouteCounts, now: int) -> None:
+        self.total += counts
+        start = now - now % _BUCKET
+        if self.buckets and self.buckets[-1][0] == start:
+            counts += self.buckets.pop()[1]
+        self.buckets.append((start, counts))
+
+    def recent(self, now: int) -> RouteCounts:
+        return sum((counts for start, counts in self.buckets if start + _BUCKET > now - _RECENT), RouteCounts())
+
+
+@dataclass(slots=True)
+class _ServiceRow:
+    routes: dict[str, _RouteRow] = field(default_factory=dict)
+    totals: ServiceTraffic = field(default_factory=ServiceTraffic)
+
+
+class TrafficTable:
+    """Has one row for each existing route, so its size does not depend on what nodes report.
+
+    A manager keeps its totals when it loses the leadership. So they never decrease, and the totals of all managers add
+    up to the cluster's.
+    """
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._services: dict[str, _ServiceRow] = {}
+        for service in store.services():
+            self._follow(service.id)
+        store.watch(self._take)
+
+    def add(self, node_id: str, traffic: RouterTraffic, now: int) -> None:
+        """Add a node's report. Ignore it if the node runs no router, and ignore routes that do not exist."""
+        if not self._runs_router(node_id):
+            return
+        for report in traffic.routes:
+            service = self._services.get(report.service_id)
+            row = service.routes.get(report.route_key) if service is not None else None
+            if service is None or row is None:
+                continue
+            counts, (stable, canary) = _counts_of(report), service.totals
+            row.count(counts, now)
+            service.totals = (
+                ServiceTraffic(stable, canary + counts) if report.is_canary else ServiceTraffic(stable + counts, canary)
+            )
+            row.refusing.pop((node_id, report.is_canary), None)
+            if refusing := self._live_tasks(report.service_id, report.refusing):
+                row.refusing = {key: ids for key, ids in row.refusing.items() if self._runs_router(key[0])}
+                row.refusing[node_id, report.is_canary] = refusing
+
+    def totals(self, service_id: str) -> ServiceTraffic:
+        """Return the sums over all routes of a service. They never decrease while the service exists."""
+        service = self._services.get(service_id)
+        return service.totals if service is not None else ServiceTraffic()
+
+    def route_totals(self) -> Iterator[tuple[str, str, RouteCounts]]:
+        """Yield the service id, the key and the sums of each route, also if it has had no requests."""
+        for service_id, service in self._services.items():
+            for key, row in service.routes.items():
+                yield service_id, key, row.total
+
+    def status(self, service_id: str, now: int) -> Iterator[RouteStatus]:
+        """Yield the status of each route of a service."""
+        service = self._services.get(service_id)
+        for key, row in service.routes.items() if service is not None else ():
+            reported = (task for (node, _), ids in row.refusing.items() if self._runs_router(node) for task in ids)
+            yield RouteStatus(service_id, key, row.recent(now), tuple(sorted(self._live_tasks(service_id, reported))))
+
+    def _runs_router(self, node_id: str) -> bool:
+        return any(is_router(task) and not is_dead(task) for task in self._store.tasks_of_node(node_id))
+
+    def _live_tasks(self, service_id: str, task_ids: Iterable[str]) -> frozenset[str]:
+        tasks = filter(None, map(self._store.task, task_ids))
+        return frozenset(task.id for task in tasks if task.service_id == service_id and is_live(task))
+
+    def _take(self, commit: Commit) -> None:
+        changed = {event.object.id for event in commit.events if isinstance(event.object, Service)}
+        if commit.restored:
+            changed.update(self._services, (service.id for service in self._store.services()))
+        for service_id in changed:
+            self._follow(service_id)
+
+    def _follow(self, service_id: str) -> None:
+        """Add and remove rows, so that they match the service's routes."""
+        service = self._store.service(service_id)
+        if service is None:
+            self._services.pop(service_id, None)
+        elif (routes := valid_routes(service.spec.labels)) or service_id in self._services:
+            known = self._services.setdefault(service_id, _ServiceRow())
+            known.routes = {route.key: known.routes.get(route.key) or _RouteRow(route.port) for route in routes}
+            for route in routes:
+                row = known.routes[route.key]
+                if row.port != route.port:
+                    row.port, row.refusing = route.port, {}
+
+
+def _counts_of(report: RouteTraffic) -> RouteCounts:
+    """Return the report's counts. A negative number counts as 0, because totals must not decrease."""
+    numbers = (report.requests, report.client_errors, report.server_errors, report.failed_connections)
+    return RouteCounts(*(max(0, number) for number in numbers), max(0, report.requests) * max(0, report.latency))

@@ -1,0 +1,99 @@
+"""The leader's table of the routers' traffic."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.clock import SECOND
+from core.model import Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus
+from core.model.routing import RouterTraffic, RouteTraffic
+from core.model.traffic import RouteCounts, RouteStatus
+from core.routes import ROUTER_RUNTIME
+from manager.routing.traffic import ServiceTraffic, TrafficTable
+from tests.support.control_world import ControlWorld
+
+SHOP = {"pyswarm.route.1.host": "shop.test", "pyswarm.route.1.port": "80"}
+API = {"pyswarm.route.2.host": "shop.test", "pyswarm.route.2.path": "/api", "pyswarm.route.2.port": "80"}
+
+
+class World(ControlWorld):
+    """Has routers on the nodes a and b, and the service `web` with the task t1 on the node c."""
+
+    table: TrafficTable
+
+    def report(self, node: str, second: int = 0, route_key: str = "shop.test/", **fields: object) -> None:
+        self.table.add(node, RouterTraffic((RouteTraffic("web", route_key, **fields),)), second * SECOND)
+
+    def status(self, second: int = 0) -> RouteStatus:
+        return next(self.table.status("web", second * SECOND))
+
+    async def label(self, labels: dict[str, str]) -> None:
+        await self.write(lambda tx: tx.update(replace(tx.service("web"), spec=ServiceSpec(name="web", labels=labels))))
+
+    async def end(self, task_id: str) -> None:
+        await self.write(lambda tx: tx.update(replace(tx.task(task_id), status=TaskStatus(state=TaskState.FAILED))))
+
+
+@pytest.fixture
+async def world() -> World:
+    world = World()
+    router = Service(id="router", spec=ServiceSpec(name="router", task=TaskSpec(runtime=ROUTER_RUNTIME)))
+    web = Service(id="web", spec=ServiceSpec(name="web", labels=SHOP))
+    await world.write(lambda tx: [tx.create(router), tx.create(web)])
+    world.table = TrafficTable(world.store)
+    for task_id, service, node in (("ra", router, "a"), ("rb", router, "b"), ("t1", web, "c")):
+        await world.add_task(task_id, service, node)
+    return world
+
+
+async def test_reports_of_all_routers_are_summed_and_latency_is_weighted(world: World) -> None:
+    world.report("a", requests=9, server_errors=1, latency=10)
+    world.report("b", requests=1, client_errors=1, latency=100)
+    world.report("b", is_canary=True, requests=2, failed_connections=3)
+    assert world.table.totals("web") == (RouteCounts(10, 1, 1, 0, 190), RouteCounts(2, 0, 0, 3, 0))
+    assert world.status().recent == RouteCounts(12, 1, 1, 3, 190)
+
+
+async def test_only_nodes_with_a_router_can_report(world: World) -> None:
+    await world.end("rb")
+    for node in ("b", "c", "unknown"):
+        world.report(node, requests=5)
+    assert world.table.totals("web") == ServiceTraffic()
+
+
+async def test_unknown_routes_and_negative_numbers_change_nothing(world: World) -> None:
+    world.report("a", route_key="other.test/", requests=5)
+    world.report("a", requests=-5, server_errors=-1, latency=-1)
+    assert list(world.table.route_totals()) == [("web", "shop.test/", RouteCounts())]
+
+
+async def test_recent_counts_cover_one_minute_and_totals_stay(world: World) -> None:
+    for second in range(300):
+        world.report("a", second, requests=1)
+    assert world.status(300).recent.requests == 60
+    assert world.status(360).recent.requests == 0
+    assert world.table.totals("web").stable.requests == 300
+
+
+async def test_a_removed_route_is_forgotten_but_the_totals_of_its_service_never_decrease(world: World) -> None:
+    world.report("a", requests=5)
+    await world.label(API)
+    assert list(world.table.route_totals()) == [("web", "shop.test/api", RouteCounts())]
+    assert world.table.totals("web").stable.requests == 5
+    await world.write(lambda tx: [tx.delete(Task, "t1"), tx.delete(Service, "web")])
+    assert (world.table.totals("web"), list(world.table.route_totals())) == (ServiceTraffic(), [])
+
+
+@pytest.mark.parametrize("change", ["next report", "router ends", "task ends", "other port"])
+async def test_a_refusal_lasts_until_it_is_out_of_date(world: World, change: str) -> None:
+    world.report("a", refusing=("t1", "ra", "unknown"))
+    world.report("b", requests=1)
+    await world.label(SHOP | API)
+    assert world.status(600).refusing == ("t1",)
+    if change == "next report":
+        world.report("a", requests=1)
+    elif change == "other port":
+        await world.label(SHOP | {"pyswarm.route.1.port": "81"})
+    else:
+        await world.end("ra" if change == "router ends" else "t1")
+    assert world.status(600).refusing == ()

@@ -36,6 +36,7 @@ from manager.logbroker import LogBroker
 from manager.logkeys import with_log_key
 from manager.replicator import Replicator
 from manager.roles import RoleManager
+from manager.routing.traffic import TrafficTable
 from manager.store import Commit, Store, Transaction
 from manager.store.level import level_of
 from manager.streams import Streams
@@ -83,6 +84,7 @@ class Manager:
         )
         replicator = Replicator(self.store, self._raft, clock)
         self._replicator = replicator
+        self.traffic = TrafficTable(self.store)
         self._dispatcher = Dispatcher(
             self.store,
             replicator,
@@ -105,6 +107,7 @@ class Manager:
             logs=self._logs.logs,
             is_suspect=self._dispatcher.is_suspect,
             invite=self._dispatcher.invite,
+            routing=lambda service_ids: self.traffic.status(service_ids, (), clock.now()),
         )
         self.control = RoutedControl(self._local_control, self._raft, credentials)
         self.streams = Streams(self.store, self.control.invite_node, config.addr)

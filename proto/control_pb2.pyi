@@ -296,6 +296,26 @@ class DryRunServiceRequest(_message.Message):
 Global___DryRunServiceRequest: _TypeAlias = DryRunServiceRequest  # noqa: Y015
 
 @_typing.final
+class RoutingStatusRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_IDS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def service_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        service_ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["service_ids", b"service_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RoutingStatusRequest: _TypeAlias = RoutingStatusRequest  # noqa: Y015
+
+@_typing.final
 class UpdateServiceRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

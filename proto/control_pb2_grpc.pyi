@@ -48,6 +48,7 @@ class ControlStub:
     DryRunService: _grpc.UnaryUnaryMultiCallable[_control_pb2.DryRunServiceRequest, _model_pb2.Explanation]
     ExplainService: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]
     ExplainTask: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]
+    GetRoutingStatus: _grpc.UnaryUnaryMultiCallable[_control_pb2.RoutingStatusRequest, _dispatcher_pb2.RoutingStatus]
     CreateDependency: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateDependencyRequest, _control_pb2.ObjectId]
     UpdateDependency: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateDependencyRequest, _control_pb2.Empty]
     AddDependencyVersion: _grpc.UnaryUnaryMultiCallable[_control_pb2.AddDependencyVersionRequest, _control_pb2.ObjectId]
@@ -81,6 +82,7 @@ class ControlAsyncStub(ControlStub):
     DryRunService: _aio.UnaryUnaryMultiCallable[_control_pb2.DryRunServiceRequest, _model_pb2.Explanation]  # type: ignore[assignment]
     ExplainService: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]  # type: ignore[assignment]
     ExplainTask: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]  # type: ignore[assignment]
+    GetRoutingStatus: _aio.UnaryUnaryMultiCallable[_control_pb2.RoutingStatusRequest, _dispatcher_pb2.RoutingStatus]  # type: ignore[assignment]
     CreateDependency: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateDependencyRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
     UpdateDependency: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateDependencyRequest, _control_pb2.Empty]  # type: ignore[assignment]
     AddDependencyVersion: _aio.UnaryUnaryMultiCallable[_control_pb2.AddDependencyVersionRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
@@ -183,6 +185,13 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.GetRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_model_pb2.Explanation, _abc.Awaitable[_model_pb2.Explanation]]: ...
+
+    @_abc_1.abstractmethod
+    def GetRoutingStatus(
+        self,
+        request: _control_pb2.RoutingStatusRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_dispatcher_pb2.RoutingStatus, _abc.Awaitable[_dispatcher_pb2.RoutingStatus]]: ...
 
     @_abc_1.abstractmethod
     def CreateDependency(

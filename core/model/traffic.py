@@ -12,8 +12,8 @@ class RouteCounts:
     """Responses with a 5xx status, including those of the router itself."""
     failed_connections: int = 0
     """Failed attempts to connect to a task, also if another task has then served the request."""
-    duration: int = 0
-    """The sum of the requests' latencies, in nanoseconds."""
+    seconds: float = 0.0
+    """The sum of the requests' latencies."""
 
     def __add__(self, other: "RouteCounts") -> "RouteCounts":
         return self._combined(other, 1)
@@ -27,7 +27,7 @@ class RouteCounts:
             self.client_errors + sign * other.client_errors,
             self.server_errors + sign * other.server_errors,
             self.failed_connections + sign * other.failed_connections,
-            self.duration + sign * other.duration,
+            self.seconds + sign * other.seconds,
         )
 
 
@@ -46,5 +46,6 @@ class RouteStatus:
 @dataclass(frozen=True, slots=True)
 class RoutingStatus:
     routes: tuple[RouteStatus, ...] = ()
+    """Only the routes with recent requests or with tasks that refuse connections."""
     pending: tuple[str, ...] = ()
     """The ids of the services whose current routes the routers have not confirmed yet."""

@@ -25,6 +25,7 @@ from core.model import (
     UpdateOrder,
     VolumeCommand,
 )
+from core.model.traffic import RoutingStatus
 from manager.control.counts import TaskCounts
 from manager.control.findings import Finding
 from manager.store import Kind, View
@@ -121,6 +122,10 @@ class LeaderApi(Protocol):
         ...
 
     async def explain_task(self, ref: str) -> Explanation: ...
+
+    async def routing_status(self, service_ids: list[str]) -> RoutingStatus:
+        """Return what the routers have reported about the routes of these services; without ids, of all services."""
+        ...
 
     async def create_secret_or_config(self, spec: SecretOrConfigSpec, request_id: bytes) -> str:
         """Create a secret or config and return its id. Repeated calls with the same `request_id` create one object."""

@@ -3,6 +3,7 @@
 from manager.control.api import ControlApi as Api
 from manager.control.forwarding import Call, LeaderCall, Retry
 from proto import control_pb2 as pb
+from proto import dispatcher_pb2
 from proto import model_pb2 as model
 
 READ, WRITE, REPEATABLE = Retry.READ, Retry.WRITE, Retry.REPEATABLE_WRITE
@@ -29,6 +30,9 @@ class LeaderCalls:
     dry_run_service = LeaderCall(Api.dry_run_service, READ, pb.DryRunServiceRequest, model.Explanation)
     explain_service = LeaderCall(Api.explain_service, READ, pb.GetRequest, model.Explanation)
     explain_task = LeaderCall(Api.explain_task, READ, pb.GetRequest, model.Explanation)
+    routing_status = LeaderCall(
+        Api.routing_status, READ, pb.RoutingStatusRequest, dispatcher_pb2.RoutingStatus, rpc="GetRoutingStatus"
+    )
     create_secret_or_config = LeaderCall(
         Api.create_secret_or_config, REPEATABLE, pb.CreateDependencyRequest, pb.ObjectId, rpc="CreateDependency"
     )

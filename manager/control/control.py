@@ -35,6 +35,7 @@ from core.model import (
     VolumeCommand,
 )
 from core.model.secrets_and_configs import kind_of
+from core.model.traffic import RoutingStatus
 from manager.control import cluster as clusters
 from manager.control import nodes, secrets_and_configs, services
 from manager.control.api import NO_ROTATIONS, Filters, K, Rotations, State
@@ -96,6 +97,7 @@ class Control:
         logs: Logs,
         is_suspect: Callable[[str], bool],
         invite: Invite,
+        routing: Callable[[Sequence[str]], RoutingStatus] = lambda service_ids: RoutingStatus(),
     ) -> None:
         self._store = store
         self._replicator = replicator
@@ -105,6 +107,7 @@ class Control:
         self._logs = logs
         self._is_suspect = is_suspect
         self._invite = invite
+        self._routing = routing
         self._counts = KnownCounts(store)
         self._port_errors = PortErrors(store)
         self._watches = Watches(store)
@@ -206,6 +209,10 @@ class Control:
         await self._read_barrier()
         task = find_newest_task(self._store, ref)
         return await self._explain(lambda scratch: explain_task(scratch, task))
+
+    async def routing_status(self, service_ids: list[str]) -> RoutingStatus:
+        await self._read_barrier()
+        return self._routing(service_ids)
 
     async def service_findings(self, ref: str) -> list[Finding]:
         await self._read_barrier()

@@ -1,20 +1,21 @@
 """Sums the traffic that the routers report to the leader."""
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from core.clock import SECOND
 from core.model import Service
 from core.model.routing import RouterTraffic, RouteTraffic
-from core.model.traffic import RouteCounts, RouteStatus
+from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
 from core.routes import is_router, valid_routes
 from manager.store import Commit, Store
 from manager.tasks import is_dead, is_live
 
 _RECENT = 60 * SECOND
 _BUCKET = 5 * SECOND
+_MAX_COUNT = 2**32
 
 
 class ServiceTraffic(NamedTuple):
@@ -92,12 +93,21 @@ class TrafficTable:
             for key, row in service.routes.items():
                 yield service_id, key, row.total
 
-    def status(self, service_id: str, now: int) -> Iterator[RouteStatus]:
-        """Yield the status of each route of a service."""
-        service = self._services.get(service_id)
-        for key, row in service.routes.items() if service is not None else ():
+    def status(self, service_ids: Collection[str], pending: Collection[str], now: int) -> RoutingStatus:
+        """Return the status of the routes of these services; without ids, of all services.
+
+        `pending` has the ids of the services whose routes the routers have not confirmed.
+        """
+        known = [service_id for service_id in service_ids or self._services if service_id in self._services]
+        routes = tuple(status for service_id in known for status in self._routes(service_id, now))
+        return RoutingStatus(routes, tuple(service_id for service_id in known if service_id in pending))
+
+    def _routes(self, service_id: str, now: int) -> Iterator[RouteStatus]:
+        for key, row in self._services[service_id].routes.items():
             reported = (task for (node, _), ids in row.refusing.items() if self._runs_router(node) for task in ids)
-            yield RouteStatus(service_id, key, row.recent(now), tuple(sorted(self._live_tasks(service_id, reported))))
+            recent, refusing = row.recent(now), self._live_tasks(service_id, reported)
+            if refusing or recent != RouteCounts():
+                yield RouteStatus(service_id, key, recent, tuple(sorted(refusing)))
 
     def _runs_router(self, node_id: str) -> bool:
         return any(is_router(task) and not is_dead(task) for task in self._store.tasks_of_node(node_id))
@@ -128,6 +138,7 @@ class TrafficTable:
 
 
 def _counts_of(report: RouteTraffic) -> RouteCounts:
-    """Return the report's counts. A negative number counts as 0, because totals must not decrease."""
+    """Return the report's counts within limits, so that totals neither decrease nor overflow a message."""
     numbers = (report.requests, report.client_errors, report.server_errors, report.failed_connections)
-    return RouteCounts(*(max(0, number) for number in numbers), max(0, report.requests) * max(0, report.latency))
+    requests, client_errors, server_errors, failed = (min(max(0, number), _MAX_COUNT) for number in numbers)
+    return RouteCounts(requests, client_errors, server_errors, failed, requests * max(0, report.latency) / SECOND)

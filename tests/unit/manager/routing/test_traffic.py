@@ -25,7 +25,7 @@ class World(ControlWorld):
         self.table.add(node, RouterTraffic((RouteTraffic("web", route_key, **fields),)), second * SECOND)
 
     def status(self, second: int = 0) -> RouteStatus:
-        return next(self.table.status("web", second * SECOND))
+        return next(iter(self.table.status(["web"], (), second * SECOND).routes), RouteStatus())
 
     async def label(self, labels: dict[str, str]) -> None:
         await self.write(lambda tx: tx.update(replace(tx.service("web"), spec=ServiceSpec(name="web", labels=labels))))
@@ -47,8 +47,8 @@ async def world() -> World:
 
 
 async def test_reports_of_all_routers_are_summed_and_latency_is_weighted(world: World) -> None:
-    world.report("a", requests=9, server_errors=1, latency=10)
-    world.report("b", requests=1, client_errors=1, latency=100)
+    world.report("a", requests=9, server_errors=1, latency=10 * SECOND)
+    world.report("b", requests=1, client_errors=1, latency=100 * SECOND)
     world.report("b", is_canary=True, requests=2, failed_connections=3)
     assert world.table.totals("web") == (RouteCounts(10, 1, 1, 0, 190), RouteCounts(2, 0, 0, 3, 0))
     assert world.status().recent == RouteCounts(12, 1, 1, 3, 190)

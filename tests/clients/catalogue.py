@@ -5,7 +5,6 @@ The commands run on a test host with DOCKER_HOST set, and write their results to
 import os
 import subprocess
 import sys
-import tarfile
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -58,8 +57,7 @@ def _install_docker_py(folder: Path) -> None:
     )
     archive = ["download", "-q", "--no-deps", "--no-binary", "docker", f"docker=={_DOCKER_PY}", "-d", str(folder)]
     subprocess.run([folder / "bin/pip", *archive], check=True)
-    with tarfile.open(folder / f"docker-{_DOCKER_PY}.tar.gz") as source:
-        source.extractall(folder, filter="data")
+    subprocess.run(["tar", "--no-same-owner", "-xf", f"docker-{_DOCKER_PY}.tar.gz"], cwd=folder, check=True)
 
 
 def _docker_py(folder: Path, results: Path) -> list[str]:

@@ -36,8 +36,8 @@ CHALLENGE_PATH = "/.well-known/acme-challenge"
 
 MAX_ROUTES = 1_000
 """The maximum number of routes of one service."""
-MAX_CLUSTER_HOSTS = 10_000
-"""The maximum number of host names in a cluster, including the names that redirect."""
+MAX_CLUSTER_ROUTES = 5_000
+"""The maximum number of routes in a cluster. Each name that redirects counts as one more route."""
 MAX_REDIRECTS = 20
 MAX_ALLOWED = 100
 MAX_HOST = 253
@@ -58,15 +58,18 @@ def is_router(item: Task | TaskSpec) -> bool:
     return (item.spec if isinstance(item, Task) else item).runtime == ROUTER_RUNTIME
 
 
-def routes_of(labels: Mapping[str, str]) -> tuple[Route, ...]:
-    """Return the routes in a service's labels. Raises InvalidArgument for a malformed route."""
+def routes_of(labels: Mapping[str, str], unchecked: Collection[str] = ()) -> tuple[Route, ...]:
+    """Return the routes in a service's labels. Raises InvalidArgument for a malformed route.
+
+    The routes with the names in `unchecked` are left out.
+    """
     groups = route_fields(labels)
     if len(groups) > MAX_ROUTES:
         raise InvalidArgument(f"a service can have at most {MAX_ROUTES} routes, not {len(groups)}")
     routes = []
     for name, fields in groups.items():
         try:
-            routes.append(_named_route(name, tuple(fields.items())))
+            routes += [] if name in unchecked else [_named_route(name, tuple(fields.items()))]
         except InvalidArgument as error:
             raise InvalidArgument(f"labels {PREFIX}{shortened(name, _LONGEST_QUOTE)}.*: {error.message}") from None
     return tuple(routes)
@@ -201,7 +204,7 @@ def tls_of(route: Route, host: str) -> str:
     return INTERNAL if route.tls == AUTO and is_internal(host) else route.tls
 
 
-@lru_cache(maxsize=2 * MAX_CLUSTER_HOSTS)
+@lru_cache(maxsize=2 * MAX_CLUSTER_ROUTES)
 def _named_route(name: str, fields: tuple[tuple[str, str], ...]) -> Route:
     if not _NAME.fullmatch(name):
         raise InvalidArgument(f"use labels such as {PREFIX}1.host, with a number or a word as the route's name")

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable
 
 from google.protobuf.message import Message
 
-from core import host_addresses, proxy_protocol
+from core import host_addresses, proxy_protocol, routes
 from core.errors import FailedPrecondition
 from core.levels import FIRST
 from core.model import Binding, PortError, Protocol
@@ -69,6 +69,8 @@ def _newer_value(message: Message, level: int) -> str:
         needs_newer_leader = proxy_protocol.LABEL in message.spec.labels and level < proxy_protocol.SINCE
         if needs_newer_leader:
             return f"label {proxy_protocol.LABEL}"
+        if level < routes.SINCE and routes.valid_routes(message.spec.labels):
+            return "a route"
     if isinstance(message, pb.CreateObjectRequest):
         # The leader itself refuses a kind that it does not know.
         message = getattr(message.item, message.item.WhichOneof("object") or "")

@@ -25,13 +25,16 @@ from manager.control.lookup import find_service
 from manager.control.networks import with_network_ids
 from manager.control.proxied_ports import check_proxied_ports
 from manager.control.references import check_references
+from manager.control.routes import SpecChange, check_routes, with_route_ports
 from manager.orchestrator.start_conditions import wait_reason
 from manager.orchestrator.update_status import HALTED, is_unfinished, state_of
 from manager.paths.commands import check_limit
 from manager.store import Transaction, View
 
 
-def create_service(tx: Transaction, service_id: str, spec: ServiceSpec, now: int, by: str = "") -> None:
+def create_service(
+    tx: Transaction, service_id: str, spec: ServiceSpec, now: int, by: str = "", with_stack: bool = False
+) -> None:
     """Create a service.
 
     `service_id` is derived from the request's id. If the service exists, the request was repeated, and nothing changes.
@@ -45,7 +48,7 @@ def create_service(tx: Transaction, service_id: str, spec: ServiceSpec, now: int
                 f"this request id was already used to create service {existing.spec.name}: use a new id"
             )
         return
-    spec = with_network_ids(tx, spec)
+    spec = with_route_ports(with_network_ids(tx, spec))
     _check_ports(tx, service_id, spec)
     check_fixed_addresses(tx, spec)
     check_proxied_ports(tx, spec)
@@ -54,9 +57,12 @@ def create_service(tx: Transaction, service_id: str, spec: ServiceSpec, now: int
     job = JobStatus(last_execution=now) if spec.mode.is_job else None
     reason = wait_reason(tx, spec)
     tx.create(Service(service_id, spec=_with_labels_for_tasks(spec), job_status=job, wait_reason=reason, changed_by=by))
+    check_routes(tx, [SpecChange(spec)], now, with_stack)
 
 
-def update_service(tx: Transaction, service_id: str, version: int, spec: ServiceSpec, now: int, by: str = "") -> None:
+def update_service(
+    tx: Transaction, service_id: str, version: int, spec: ServiceSpec, now: int, by: str = "", with_stack: bool = False
+) -> None:
     """Replace the service's spec. The service's `meta.version` increases even if the spec is the same.
 
     Every update of a job runs the job again. For other services, an update with the same spec resumes a paused update.
@@ -69,7 +75,7 @@ def update_service(tx: Transaction, service_id: str, version: int, spec: Service
         raise InvalidArgument("renaming services is not supported: create a new service, then remove this one")
     if spec.mode is not service.spec.mode:
         raise InvalidArgument("service mode change is not allowed: create a new service, then remove this one")
-    spec = with_network_ids(tx, spec)
+    spec = with_route_ports(with_network_ids(tx, spec), service.spec)
     _check_ports(tx, service_id, spec)
     check_fixed_addresses(tx, spec)
     check_proxied_ports(tx, spec, service)
@@ -83,14 +89,17 @@ def update_service(tx: Transaction, service_id: str, version: int, spec: Service
         tx.update(replace(service, spec_version=service.spec_version + 1, update_status=None))
     else:
         tx.update(service)
+    check_routes(tx, [SpecChange(spec, service.spec)], now, with_stack)
 
 
-def rollback_service(tx: Transaction, service_id: str, version: int, now: int, by: str = "") -> None:
+def rollback_service(
+    tx: Transaction, service_id: str, version: int, now: int, by: str = "", with_stack: bool = False
+) -> None:
     """Restore the service's previous spec.
 
     Raise NotFound for an unknown service or network, and OutOfSequence for an outdated `version`. Raise
     FailedPrecondition if the service has no previous spec. Raise InvalidArgument if the previous spec contains a port
-    in use, an unknown secret or an unknown config.
+    or route in use, an unknown secret or an unknown config.
     """
     service = _at_version(tx, service_id, version)
     if service.previous_spec is None:
@@ -104,6 +113,7 @@ def rollback_service(tx: Transaction, service_id: str, version: int, now: int, b
         return
     status = UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message="manually requested rollback")
     tx.update(with_spec(service, service.previous_spec, status, by))
+    check_routes(tx, [SpecChange(service.previous_spec, service.spec)], now, with_stack)
 
 
 def rebalance_service(tx: Transaction, ref: str, max_unavailable: int, order: UpdateOrder, now: int) -> None:

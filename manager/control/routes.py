@@ -1,0 +1,116 @@
+"""Checks the routes of services, for one change and for all services of a stack."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from core.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
+from core.ids import IdSource
+from core.model import Role, Secret, SecretSpec, Service, ServiceSpec
+from core.model.routes import Route
+from core.routes import MAX_CLUSTER_ROUTES, PREFIX, SINCE, route_fields, routes_of, valid_routes, with_default_port
+from manager.routing.ownership import new_routes, route_conflict
+from manager.store import Transaction, View
+from manager.store.level import level_of
+
+
+class SpecChange(NamedTuple):
+    spec: ServiceSpec
+    former: ServiceSpec | None = None
+
+
+def with_route_ports(spec: ServiceSpec, former: ServiceSpec | None = None) -> ServiceSpec:
+    """Return `spec` with a port in each route. Raises InvalidArgument for a malformed route.
+
+    Labels that `former` has too are not checked, because earlier versions have stored any label.
+    """
+    stored = route_fields(former.labels) if former is not None else {}
+    groups = route_fields(spec.labels)
+    ports = [port.target_port for port in (spec.endpoint.ports if spec.endpoint else ())]
+    unchanged = {name for name, fields in groups.items() if fields == stored.get(name)}
+    if len(unchanged) == len(groups):
+        return spec
+    labels = dict(spec.labels)
+    for name in groups.keys() - unchanged:
+        if port := with_default_port(groups[name], ports).get("port"):
+            labels[f"{PREFIX}{name}.port"] = port
+    routes_of(labels, unchanged)
+    return replace(spec, labels=labels)
+
+
+def check_routes(view: View, changes: Sequence[SpecChange], now: int, with_stack: bool = False) -> None:
+    """Raise an error if a service cannot have its routes. `view` already contains the changes.
+
+    For `with_stack`, see `route_conflict`.
+    """
+    added: list[Route] = []
+    for spec, former in changes:
+        routes = new_routes(spec, former)
+        if routes or (former and former.task.node_networks != spec.task.node_networks and valid_routes(spec.labels)):
+            _check_reachable(spec)
+        if reason := route_conflict(view, spec, former, with_stack):
+            raise InvalidArgument(f"service {spec.name}: {reason}")
+        added += routes
+    if added:
+        _check_cluster(view, added, now)
+
+
+def check_stack_routes(
+    tx: Transaction,
+    specs: Sequence[ServiceSpec],
+    removed: Collection[str],
+    secrets: Sequence[SecretSpec],
+    ids: IdSource,
+    now: int,
+) -> None:
+    """Raise the error that the routes would have after a whole deployment. `tx` belongs to a copy of the store.
+
+    The deployment stores `specs` and `secrets`, and removes the services with the names in `removed`.
+    """
+    for name in removed:
+        if service := tx.service_by_name(name):
+            tx.delete(Service, service.id)
+    for item in secrets:
+        secret = tx.secret_by_name(item.name)
+        if secret:
+            tx.update(replace(secret, spec=item))
+        else:
+            tx.create(Secret(ids(), spec=item))
+    changes = []
+    for wanted in specs:
+        service = tx.service_by_name(wanted.name)
+        former = service.spec if service else None
+        try:
+            spec = with_route_ports(wanted, former)
+        except InvalidArgument as error:
+            raise InvalidArgument(f"service {wanted.name}: {error.message}") from None
+        if service:
+            tx.delete(Service, service.id)  # also releases its published ports
+        tx.create(Service(ids(), spec=spec))
+        changes.append(SpecChange(spec, former))
+    check_routes(tx, changes, now)
+
+
+def _check_reachable(spec: ServiceSpec) -> None:
+    if spec.mode.is_job:
+        raise InvalidArgument(f"service {spec.name} is a job, which cannot have routes: use a replicated service")
+    if "host" in spec.task.node_networks:
+        raise InvalidArgument(
+            f"service {spec.name} is on the network 'host', where the router cannot reach it: "
+            "leave out the routes or the network"
+        )
+
+
+def _check_cluster(view: View, added: Sequence[Route], now: int) -> None:
+    """Raise an error if the cluster cannot serve the new or changed routes in `added`."""
+    if level_of(view) < SINCE:
+        managers = (node.description for node in view.nodes() if node.role is Role.MANAGER and node.description)
+        outdated = ", ".join(sorted(item.hostname for item in managers if item.level < SINCE))
+        advice = f"update pyswarm on {outdated}" if outdated else "they were updated just now; try again in a moment"
+        raise FailedPrecondition(f"the cluster has no routes until all managers support them: {advice}")
+    total = sum(len(route.hosts) for service in view.services() for route in valid_routes(service.spec.labels))
+    if total > MAX_CLUSTER_ROUTES:
+        raise ResourceExhausted(
+            f"a cluster can have at most {MAX_CLUSTER_ROUTES} routes and redirects, not {total}: remove some, or use "
+            "a wildcard such as *.example.com"
+        )

@@ -256,8 +256,10 @@ class CreateServiceRequest(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     BY_FIELD_NUMBER: _builtins.int
+    WITH_STACK_FIELD_NUMBER: _builtins.int
     request_id: _builtins.bytes
     by: _builtins.str
+    with_stack: _builtins.bool
     @_builtins.property
     def spec(self) -> _model_pb2.ServiceSpec: ...
     def __init__(
@@ -266,10 +268,11 @@ class CreateServiceRequest(_message.Message):
         spec: _model_pb2.ServiceSpec | None = ...,
         request_id: _builtins.bytes = ...,
         by: _builtins.str = ...,
+        with_stack: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "request_id", b"request_id", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "request_id", b"request_id", "spec", b"spec", "with_stack", b"with_stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -324,11 +327,13 @@ class UpdateServiceRequest(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     ROLLBACK_FIELD_NUMBER: _builtins.int
     BY_FIELD_NUMBER: _builtins.int
+    WITH_STACK_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     version: _builtins.int
     rollback: _builtins.bool
     """returns to the previous spec and ignores `spec`"""
     by: _builtins.str
+    with_stack: _builtins.bool
     @_builtins.property
     def spec(self) -> _model_pb2.ServiceSpec: ...
     def __init__(
@@ -339,10 +344,11 @@ class UpdateServiceRequest(_message.Message):
         spec: _model_pb2.ServiceSpec | None = ...,
         rollback: _builtins.bool = ...,
         by: _builtins.str = ...,
+        with_stack: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "rollback", b"rollback", "service_id", b"service_id", "spec", b"spec", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "rollback", b"rollback", "service_id", b"service_id", "spec", b"spec", "version", b"version", "with_stack", b"with_stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -18,6 +18,7 @@ from core.model import (
     NodeSpec,
     SecretOrConfigKind,
     SecretOrConfigSpec,
+    SecretSpec,
     Service,
     ServiceSpec,
     StoreObject,
@@ -72,7 +73,9 @@ class LeaderApi(Protocol):
     if the object has changed since, the call raises OutOfSequence. A response contains every change that was
     acknowledged before the call.
 
-    `by` names the user who changes a service, for `Service.changed_by`.
+    `by` names the user who changes a service, for `Service.changed_by`. `with_stack` means that the caller changes
+    the whole stack and has called `check_stack_routes`. The present routes of the stack's other services then do not
+    count, so that routes can move between them.
     """
 
     async def update_cluster(self, version: int, spec: ClusterSpec, rotations: Rotations = NO_ROTATIONS) -> Cluster: ...
@@ -94,13 +97,17 @@ class LeaderApi(Protocol):
         """Remove a node. Raises FailedPrecondition for a manager, and for a ready node unless `force` is set."""
         ...
 
-    async def create_service(self, spec: ServiceSpec, request_id: bytes, by: str = "") -> Service:
+    async def create_service(
+        self, spec: ServiceSpec, request_id: bytes, by: str = "", with_stack: bool = False
+    ) -> Service:
         """Create a service. Repeated calls with the same `request_id` create one service."""
         ...
 
-    async def update_service(self, service_id: str, version: int, spec: ServiceSpec, by: str = "") -> Service: ...
+    async def update_service(
+        self, service_id: str, version: int, spec: ServiceSpec, by: str = "", with_stack: bool = False
+    ) -> Service: ...
 
-    async def rollback_service(self, service_id: str, version: int, by: str = "") -> Service:
+    async def rollback_service(self, service_id: str, version: int, by: str = "", with_stack: bool = False) -> Service:
         """Swap the service's spec with its previous spec. Raises FailedPrecondition if there is no previous spec."""
         ...
 
@@ -259,6 +266,12 @@ class ControlApi(LeaderApi, Protocol):
 
     async def check_kind(self, kind: Kind) -> None:
         """Raise FailedPrecondition if the cluster's feature level is too low for this kind of object."""
+        ...
+
+    async def check_stack_routes(
+        self, specs: Sequence[ServiceSpec], removed: Sequence[str], secrets: Sequence[SecretSpec]
+    ) -> None:
+        """Raise the error that routes would have after a deployment, which removes the services named `removed`."""
         ...
 
     async def has_data(self, kind: SecretOrConfigKind, ref: str, data: bytes) -> bool:

@@ -75,6 +75,7 @@ class AllCalls(LeaderCalls):
     task_findings = Call(Api.task_findings, READ)
     read_state = Call(Api.read_state, READ)
     check_kind = Call(Api.check_kind, READ)
+    check_stack_routes = Call(Api.check_stack_routes, READ)
     has_data = Call(Api.has_data, READ)
     list_tasks = Call(Api.list_tasks, READ)
     changes_since = Call(Api.changes_since, READ)

@@ -26,6 +26,7 @@ from core.model import (
     NodeSpec,
     SecretOrConfigKind,
     SecretOrConfigSpec,
+    SecretSpec,
     Service,
     ServiceSpec,
     StoreObject,
@@ -48,6 +49,7 @@ from manager.control.names import name_for
 from manager.control.overlaps import with_overlaps
 from manager.control.port_errors import PortErrors
 from manager.control.references import versions_of
+from manager.control.routes import check_stack_routes
 from manager.control.validation import (
     validate_cluster_spec,
     validate_data,
@@ -60,7 +62,8 @@ from manager.images import catalog
 from manager.replicator import Replicator
 from manager.store import STORED, Kind, Store, View, lookup
 from manager.store.kinds import without_key
-from manager.version_skew import check_kind
+from manager.store.level import TooNew
+from manager.version_skew import check_kind, too_new_error
 from manager.volumes import commands
 from manager.watch import Changes, Selector, Watches
 from proto import streams_pb2
@@ -152,12 +155,14 @@ class Control:
         now = self._clock.now()
         await self._replicator.update(lambda tx: nodes.remove_node(tx, ref, force, self._members(), now))
 
-    async def create_service(self, spec: ServiceSpec, request_id: bytes, by: str = "") -> Service:
+    async def create_service(
+        self, spec: ServiceSpec, request_id: bytes, by: str = "", with_stack: bool = False
+    ) -> Service:
         service_id = _id_for(request_id)
         spec = _with_name(spec, service_id)
         now = self._clock.now()
         await self._replicator.update(
-            lambda tx: services.create_service(tx, service_id, catalog.with_pinned_image(tx, spec), now, by)
+            lambda tx: services.create_service(tx, service_id, catalog.with_pinned_image(tx, spec), now, by, with_stack)
         )
         return self._written(Service, service_id)
 
@@ -171,17 +176,23 @@ class Control:
         await self._read_barrier()
         return self._port_errors.add_to(find_service(self._store, ref))
 
-    async def update_service(self, service_id: str, version: int, spec: ServiceSpec, by: str = "") -> Service:
+    async def update_service(
+        self, service_id: str, version: int, spec: ServiceSpec, by: str = "", with_stack: bool = False
+    ) -> Service:
         validate_service_spec(spec)
         now = self._clock.now()
         await self._replicator.update(
-            lambda tx: services.update_service(tx, service_id, version, catalog.with_pinned_image(tx, spec), now, by)
+            lambda tx: services.update_service(
+                tx, service_id, version, catalog.with_pinned_image(tx, spec), now, by, with_stack
+            )
         )
         return self._written(Service, service_id)
 
-    async def rollback_service(self, service_id: str, version: int, by: str = "") -> Service:
+    async def rollback_service(self, service_id: str, version: int, by: str = "", with_stack: bool = False) -> Service:
         now = self._clock.now()
-        await self._replicator.update(lambda tx: services.rollback_service(tx, service_id, version, now, by))
+        await self._replicator.update(
+            lambda tx: services.rollback_service(tx, service_id, version, now, by, with_stack)
+        )
         return self._written(Service, service_id)
 
     async def rebalance_service(self, ref: str, max_unavailable: int, order: UpdateOrder) -> Service:
@@ -199,6 +210,17 @@ class Control:
         spec = _with_name(spec, service_id)
         await self._read_barrier()
         return await self._explain(lambda scratch: dry_run(scratch, service_id, spec, new_id))
+
+    async def check_stack_routes(
+        self, specs: Sequence[ServiceSpec], removed: Sequence[str], secrets: Sequence[SecretSpec]
+    ) -> None:
+        await self._read_barrier()
+        try:
+            await self._explain(
+                lambda scratch: check_stack_routes(scratch.tx, specs, removed, secrets, new_id, scratch.now)
+            )
+        except TooNew as error:
+            raise too_new_error(error, self._members(), self._store) from None
 
     async def explain_service(self, ref: str) -> Explanation:
         await self._read_barrier()
@@ -341,7 +363,7 @@ class Control:
             async for batch in batches:
                 yield batch
 
-    async def _explain(self, explain: Callable[[Scratch], Explanation]) -> Explanation:
+    async def _explain(self, explain: Callable[[Scratch], S]) -> S:
         """Return the result of `explain` for a copy of the store. `explain` runs in a thread, because it may take
         long."""
         copy, now = self._store.copy(), self._clock.now()

@@ -4,14 +4,14 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from core.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
+from core.errors import InvalidArgument, ResourceExhausted
 from core.ids import IdSource
-from core.model import Role, Secret, SecretSpec, Service, ServiceSpec
+from core.model import Secret, SecretSpec, Service, ServiceSpec
 from core.model.routes import Route
 from core.routes import MAX_CLUSTER_ROUTES, PREFIX, SINCE, route_fields, routes_of, valid_routes, with_default_port
 from manager.routing.ownership import new_routes, route_conflict
 from manager.store import Transaction, View
-from manager.store.level import level_of
+from manager.store.level import TooNew, level_of
 
 
 class SpecChange(NamedTuple):
@@ -104,10 +104,7 @@ def _check_reachable(spec: ServiceSpec) -> None:
 def _check_cluster(view: View, added: Sequence[Route], now: int) -> None:
     """Raise an error if the cluster cannot serve the new or changed routes in `added`."""
     if level_of(view) < SINCE:
-        managers = (node.description for node in view.nodes() if node.role is Role.MANAGER and node.description)
-        outdated = ", ".join(sorted(item.hostname for item in managers if item.level < SINCE))
-        advice = f"update pyswarm on {outdated}" if outdated else "they were updated just now; try again in a moment"
-        raise FailedPrecondition(f"the cluster has no routes until all managers support them: {advice}")
+        raise TooNew("a route", SINCE)
     total = sum(len(route.hosts) for service in view.services() for route in valid_routes(service.spec.labels))
     if total > MAX_CLUSTER_ROUTES:
         raise ResourceExhausted(

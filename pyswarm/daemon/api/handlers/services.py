@@ -7,7 +7,7 @@ from aiohttp import web
 
 from core.errors import InvalidArgument
 from core.ids import is_id
-from core.levels import COMPLETE_SPEC_HEADER
+from core.levels import COMPLETE_SPEC_HEADER, WITH_STACK_HEADER
 from core.model import MountType, Service, ServiceSpec
 from core.socket_mounts import service_notes
 from manager.control import TaskCounts, ambiguous_names
@@ -59,7 +59,7 @@ def _status(counts: TaskCounts) -> bytes:
 async def create(request: web.Request) -> web.Response:
     cluster = control(request)
     spec = with_credentials(read_service_spec(await read_body(request)), request)
-    service = await rpc(cluster.create_service(spec, new_request_id(), by=author(request)))
+    service = await rpc(cluster.create_service(spec, new_request_id(), author(request), _is_with_stack(request)))
     log_change(request, service.spec.name, "create")
     return json_response(
         {"ID": service.id, **omit_zero(Warnings=[*_warnings(request, spec), *_socket_notes(spec)])}, status=201
@@ -83,7 +83,7 @@ async def update(request: web.Request) -> web.Response:
     warnings: list[str] = []
     if rollback == "previous":
         service_id = ref if is_id(ref) else (await rpc(cluster.get_service(ref))).id
-        service = await rpc(cluster.rollback_service(service_id, wanted, by=author(request)))
+        service = await rpc(cluster.rollback_service(service_id, wanted, author(request), _is_with_stack(request)))
         log_change(request, service.spec.name, "rollback")
     else:
         body = await read_body(request)
@@ -93,11 +93,15 @@ async def update(request: web.Request) -> web.Response:
         if COMPLETE_SPEC_HEADER not in request.headers:
             spec = _with_omitted_fields(request, spec, body, current.spec)
         spec = with_credentials(spec, request, current)
-        await rpc(cluster.update_service(current.id, wanted, spec, by=author(request)))
+        await rpc(cluster.update_service(current.id, wanted, spec, author(request), _is_with_stack(request)))
         log_change(request, current.spec.name, "update")
         known = _socket_notes(current.spec)
         warnings = [*_warnings(request, spec), *(note for note in _socket_notes(spec) if note not in known)]
     return json_response({"Warnings": warnings or None})
+
+
+def _is_with_stack(request: web.Request) -> bool:
+    return WITH_STACK_HEADER in request.headers
 
 
 def _with_omitted_fields(request: web.Request, spec: ServiceSpec, body: object, current: ServiceSpec) -> ServiceSpec:

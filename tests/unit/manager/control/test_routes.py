@@ -149,10 +149,9 @@ async def test_labels_of_earlier_versions_prevent_no_update(world: ControlWorld)
 
 async def test_cluster_with_an_old_manager_has_no_routes(world: ControlWorld) -> None:
     await world.add_node("m2", Role.MANAGER)
+    world.manager.consensus.members = lambda: [replace(member, level=4) for member in world.members]
     await world.manager.replicator.update(lambda tx: tx.update(replace(tx.cluster, level=4)))
-    with pytest.raises(
-        FailedPrecondition, match="no routes until all managers support them: update pyswarm on host-m2"
-    ):
+    with pytest.raises(FailedPrecondition, match=r"a route cannot be stored .* Update pyswarm on host-m2"):
         await world.create(labels=labels("", SHOP))
 
 

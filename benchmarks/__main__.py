@@ -13,18 +13,21 @@ import sys
 import time
 from pathlib import Path
 
-from benchmarks.page import FigureError, render, with_headlines
+from benchmarks.page import FigureError, render, runs_in, sections_of, with_headlines, with_section
 from benchmarks.report import report_progress
 
 PROJECT = Path(__file__).parents[1]
 RESULTS = PROJECT / ".benchmarks"
 TEMPLATE = PROJECT / "benchmarks/performance.md.in"
+PAGE = PROJECT / "docs/performance.md"
 PROGRAMS = {
     "docker": "docker.io",
+    "docker-registry": "docker-registry",
     "etcd": "etcd-server",
     "haproxy": "haproxy",
     "nginx": "nginx-light",
     "pgbench": "postgresql",
+    "sshd": "openssh-server",
     "wrk": "wrk",
 }
 """The programs that the benchmarks need, and their packages in Debian."""
@@ -44,6 +47,7 @@ RUNS = {
     "raft": "raft --rounds 3 --seconds 2 --kills 10 --only one_client --only many_clients --only fail_over",
     "volumes": "volumes --link 1000",
     "stacks": "stacks",
+    "images": "images --rounds 3",
     "execs": "execs",
     "logs": "logs --rounds 3 --lines 200000",
 }
@@ -61,28 +65,33 @@ def run(name: str) -> None:
     report_progress(f"== {name}: {'FAILED' if done.returncode else 'done'} after {time.monotonic() - begin:.0f} s")
 
 
-def write_pages() -> None:
-    reports = {name: json.loads(file.read_text()) for name in RUNS if (file := RESULTS / f"{name}.json").exists()}
-    page, readme = render(TEMPLATE.read_text(), reports), PROJECT / "README.md"
+def write_pages(names: list[str], section: str | None) -> None:
+    reports = {name: json.loads(file.read_text()) for name in names if (file := RESULTS / f"{name}.json").exists()}
+    template, readme = TEMPLATE.read_text(), PROJECT / "README.md"
+    page = with_section(PAGE.read_text(), template, section, reports) if section else render(template, reports)
     readme.write_text(with_headlines(readme.read_text(), page))
-    (PROJECT / "docs/performance.md").write_text(page)
+    PAGE.write_text(page)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
     parser.add_argument("--resume", action="store_true", help="run only the benchmarks without results in .benchmarks/")
+    sections = sections_of(TEMPLATE.read_text())
+    dated = [title for title, text in sections.items() if "{date}" in text and runs_in(text)]
+    parser.add_argument("--section", choices=dated, help="measure only this section, which states its own date")
     options = parser.parse_args()
+    names = [name for name in RUNS if not options.section or name in runs_in(sections[options.section])]
     if missing := [package for program, package in PROGRAMS.items() if not shutil.which(program)]:
         sys.exit(f"programs are missing: run `apt install {' '.join(missing)}`")
     RESULTS.mkdir(exist_ok=True)
     if not options.resume:
-        for file in RESULTS.glob("*.json"):
-            file.unlink()
-    for name in RUNS:
+        for name in names:
+            (RESULTS / f"{name}.json").unlink(missing_ok=True)
+    for name in names:
         if not (RESULTS / f"{name}.json").exists():
             run(name)
     try:
-        write_pages()
+        write_pages(names, options.section)
     except FigureError as error:
         sys.exit(f"no page was changed: {error}")
 

@@ -4363,6 +4363,9 @@ class AcmeSettings(_message.Message):
     DNS_SECRETS_FIELD_NUMBER: _builtins.int
     DNS_ENV_FIELD_NUMBER: _builtins.int
     DNS_NAMES_FIELD_NUMBER: _builtins.int
+    RESOLVERS_FIELD_NUMBER: _builtins.int
+    PUBLIC_ADDRESSES_FIELD_NUMBER: _builtins.int
+    RETRIES_FIELD_NUMBER: _builtins.int
     directory: _builtins.str
     email: _builtins.str
     accepted_directory: _builtins.str
@@ -4371,6 +4374,7 @@ class AcmeSettings(_message.Message):
     eab_secret: _builtins.str
     skip_dns_check: _builtins.bool
     dns_image: _builtins.str
+    retries: _builtins.int
     @_builtins.property
     def dns_command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -4379,6 +4383,10 @@ class AcmeSettings(_message.Message):
     def dns_env(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def dns_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def resolvers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def public_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -4394,10 +4402,13 @@ class AcmeSettings(_message.Message):
         dns_secrets: _abc.Iterable[_builtins.str] | None = ...,
         dns_env: _abc.Iterable[_builtins.str] | None = ...,
         dns_names: _abc.Iterable[_builtins.str] | None = ...,
+        resolvers: _abc.Iterable[_builtins.str] | None = ...,
+        public_addresses: _abc.Iterable[_builtins.str] | None = ...,
+        retries: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_directory", b"accepted_directory", "ca", b"ca", "directory", b"directory", "dns_command", b"dns_command", "dns_env", b"dns_env", "dns_image", b"dns_image", "dns_names", b"dns_names", "dns_secrets", b"dns_secrets", "eab_key_id", b"eab_key_id", "eab_secret", b"eab_secret", "email", b"email", "skip_dns_check", b"skip_dns_check"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_directory", b"accepted_directory", "ca", b"ca", "directory", b"directory", "dns_command", b"dns_command", "dns_env", b"dns_env", "dns_image", b"dns_image", "dns_names", b"dns_names", "dns_secrets", b"dns_secrets", "eab_key_id", b"eab_key_id", "eab_secret", b"eab_secret", "email", b"email", "public_addresses", b"public_addresses", "resolvers", b"resolvers", "retries", b"retries", "skip_dns_check", b"skip_dns_check"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4454,11 +4465,13 @@ class AcmeAccount(_message.Message):
     URL_FIELD_NUMBER: _builtins.int
     THUMBPRINT_FIELD_NUMBER: _builtins.int
     EMAIL_FIELD_NUMBER: _builtins.int
+    TERMS_URL_FIELD_NUMBER: _builtins.int
     directory: _builtins.str
     key: _builtins.bytes
     url: _builtins.str
     thumbprint: _builtins.str
     email: _builtins.str
+    terms_url: _builtins.str
     def __init__(
         self,
         *,
@@ -4467,10 +4480,11 @@ class AcmeAccount(_message.Message):
         url: _builtins.str = ...,
         thumbprint: _builtins.str = ...,
         email: _builtins.str = ...,
+        terms_url: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["directory", b"directory", "email", b"email", "key", b"key", "thumbprint", b"thumbprint", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["directory", b"directory", "email", b"email", "key", b"key", "terms_url", b"terms_url", "thumbprint", b"thumbprint", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

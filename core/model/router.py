@@ -24,6 +24,12 @@ class AcmeSettings:
     dns_env: tuple[str, ...] = ()
     dns_names: tuple[str, ...] = ()
     """Host names and patterns that use DNS-01, although they are no wildcards."""
+    resolvers: tuple[str, ...] = ()
+    """The DNS servers for the checks before an order; empty for those of the leader's host."""
+    public_addresses: tuple[str, ...] = ()
+    """Addresses that lead to the cluster, although the leader cannot reach them."""
+    retries: int = 0
+    """A changed number ends the backoff of failed orders, as any other change does."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,3 +56,4 @@ class AcmeAccount:
     url: str = ""
     thumbprint: str = ""
     email: str = ""
+    terms_url: str = ""

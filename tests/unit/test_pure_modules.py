@@ -8,7 +8,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
-    "core": "backup_credentials defaults host_addresses image_cache images newer_values port_table proxy_protocol"
+    "core": "acme backup_credentials defaults host_addresses image_cache images newer_values port_table proxy_protocol"
     " oci task_template"
     " client_addresses engine_swarm routes run_options paths socket_mounts text timing volumes",
     "core/gotemplate": "*",
@@ -20,6 +20,7 @@ PURE_MODULES = {
     "manager": "controller_runner ingress_network path_access version_skew",
     "manager/allocator": "*",
     "manager/attachments": "changes",
+    "manager/certificates/acme": "addresses failure",
     "manager/control": "address_warnings ambiguous_names explain filters fixed_addresses kinds lookup networks nodes"
     " objects overlaps port_errors proxied_ports references remedies secrets_and_configs services",
     "manager/control/findings": "*",

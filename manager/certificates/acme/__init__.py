@@ -1,0 +1,4 @@
+"""Orders certificates from an ACME authority, such as Let's Encrypt.
+
+`authority` and `lookups` import large libraries, so the other modules import them at their first use.
+"""

@@ -71,22 +71,28 @@ def plan(state: IngressState, node_id: str) -> Plan:
             continue
         binding, suffix = port.binding, UDP_SUFFIX if port.protocol is Protocol.UDP else ""
         routes = [route for backend in port.backends if (route := _route(backend, node_id, suffix)) is not None]
-        exports.update({(route.task_id, route.port): route.address for route in routes if isinstance(route, Local)})
+        for backend in port.backends:
+            if backend.node_id == node_id and backend.address:
+                # Relays of earlier versions do not know `proxy_port`.
+                numbers = filter(None, (backend.target_port, backend.proxy_port))
+                exports.update({(backend.task_id + suffix, number): backend.address for number in numbers})
         listeners[binding] = (*listeners.get(binding, ()), *routes)
-        if port.proxy_protocol:
+        if any(backend.proxy_port for backend in port.backends):
+            proxied[binding] = 2
+        elif port.proxy_protocol:
             proxied[binding] = port.proxy_protocol
     return Plan(state.version, listeners, exports, frozenset(state.nodes), proxied)
 
 
 def _route(backend: Backend, node_id: str, suffix: str) -> Route | None:
-    task = backend.task_id + suffix
+    task, port = backend.task_id + suffix, backend.proxy_port or backend.target_port
     if backend.node_id == node_id:
         if not backend.address:
             return None
-        return Local(task, backend.target_port, backend.address)
+        return Local(task, port, backend.address)
     if not backend.node_addr:
         return None
-    return Remote(task, backend.target_port, backend.node_id, backend.node_addr)
+    return Remote(task, port, backend.node_id, backend.node_addr)
 
 
 Target = tuple[str, int]

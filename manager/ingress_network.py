@@ -1,10 +1,12 @@
-"""The network over which the nodes forward connections to published ports."""
+"""The network over which the nodes forward connections to published ports, and routers send requests to tasks."""
 
 from hashlib import sha256
 
 from core.ids import ID_LENGTH, base36
-from core.model import Network, NetworkSpec
-from manager.store import Transaction
+from core.model import Network, NetworkSpec, Service, Task, TaskSpec
+from core.routes import SINCE as ROUTES_SINCE
+from core.routes import is_router, valid_routes
+from manager.store import Transaction, View
 
 NETWORKS_SINCE = 3
 """The first feature level (core.levels) with networks."""
@@ -13,6 +15,33 @@ NETWORKS_SINCE = 3
 def create_ingress_network(tx: Transaction, network_id: str) -> None:
     """Create the cluster's ingress network. The allocator then assigns its subnet."""
     tx.create(Network(id=network_id, spec=NetworkSpec(name="ingress", ingress=True)))
+
+
+def needs_route_address(spec: TaskSpec) -> bool:
+    """Return whether the tasks of this spec are routers or have routes. They cannot work without an address."""
+    return is_router(spec) or bool(valid_routes(spec.service_labels))
+
+
+def route_address(view: View, task: Task) -> str:
+    """Return the task's IPv4 address in the ingress network; empty if routers cannot reach it there.
+
+    A node of an earlier version drops the routers' packets.
+    """
+    if task.node_id:
+        node = view.node(task.node_id)
+        description = node.description if node is not None else None
+        if description is None or description.level < ROUTES_SINCE or "overlay" not in description.network_features:
+            return ""
+    for item in task.addresses:
+        network = view.network(item.network_id)
+        if network is not None and network.spec.ingress and ":" not in item.address:
+            return item.address.partition("/")[0]
+    return ""
+
+
+def lacks_route_address(view: View, task: Task, service: Service) -> bool:
+    """Return whether the service has routes, which the task cannot serve."""
+    return not route_address(view, task) and needs_route_address(service.spec.task)
 
 
 def successor_of(network: Network) -> Network:

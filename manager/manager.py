@@ -96,6 +96,7 @@ class Manager:
             catch_up_with_grpc,
             credentials.timeout_factor,
             downloader,
+            self.traffic.add,
         )
         self._logs = LogBroker(self.store, self._dispatcher.sessions, clock, new_id)
         self._local_control = Control(
@@ -107,7 +108,9 @@ class Manager:
             logs=self._logs.logs,
             is_suspect=self._dispatcher.is_suspect,
             invite=self._dispatcher.invite,
-            routing=lambda service_ids: self.traffic.status(service_ids, (), clock.now()),
+            routing=lambda service_ids: self.traffic.status(
+                service_ids, self._dispatcher.pending_routes(), clock.now()
+            ),
         )
         self.control = RoutedControl(self._local_control, self._raft, credentials)
         self.streams = Streams(self.store, self.control.invite_node, config.addr)

@@ -22,6 +22,7 @@ from core.model import (
     TaskStatus,
 )
 from core.volumes import without_volume_settings
+from manager.ingress_network import lacks_route_address
 from manager.path_access import admits_all, uses_of
 from manager.scheduler.constraint import matches, parse_constraints
 from manager.scheduler.scheduler import NEVER_PLACED
@@ -130,6 +131,8 @@ def is_dirty(view: View, task: Task, service: Service) -> bool:
         node = view.node(task.node_id)
         if difference is _Difference.MORE or node is None or not satisfies(node, wanted):
             return True
+    if task.status.state > TaskState.NEW and lacks_route_address(view, task, service):
+        return True
     # The allocator has not assigned the ports of a NEW task yet.
     return task.status.state > TaskState.NEW and not _has_ports(task, service)
 

@@ -602,28 +602,6 @@ class Route(_message.Message):
 Global___Route: _TypeAlias = Route  # noqa: Y015
 
 @_typing.final
-class RouteError(_message.Message):
-    DESCRIPTOR: _descriptor.Descriptor
-
-    ID_FIELD_NUMBER: _builtins.int
-    MESSAGE_FIELD_NUMBER: _builtins.int
-    id: _builtins.str
-    message: _builtins.str
-    def __init__(
-        self,
-        *,
-        id: _builtins.str = ...,
-        message: _builtins.str = ...,
-    ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "message", b"message"]  # noqa: Y015
-    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-Global___RouteError: _TypeAlias = RouteError  # noqa: Y015
-
-@_typing.final
 class RouterSettings(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -847,14 +825,14 @@ class RouterAck(_message.Message):
     DRAINING_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     @_builtins.property
-    def errors(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteError]: ...
+    def errors(self) -> _containers.RepeatedCompositeFieldContainer[_model_pb2.RouteError]: ...
     @_builtins.property
     def draining(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
         version: _builtins.int = ...,
-        errors: _abc.Iterable[Global___RouteError] | None = ...,
+        errors: _abc.Iterable[_model_pb2.RouteError] | None = ...,
         draining: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015

@@ -1945,6 +1945,28 @@ class PortError(_message.Message):
 Global___PortError: _TypeAlias = PortError  # noqa: Y015
 
 @_typing.final
+class RouteError(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    message: _builtins.str
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "message", b"message"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RouteError: _TypeAlias = RouteError  # noqa: Y015
+
+@_typing.final
 class Node(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1962,6 +1984,7 @@ class Node(_message.Message):
     NEVER_MANAGER_FIELD_NUMBER: _builtins.int
     NETWORK_ERRORS_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
+    ROUTE_ERRORS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _builtins.int
     certificate_expires_at: _builtins.int
@@ -1984,6 +2007,8 @@ class Node(_message.Message):
     def network_errors(self) -> _containers.RepeatedCompositeFieldContainer[Global___NetworkError]: ...
     @_builtins.property
     def volumes(self) -> Global___NodeVolumes: ...
+    @_builtins.property
+    def route_errors(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteError]: ...
     def __init__(
         self,
         *,
@@ -2001,10 +2026,11 @@ class Node(_message.Message):
         never_manager: _builtins.bool = ...,
         network_errors: _abc.Iterable[Global___NetworkError] | None = ...,
         volumes: Global___NodeVolumes | None = ...,
+        route_errors: _abc.Iterable[Global___RouteError] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "meta", b"meta", "spec", b"spec", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "description", b"description", "id", b"id", "manager", b"manager", "meta", b"meta", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "role", b"role", "spec", b"spec", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "description", b"description", "id", b"id", "manager", b"manager", "meta", b"meta", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3821,11 +3847,13 @@ class Backend(_message.Message):
     NODE_ADDR_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     TARGET_PORT_FIELD_NUMBER: _builtins.int
+    PROXY_PORT_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     node_addr: _builtins.str
     address: _builtins.str
     target_port: _builtins.int
+    proxy_port: _builtins.int
     def __init__(
         self,
         *,
@@ -3834,10 +3862,11 @@ class Backend(_message.Message):
         node_addr: _builtins.str = ...,
         address: _builtins.str = ...,
         target_port: _builtins.int = ...,
+        proxy_port: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "node_addr", b"node_addr", "node_id", b"node_id", "target_port", b"target_port", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "node_addr", b"node_addr", "node_id", b"node_id", "proxy_port", b"proxy_port", "target_port", b"target_port", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4071,11 +4100,13 @@ class NetworkPeer(_message.Message):
     SERVICE_ID_FIELD_NUMBER: _builtins.int
     NAMES_FIELD_NUMBER: _builtins.int
     SERVING_FIELD_NUMBER: _builtins.int
+    IS_ROUTER_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     node_addr: _builtins.str
     service_id: _builtins.str
     serving: _builtins.bool
+    is_router: _builtins.bool
     @_builtins.property
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -4090,10 +4121,11 @@ class NetworkPeer(_message.Message):
         service_id: _builtins.str = ...,
         names: _abc.Iterable[_builtins.str] | None = ...,
         serving: _builtins.bool = ...,
+        is_router: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -26,6 +26,7 @@ from core.model import (
     TaskStatus,
     VolumeOrders,
 )
+from core.model.routing import RouterChange, RouterProxy
 from core.port_table import PortTable
 from core.timing import AgentTiming, Timeouts
 from proto import dispatcher_pb2 as pb
@@ -42,6 +43,7 @@ from worker.network_updates import NetworksFollower
 from worker.node_watch import NodeWatch
 from worker.published import PortsFollower
 from worker.reporter import Reporter
+from worker.router_updates import RouterFollower
 from worker.secrets_and_configs import SecretsAndConfigs
 from worker.session import Session
 from worker.standby import Standbys
@@ -82,6 +84,7 @@ class Agent:
         streams: StreamServer | None = None,
         volumes: Volumes | None = None,
         images: Images | None = None,
+        proxy: RouterProxy | None = None,
         errors: Callable[[], tuple[str, ...]] = tuple,
         version: str = "",
         timeout_factor: int = 1,
@@ -101,6 +104,7 @@ class Agent:
         self._port_table = PortTable()
         own_networks: Networks = networks or NoNetworks()
         self._networks = NetworksFollower(own_networks)
+        self._router = RouterFollower(proxy, self._networks.applied) if proxy is not None else None
         self._streams = streams
         self._volumes = volumes
         self._images = images
@@ -171,6 +175,8 @@ class Agent:
                 group.create_task(self._node.run())
                 group.create_task(self._ports.run())
                 group.create_task(self._networks.run())
+                if self._router is not None:
+                    group.create_task(self._router.run())
                 self._keeping = group.create_task(self._keep_sessions())
         finally:
             if self._streams is not None:
@@ -291,6 +297,9 @@ class Agent:
     def on_connected(self, task_ids: list[str]) -> None:
         self._worker.connect(task_ids)
 
+    def on_draining(self, task_ids: list[str]) -> None:
+        self._worker.drain(task_ids)
+
     def on_released(self, task_ids: list[str]) -> None:
         self._worker.release(task_ids)
 
@@ -307,6 +316,11 @@ class Agent:
     def on_networks(self, update: NetworkUpdate) -> None:
         assert self._session is not None
         self._networks.offer(update, self._session.acknowledge_networks)
+
+    def on_router(self, change: RouterChange) -> None:
+        assert self._session is not None
+        if self._router is not None:
+            self._router.offer(change, self._session)
 
     def on_volumes(self, orders: VolumeOrders) -> None:
         assert self._session is not None

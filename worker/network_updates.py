@@ -40,6 +40,9 @@ class NetworksFollower:
         self._wake = asyncio.Event()
         self._last: tuple[int, OnAck] | None = None
         """The version of the last applied update, and the function that acknowledges it."""
+        self._offered = self._applied = 0
+        """The numbers of updates."""
+        self._progress = asyncio.Condition()
 
     def offer(self, update: NetworkUpdate, on_ack: OnAck) -> None:
         """Apply `update`, then call `on_ack` on the event loop.
@@ -50,7 +53,14 @@ class NetworksFollower:
         if update.complete:
             self._waiting.clear()
         self._waiting.append((update, on_ack))
+        self._offered += 1
         self._wake.set()
+
+    async def applied(self) -> None:
+        """Wait until the updates that were offered before this call are applied."""
+        offered = self._offered
+        async with self._progress:
+            await self._progress.wait_for(lambda: self._applied >= offered)
 
     def report_errors(self, errors: tuple[NetworkError, ...]) -> None:
         """Acknowledge the last applied update again, with `errors`."""
@@ -62,7 +72,7 @@ class NetworksFollower:
         while True:
             await self._wake.wait()
             self._wake.clear()
-            waiting, self._waiting = self._waiting, []
+            waiting, self._waiting, offered = self._waiting, [], self._offered
             update, on_ack = joined([update for update, _ in waiting]), waiting[-1][1]
             try:
                 ack = await self._networks.apply(update)
@@ -75,3 +85,6 @@ class NetworksFollower:
             else:
                 self._last = ack.version, on_ack
                 on_ack(ack)
+                async with self._progress:
+                    self._applied = offered
+                    self._progress.notify_all()

@@ -1,7 +1,7 @@
 """The agent's session with the leader: a gRPC stream, which ends at its first error."""
 
 import asyncio
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Protocol
 
@@ -29,6 +29,7 @@ from core.model import (
     Task,
     VolumeOrders,
 )
+from core.model.routing import RouterAck, RouterChange, RouterTraffic
 from core.rpc import error_of
 from core.timing import AgentTiming
 from proto import dispatcher_pb2 as pb
@@ -68,6 +69,10 @@ class Handler(Protocol):
         """These tasks may start now, because the other nodes have received the tasks' addresses."""
         ...
 
+    def on_draining(self, task_ids: list[str]) -> None:
+        """These tasks must stop, but routers may still wait for their responses."""
+        ...
+
     def on_released(self, task_ids: list[str]) -> None:
         """These tasks may stop now, because no node sends them new connections."""
         ...
@@ -78,6 +83,7 @@ class Handler(Protocol):
 
     def on_ingress_change(self, change: IngressChange) -> None: ...
     def on_networks(self, update: NetworkUpdate) -> None: ...
+    def on_router(self, change: RouterChange) -> None: ...
     def on_volumes(self, orders: VolumeOrders) -> None: ...
     def on_images(self, orders: ImageOrders) -> None:
         """`orders` is always complete."""
@@ -102,6 +108,8 @@ class Session:
         self._timing = timing
         self._ack: IngressAck | None = None
         self._network_ack: NetworkAck | None = None
+        self._router_ack: RouterAck | None = None
+        self._take_traffic: Callable[[], RouterTraffic] | None = None
         self._certificate: pb.HeldCertificate | None = None
         self._volumes: NodeVolumes | None = None
         self._sent_volumes: NodeVolumes | None = None
@@ -176,6 +184,14 @@ class Session:
         self._network_ack = ack
         self._wake.set()
 
+    def acknowledge_router(self, ack: RouterAck) -> None:
+        self._router_ack = ack
+        self._wake.set()
+
+    def report_traffic(self, take: Callable[[], RouterTraffic]) -> None:
+        self._take_traffic = take
+        self._wake.set()
+
     def report_volumes(self, report: NodeVolumes) -> None:
         """Send the report, unless it equals the last one of this session."""
         self._volumes = report if report != self._sent_volumes else None
@@ -219,6 +235,8 @@ class Session:
                 self._handler.on_ingress_change(codec.decode(IngressChange, message.ingress_change))
             case "networks":
                 self._update_networks(codec.load(NetworkUpdate, message.networks))
+            case "router_change":
+                self._handler.on_router(codec.decode(RouterChange, message.router_change))
             case "volumes":
                 self._handler.on_volumes(codec.decode(VolumeOrders, message.volumes))
             case "images":
@@ -257,6 +275,7 @@ class Session:
             self._handler.on_incremental(tasks, list(assignments.removed))
         self._applied = assignments.results_in
         self._handler.on_connected(list(assignments.connected))
+        self._handler.on_draining(list(assignments.draining))
         self._handler.on_released(list(assignments.released))
 
     def _update_networks(self, part: NetworkUpdate) -> None:
@@ -304,6 +323,12 @@ class Session:
         if self._network_ack is not None:
             network_ack, self._network_ack = self._network_ack, None
             yield pb.AgentMessage(network_ack=codec.encode(network_ack))
+        if self._router_ack is not None:
+            router_ack, self._router_ack = self._router_ack, None
+            yield pb.AgentMessage(router_ack=codec.encode(router_ack))
+        if self._take_traffic is not None:
+            take, self._take_traffic = self._take_traffic, None
+            yield pb.AgentMessage(router_traffic=codec.encode(take()))
         if self._certificate is not None:
             certificate, self._certificate = self._certificate, None
             yield pb.AgentMessage(certificate=certificate)

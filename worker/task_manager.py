@@ -3,7 +3,8 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from core.clock import Clock
+from core.clock import SECOND, Clock
+from core.defaults import grace_period
 from core.logs import logger
 from core.model import Task, TaskState, TaskStatus
 from worker import machine
@@ -37,6 +38,7 @@ class TaskManager:
         self._connected = False
         self._released = False
         self._release_timer: asyncio.TimerHandle | None = None
+        self._is_draining = False
         self._step: machine.Step | None = None
         self._interrupted = False
         """Whether `_runner` was cancelled because a shutdown must replace the running step."""
@@ -58,6 +60,14 @@ class TaskManager:
         """Allow the task to start. Call this when all nodes of its networks know its addresses."""
         self._connected = True
         self._run_next_step()
+
+    def drain(self) -> None:
+        """Extend the wait for `release` once by the grace period, so that requests from routers can end."""
+        if self._release_timer is not None and not self._is_draining:
+            self._is_draining = True
+            self._release_timer.cancel()
+            limit = RELEASE_LIMIT + grace_period(self.task.spec.container) / SECOND
+            self._release_timer = asyncio.get_running_loop().call_later(limit, self.release)
 
     def release(self) -> None:
         """Allow the task to stop. Call this when no node sends new connections to the task any more."""

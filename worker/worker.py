@@ -91,6 +91,12 @@ class Worker:
             if task_id in self._managers:
                 self._managers[task_id].connect()
 
+    def drain(self, task_ids: Iterable[str]) -> None:
+        """Let these tasks wait longer for their release. Routers may still wait for their responses."""
+        for task_id in task_ids:
+            if task_id in self._managers:
+                self._managers[task_id].drain()
+
     def release(self, task_ids: Iterable[str]) -> None:
         """Allow these tasks to stop. No node sends new connections to them any more."""
         for task_id in task_ids:

@@ -22,6 +22,8 @@ class Backend:
     address: str = ""
     """Only the task's node can reach this address."""
     target_port: int = 0
+    proxy_port: int = 0
+    """If set, relays use this port instead, and send a PROXY header. All backends of a port have one, or none."""
 
 
 @dataclass(frozen=True, slots=True)

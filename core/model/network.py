@@ -92,6 +92,8 @@ class NetworkPeer:
     """Names that resolve only to this container."""
     serving: bool = False
     """Whether new connections to the service may go to this container."""
+    is_router: bool = False
+    """Whether the container may open connections in the ingress network."""
 
     @property
     def is_ingress_endpoint(self) -> bool:

@@ -9,6 +9,7 @@ from core.model.images import ImageHolder, ImageSpec
 from core.model.network import NetworkAddress, NetworkError, NetworkReference, NetworkSpec, Subnet
 from core.model.paths import HostPathSpec, PathState
 from core.model.router import AcmeAccount, RouterSpec
+from core.model.routing import RouteError
 from core.model.spec import (
     ClusterSpec,
     ConfigSpec,
@@ -76,6 +77,8 @@ class Node:
     network_errors: tuple[NetworkError, ...] = ()
     volumes: NodeVolumes | None = None
     """None until the node has reported its volumes."""
+    route_errors: tuple[RouteError, ...] = ()
+    """What the node's router cannot serve."""
 
 
 @dataclass(frozen=True, slots=True)

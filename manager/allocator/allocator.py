@@ -25,7 +25,7 @@ from core.model import (
 from manager.allocator.hosts import conflicts
 from manager.allocator.networks import NetworkTable
 from manager.allocator.ports import PortTable
-from manager.ingress_network import successor_of
+from manager.ingress_network import needs_route_address, successor_of
 from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.restart import may_still_run
 from manager.store import Event, EventKind, Transaction, View
@@ -36,6 +36,7 @@ MAX_WRITES = 200
 """The maximum number of writes in one step."""
 MAX_CHECKS = 5_000
 """The maximum number of objects that one step checks."""
+NO_INGRESS = "routes need an ingress network: run `pyswarm network create --ingress ingress`"
 
 
 class Allocator:
@@ -113,7 +114,7 @@ class Allocator:
         self._refused: dict[str, dict[str, None]] = {}
         """For each service whose ports or virtual IPs are not available: the service's waiting tasks."""
         self._held: dict[str, dict[str, None]] = {}
-        """For each service that waits for another service: the waiting service's tasks."""
+        """For each service that waits for another service or for the ingress network: the service's tasks."""
         self._without_fixed: dict[str, None] = {}
         """Tasks that wait for their fixed address. They are few, so every event makes them try again."""
 
@@ -193,6 +194,7 @@ class Allocator:
         if network.spec.ingress:
             self._ingress = network_id
             self._services.extend(service.id for service in tx.services() if _has_ingress_port(service.endpoint.ports))
+            self._tasks.extend(task_id for tasks in self._held.values() for task_id in tasks)
 
     def _replace_ingress(self, tx: Transaction, node: Node) -> None:
         """Replace an unused ingress network whose automatic subnet has addresses that the node's host needs.
@@ -299,12 +301,16 @@ class Allocator:
         networks = [network_id for network_id in _networks_of(task.spec) if network_id not in fixed]
         claimed: list[NetworkAddress] = []
         refused = self._refused.get(service.id)
+        is_routed = needs_route_address(service.spec.task)
         if service.wait_reason:
             self._held.setdefault(service.id, {})[task.id] = None
             reason = service.wait_reason
         elif refused is not None:
             refused[task.id] = None
             reason = service.error
+        elif is_routed and not self._addresses.has_free(self._ingress):
+            self._held.setdefault(service.id, {})[task.id] = None  # an update can remove the routes
+            reason = self._shortage(tx, task.id, [self._ingress]) if self._ingress else NO_INGRESS
         else:
             reason = self._shortage(tx, task.id, networks) or self._claim_fixed(tx, task.id, fixed, claimed)
         if reason:
@@ -312,6 +318,7 @@ class Allocator:
                 tx.update(replace(task, status=replace(task.status, timestamp=now, err=reason)))
             return
         ports = service.endpoint.ports
+        networks += [self._ingress] if is_routed else self._ingress_for(ports)
         cluster = tx.cluster
         tx.update(
             replace(
@@ -319,7 +326,7 @@ class Allocator:
                 status=TaskStatus(now, TaskState.PENDING, "pending task scheduling"),
                 ports=ports,
                 log_driver=cluster.spec.log_driver if cluster is not None and task.spec.log_driver is None else None,
-                addresses=(*claimed, *self._addresses.take(task.id, [*networks, *self._ingress_for(ports)])),
+                addresses=(*claimed, *self._addresses.take(task.id, networks)),
             )
         )
 

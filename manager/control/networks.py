@@ -7,6 +7,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 from core.model import Network, NetworkSpec, PublishMode, Service, ServiceSpec
 from core.model.network import is_encrypted
+from core.routes import valid_routes
 from manager.control import objects
 from manager.control.overlaps import overlapping
 from manager.orchestrator.update_status import is_under_way
@@ -53,7 +54,7 @@ def remove_network(tx: Transaction, ref: str) -> None:
     if users and network.spec.ingress:
         raise FailedPrecondition(
             f"ingress network cannot be removed because {users[0]} depends on it: "
-            "remove the published ports of all services first"
+            "remove the published ports and the routes of all services first"
         )
     if users:
         raise FailedPrecondition(f"network {network.spec.name} is in use by {', '.join(users)}")
@@ -67,7 +68,7 @@ def is_used(view: View, network: Network) -> bool:
 def uses(spec: ServiceSpec, network: Network) -> bool:
     """Return whether the tasks of a service with this spec are connected to the network."""
     if network.spec.ingress:
-        return _publishes_on_all_nodes(spec)
+        return _publishes_on_all_nodes(spec) or bool(valid_routes(spec.labels))
     return any(reference.network_id == network.id for reference in spec.task.networks)
 
 

@@ -103,12 +103,17 @@ class NodeAssignments:
         self._touched.add(task_id)
 
     def next(
-        self, view: View, is_released: Callable[[Task], bool], is_connected: Callable[[Task], bool]
+        self,
+        view: View,
+        is_released: Callable[[Task], bool],
+        is_connected: Callable[[Task], bool],
+        is_draining: Callable[[Task], bool] = lambda task: False,
     ) -> list[pb.Assignments]:
         """Return the changes since the last call.
 
         A released task may stop, because other nodes no longer send it new connections. A connected task may start,
-        because all nodes of its networks have received its addresses.
+        because all nodes of its networks have received its addresses. Routers may still wait for the responses of a
+        draining task.
         """
         first = self._sequence == 0
         candidates: Iterable[str] = self._touched
@@ -150,5 +155,6 @@ class NodeAssignments:
             released=released,
             connected=connected,
             running=running,
+            draining=[task.id for task in changed if task.desired_state >= TaskState.SHUTDOWN and is_draining(task)],
         )
         return list(with_secrets_and_configs(message, needed, not_needed))

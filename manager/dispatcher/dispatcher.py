@@ -13,7 +13,7 @@ from core.logs import logger
 from core.model import NodeDescription, Role
 from identity.model import NodeIdentity
 from manager.dispatcher.image_downloads import Downloader
-from manager.dispatcher.leader_term import LeaderTerm
+from manager.dispatcher.leader_term import LeaderTerm, OnTraffic
 from manager.dispatcher.liveness import CatchUp
 from manager.dispatcher.nodes import is_registered
 from manager.dispatcher.session import AgentSession
@@ -42,6 +42,7 @@ class Dispatcher:
         catch_up: CatchUp,
         timeout_factor: int = 1,
         downloader: Downloader | None = None,
+        on_traffic: OnTraffic = lambda node_id, traffic, now: None,
     ) -> None:
         self._store = store
         self._sessions: dict[str, AgentSession] = {}
@@ -60,6 +61,7 @@ class Dispatcher:
             catch_up,
             timeout_factor,
             downloader,
+            on_traffic,
         )
 
     @property
@@ -82,6 +84,16 @@ class Dispatcher:
             with suppress(TimeoutError):
                 async with asyncio.timeout(2):
                     await self._term.networks.until_connected(attachment_id)
+
+    def pending_routes(self) -> frozenset[str]:
+        """Return the ids of the services whose routes, servers or certificates a running router has not confirmed.
+
+        All services with routes are pending while no router runs, and after a change of the router's settings. Raises
+        NotLeader.
+        """
+        if self._term is None:
+            raise self._not_leader()
+        return self._term.routers.pending()
 
     def invite(self, node_id: str, invitation: StreamInvitation) -> None:
         """Send the invitation to the node. Raises the errors of LeaderApi.invite_node."""

@@ -25,6 +25,7 @@ from core.model import (
     TaskState,
     VolumeOrders,
 )
+from core.model.routing import RouteError, RouterAck, RouterTraffic
 from core.volumes import HOMES, SINCE
 from identity.model import NodeIdentity
 from manager.dispatcher import nodes
@@ -43,6 +44,7 @@ from manager.distribution.acks import GRACE, AckTimer
 from manager.distribution.ingress_broadcast import IngressBroadcast
 from manager.distribution.ingress_state import IngressTable
 from manager.distribution.network_sync import NetworkSync
+from manager.distribution.router_sync import RouterSync
 from manager.images.cache import is_cache_on, switches_cache
 from manager.images.orders import record_status
 from manager.replicator import Replicator
@@ -57,6 +59,9 @@ from raft import Member
 
 _ROLE_LIMIT = 5.0
 """Seconds within which a demoted node must reconnect with its new certificate."""
+
+OnTraffic = Callable[[str, RouterTraffic, int], None]
+"""Receives a node's id, its report and the time."""
 
 log = logger("manager.dispatcher")
 
@@ -80,6 +85,7 @@ class LeaderTerm:
         catch_up: CatchUp,
         timeout_factor: int,
         downloader: Downloader | None,
+        on_traffic: OnTraffic,
         number: int,
     ) -> None:
         self._number = number
@@ -95,6 +101,7 @@ class LeaderTerm:
         self._certificates = NodeWriter(store, self._writes)
         self._port_errors = NodeWriter(store, self._writes)
         self._network_errors = NodeWriter(store, self._writes)
+        self._route_errors = NodeWriter(store, self._writes)
         self._volumes = NodeWriter(store, self._writes)
         self._states = NodeWriter(store, self._writes)
         self.liveness = Liveness(cluster_timing(store, timeout_factor))
@@ -107,6 +114,8 @@ class LeaderTerm:
         self._drain = AckTimer(clock, call_later, GRACE, self._touch_task)
         """Delays the stop of tasks until no node sends new connections to their published ports."""
         self.networks = NetworkSync(store, clock, call_later, sessions, self._touch_task)
+        self.routers = RouterSync(store, sessions, self._touch_task)
+        self._on_traffic = on_traffic
         self._monitor = LivenessMonitor(self.liveness, self._writes, clock, catch_up, self._heartbeats_missed)
         self._hold = AssignmentHold(self.liveness, clock, sessions)
         self._downloads = ImageDownloads(store, replicator, clock, ids, downloader, self._send_all_images)
@@ -163,6 +172,8 @@ class LeaderTerm:
         self._close(node_id, Unavailable(f"node {node_id} has opened another session"))
         self._sessions[node_id] = session
         session.send_info(session_info(self._cluster, node))
+        if node.route_errors and not self.routers.has_router(node_id):
+            self._set_route_errors(node_id, ())
         if self.liveness.is_suspect(node_id):
             self.liveness.reconnected(node_id)
             self._on_suspicion()
@@ -195,6 +206,10 @@ class LeaderTerm:
                 self._receive_ingress_ack(session.node_id, decode(IngressAck, message.ingress_ack))
             case "network_ack":
                 self._receive_network_ack(session.node_id, decode(NetworkAck, message.network_ack))
+            case "router_ack":
+                self._receive_router_ack(session.node_id, decode(RouterAck, message.router_ack))
+            case "router_traffic":
+                self._on_traffic(session.node_id, decode(RouterTraffic, message.router_traffic), self._clock.now())
             case "certificate":
                 self._receive_certificate(session.node_id, message.certificate)
             case "volumes":
@@ -208,7 +223,7 @@ class LeaderTerm:
         if self._hold.is_active and any(self._store.tasks_of_node(session.node_id)):
             self._hold.add(session.node_id)
             return []
-        return session.assignments.next(self._store, self._is_released, self.networks.is_connected)
+        return session.assignments.next(self._store, self._is_released, self._is_connected, self.routers.is_draining)
 
     def next_volumes(self, session: AgentSession) -> VolumeOrders | None:
         """Return None if the node or the cluster is too old for volumes."""
@@ -235,6 +250,10 @@ class LeaderTerm:
         """Return serialized NetworkUpdates with the changes since the last call."""
         return self.networks.next_updates(session)
 
+    def next_router(self, session: AgentSession) -> list[pb.DispatcherMessage]:
+        """Return the changes of the router state since the last call; none for a node without a router."""
+        return self.routers.next_messages(session)
+
     def _close(self, node_id: str, error: PyswarmError) -> None:
         session = self._sessions.pop(node_id, None)
         if session is not None:
@@ -255,6 +274,14 @@ class LeaderTerm:
         self.networks.acked(node_id, ack.version)
         errors = [error for error in ack.errors if self._store.network(error.network_id) is not None]
         self._network_errors.update(node_id, partial(nodes.with_network_errors, errors=errors))
+
+    def _receive_router_ack(self, node_id: str, ack: RouterAck) -> None:
+        if self.routers.has_router(node_id):
+            self.routers.acked(node_id, ack)
+            self._set_route_errors(node_id, ack.errors)
+
+    def _set_route_errors(self, node_id: str, errors: Sequence[RouteError]) -> None:
+        self._route_errors.update(node_id, partial(nodes.with_route_errors, errors=errors))
 
     def _receive_images(self, session: AgentSession, report: model_pb2.NodeImages) -> None:
         def close_after_failure(write: "asyncio.Future[None]") -> None:
@@ -325,6 +352,8 @@ class LeaderTerm:
         if change.stopping:
             self._drain.begin(self._ingress.version, change.stopping, self._sessions)
         self.networks.store_changed(commit)
+        for node_id in self.routers.store_changed(commit):
+            self._set_route_errors(node_id, ())
 
     def _node_changed(self, event: Event, node: Node) -> None:
         if event.kind is EventKind.DELETE:
@@ -362,9 +391,12 @@ class LeaderTerm:
 
     # Waiting tasks
 
+    def _is_connected(self, task: Task) -> bool:
+        return self.networks.is_connected(task) and self.routers.may_start(task)
+
     def _is_released(self, task: Task) -> bool:
         """Return whether the task has to stop and gets no new connections from other nodes."""
-        draining = self._drain.is_waiting(task.id) or self.networks.is_draining(task)
+        draining = self._drain.is_waiting(task.id) or self.networks.is_draining(task) or self.routers.is_draining(task)
         return task.desired_state >= TaskState.SHUTDOWN and not draining
 
     def _touch_task(self, task_id: str) -> None:

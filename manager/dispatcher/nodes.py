@@ -11,6 +11,7 @@ from core.clock import SECOND
 from core.codec import decode
 from core.errors import InvalidArgument, NotFound
 from core.model import NetworkError, Node, NodeDescription, NodeState, NodeStatus, PortError
+from core.model.routing import RouteError
 from core.text import has_control_characters
 from manager.store import Transaction
 from proto import dispatcher_pb2 as pb
@@ -23,6 +24,7 @@ MAX_TEXT = 300
 """The maximum length of an error message from a node, in characters."""
 MAX_PORT_ERRORS = 200
 MAX_NETWORK_ERRORS = 100
+MAX_ROUTE_ERRORS = 100
 NOT_CONNECTED = "a new leader waits for the node to connect"
 _HOST_NAME = re.compile(
     r"(?=.{1,253}$)[0-9A-Za-z]([0-9A-Za-z-]*[0-9A-Za-z])?(\.[0-9A-Za-z]([0-9A-Za-z-]*[0-9A-Za-z])?)*"
@@ -96,6 +98,12 @@ def with_network_errors(node: Node, errors: Iterable[NetworkError]) -> Node:
     messages = {error.network_id: error.message[:MAX_TEXT] for error in errors}
     kept = islice(messages.items(), MAX_NETWORK_ERRORS)
     return replace(node, network_errors=tuple(NetworkError(network_id, message) for network_id, message in kept))
+
+
+def with_route_errors(node: Node, errors: Iterable[RouteError]) -> Node:
+    messages = {error.id[:DIGEST]: error.message[:MAX_TEXT] for error in errors}
+    kept = sorted(messages.items())[:MAX_ROUTE_ERRORS]  # an error of the whole router comes first
+    return replace(node, route_errors=tuple(RouteError(*item) for item in kept))
 
 
 def update(tx: Transaction, node_id: str, change: Callable[[Node], Node]) -> None:

@@ -15,6 +15,7 @@ from manager.dispatcher.inbox import StatusInbox
 from manager.dispatcher.wake_queue import WakeQueue
 from manager.distribution.ingress_state import NodePorts
 from manager.distribution.network_state import NodeNetworks
+from manager.distribution.router_state import NodeRouter
 from proto import dispatcher_pb2 as pb
 from proto.streams_pb2 import StreamInvitation
 
@@ -23,6 +24,7 @@ class Source(Protocol):
     """Provides the content of messages at the moment when they are sent."""
 
     def next_networks(self, session: "AgentSession") -> list[bytes]: ...
+    def next_router(self, session: "AgentSession") -> list[pb.DispatcherMessage]: ...
     def next_volumes(self, session: "AgentSession") -> VolumeOrders | None: ...
     def next_images(self, session: "AgentSession") -> ImageOrders | None: ...
     def next_assignments(self, session: "AgentSession") -> list[pb.Assignments]: ...
@@ -55,6 +57,7 @@ class AgentSession:
         self._ack: int | None = None
         self._assignments_due = True
         self._networks_due = True
+        self.router = NodeRouter(node_id)
         self._volumes_due = True
         self.sent_volumes: VolumeOrders | None = None
         self.images = NodeImageOrders(node_id)
@@ -87,6 +90,10 @@ class AgentSession:
         """Send what has changed in the node's networks. Set `is_broadcast` for changes of the ingress network."""
         self._networks_due = True
         self._wake(is_broadcast)
+
+    def send_router(self) -> None:
+        """Send what has changed in the router state. It follows the networks, which have the servers' addresses."""
+        self.send_networks()
 
     def send_volumes(self) -> None:
         """Send the orders about volumes if they have changed."""
@@ -169,8 +176,8 @@ class AgentSession:
                 yield pb.DispatcherMessage(info=info)
         if self._networks_due:
             self._networks_due = False
-            for update in source.next_networks(self):
-                yield pb.DispatcherMessage(networks=update)
+            updates = [pb.DispatcherMessage(networks=update) for update in source.next_networks(self)]
+            yield from (*updates, *source.next_router(self))  # both from the same state of the store
         # Orders that change meanwhile must also arrive before the tasks that need them.
         while self._volumes_due or self._images_due:
             yield from self._next_orders(source)

@@ -21,7 +21,8 @@ from core.model import (
     TaskState,
 )
 from core.port_table import Ports, PortTable, item_of
-from core.proxy_protocol import proxy_versions
+from core.proxy_protocol import proxy_versions, router_proxy_port
+from core.routes import is_router
 from manager.distribution.change_log import Log
 from manager.store import Event, EventKind, View
 from proto import dispatcher_pb2 as pb
@@ -167,17 +168,17 @@ def _ports_of_task(task: Task, view: View) -> Ports:
     ports = [port for port in task.ports if port.publish_mode is PublishMode.INGRESS]
     runs = task.status.state is TaskState.RUNNING and task.desired_state < TaskState.SHUTDOWN
     container = task.status.container
-    if not (ports and runs and container is not None and container.address):
+    if task.is_canary or not (ports and runs and container is not None and container.address):
         return ()
     node = view.node(task.node_id)
     if node is None or node.status.state is NodeState.DOWN:
         return ()
-    return tuple(
-        _published(
-            task.service_id, port, Backend(task.id, node.id, node.status.addr, container.address, port.target_port)
-        )
-        for port in ports
-    )
+    return tuple(_published(task.service_id, port, _backend(task, node, container.address, port)) for port in ports)
+
+
+def _backend(task: Task, node: Node, address: str, port: PortConfig) -> Backend:
+    proxy_port = router_proxy_port(port.target_port) if is_router(task) else 0
+    return Backend(task.id, node.id, node.status.addr, address, port.target_port, proxy_port)
 
 
 def _published(service_id: str, port: PortConfig, *backends: Backend) -> PublishedPort:

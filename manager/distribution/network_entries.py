@@ -20,6 +20,7 @@ from core.model import (
     Task,
     TaskState,
 )
+from core.routes import is_router
 from core.task_template import hostname_of
 
 SHORT_ID = 12
@@ -70,6 +71,7 @@ def peers_of(task: Task, node: Node, ingress: set[str]) -> dict[str, NetworkPeer
     serving = (
         task.status.state is TaskState.RUNNING
         and task.desired_state < TaskState.SHUTDOWN
+        and not task.is_canary
         and container is not None
         and container.address != ""
         and node.status.state is not NodeState.DOWN
@@ -86,6 +88,7 @@ def peers_of(task: Task, node: Node, ingress: set[str]) -> dict[str, NetworkPeer
             () if network_id in ingress else names,
             # The ingress state, not this value, determines which tasks get connections to published ports.
             serving and network_id not in ingress,
+            is_router(task),
         )
         for network_id, found in addresses.items()
     }

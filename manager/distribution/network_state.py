@@ -20,6 +20,7 @@ from core.model import (
     Task,
     TaskState,
 )
+from core.routes import is_router
 from manager.distribution.network_entries import entries_of, peers_of, peers_of_container, reach_of, settings_of
 from manager.distribution.network_log import NetworkLog
 from manager.store import Event, EventKind, View
@@ -41,7 +42,8 @@ class Effect:
     others: set[str] = field(default_factory=set)
     """Nodes that only receive a change of the ingress network. Tasks do not wait until these nodes have applied it."""
     starting: dict[Networks, list[str]] = field(default_factory=dict)
-    """Ids of tasks and containers with new addresses. The keys are their networks, without the ingress network."""
+    """Ids of tasks and containers with new addresses. The keys are their networks. The ingress network is only
+    among them for routers, whose packets the other nodes drop until they know the address."""
     stopping: dict[Networks, list[str]] = field(default_factory=dict)
     """Ids of running tasks that have to stop. The keys are the networks in which these tasks received connections."""
 
@@ -249,7 +251,7 @@ class NetworkTable:
         self, task: Task, old: dict[str, NetworkPeer], peers: dict[str, NetworkPeer], effect: Effect
     ) -> None:
         if not old and task.status.state < TaskState.RUNNING:
-            new = tuple(sorted(peers.keys() - self._ingress))
+            new = tuple(sorted(peers.keys() if is_router(task) else peers.keys() - self._ingress))
             if new:
                 effect.starting.setdefault(new, []).append(task.id)
         elif task.status.state is TaskState.RUNNING and task.desired_state >= TaskState.SHUTDOWN:

@@ -66,7 +66,8 @@ def on_platform(wanted: Iterable[Platform], node: NodeInfo) -> Iterator[str]:
 
 
 def on_version(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
-    yield "its version of pyswarm does not support an option of the service: update pyswarm on that node"
+    what = "routes" if wanted.is_routed else "an option of the service"
+    yield f"its version of pyswarm does not support {what}: update pyswarm on that node"
 
 
 def on_engine_features(wanted: Requirements, node: NodeInfo) -> Iterator[str]:

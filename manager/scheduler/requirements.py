@@ -27,7 +27,9 @@ from core.model import (
 )
 from core.model.network import is_encrypted
 from core.newer_values import level_needed
+from core.routes import SINCE as ROUTES_SINCE
 from core.run_options import needed_features, node_platform
+from manager.ingress_network import needs_route_address
 from manager.scheduler.constraint import Constraint, parse_constraints
 from manager.store import View
 
@@ -78,6 +80,8 @@ class Requirements(NamedTuple):
     """The feature level that the node's agent needs. An agent with a lower level would ignore part of the task."""
     engine_features: tuple[str, ...] = ()
     network_features: tuple[str, ...] = ()
+    is_routed: bool = False
+    """Whether the task is a router or has routes. It only explains `level`."""
     path_nodes: frozenset[str] | None = None
     """The ids of the nodes that have the task's paths. They change, so `requirements_of` does not set them."""
 
@@ -126,9 +130,12 @@ def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> R
     spec = task.spec
     level = max(level_needed(spec), *map(level_needed, task.ports)) if task.ports else level_needed(spec)
     options = spec.container.run_options
+    is_routed = needs_route_address(spec)
     if options is None and not (
         spec.resources or spec.placement or spec.container.mounts or spec.log_driver or task.ports or spec.networks
     ):
+        if is_routed:
+            return Requirements(level=max(level, ROUTES_SINCE), network_features=(OVERLAY,), is_routed=True)
         return ANYTHING if level == FIRST else Requirements(level=level)
     reserved = (spec.resources.reservations if spec.resources else None) or _NOTHING
     placement = spec.placement or _ANYWHERE
@@ -144,15 +151,16 @@ def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> R
         max_replicas=placement.max_replicas,
         service_id=task.service_id if placement.max_replicas else "",
         service_name=task.service_name if placement.max_replicas else "",
-        level=level,
+        level=max(level, ROUTES_SINCE) if is_routed else level,
         engine_features=needed_features(options) if options else (),
-        network_features=_network_features(task, features) if spec.networks or task.ports else (),
+        network_features=_network_features(task, features, is_routed),
+        is_routed=is_routed,
     )
 
 
-def _network_features(task: Task, features: FeaturesByNetwork) -> tuple[str, ...]:
+def _network_features(task: Task, features: FeaturesByNetwork, is_routed: bool) -> tuple[str, ...]:
     networks = task.spec.networks
-    if not networks and not any(map(_needs_ingress_network, task.ports)):
+    if not (networks or is_routed or any(map(_needs_ingress_network, task.ports))):
         return ()
     special = {feature for reference in networks for feature in features.get(reference.network_id, ())}
     return (OVERLAY, *sorted(special))

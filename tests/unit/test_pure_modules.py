@@ -26,7 +26,8 @@ PURE_MODULES = {
     "manager/control/findings": "*",
     "manager/control/validation": "*",
     "manager/dispatcher": "assignments images inbox info nodes reports volumes",
-    "manager/distribution": "change_log ingress_state network_entries network_log network_state",
+    "manager/distribution": "change_log ingress_state network_entries network_log network_state"
+    " route_claims route_servers router_state router_sync",
     "manager/images": "*",
     "manager/logbroker": "order part",
     "manager/orchestrator": "*",

@@ -15,6 +15,7 @@ from core.logs import logger
 from core.model import DNSConfig, DNSService, NetworkAck, NetworkError, NetworkUpdate, Task
 from core.model.ingress import IngressNetwork
 from core.model.network import describe_overlap
+from core.routes import is_router, valid_routes
 from worker.database import Database
 from worker.network import Attachment, Standalone
 from worker.network.dns.container_settings import engine_settings
@@ -180,10 +181,11 @@ class NodeNetworks:
         for item in task.addresses:
             by_network.setdefault(item.network_id, []).append(item.address.partition("/")[0])
         own = _nameservers(task)
+        needs_ingress = is_router(task) or bool(valid_routes(task.spec.service_labels))
         # An update in progress delays only tasks whose networks are not ready yet, and tasks with own DNS servers.
         if own or not by_network.keys() <= self._ready & self._networks.keys():
             async with self._changed:
-                await self._changed.wait_for(lambda: self._are_ready(by_network))
+                await self._changed.wait_for(lambda: self._are_ready(by_network, needs_ingress))
                 if own:
                     self._nameservers[task.id] = own
                     await self._publish_dns(self._networks)
@@ -238,15 +240,16 @@ class NodeNetworks:
         has_links = all({bridge_name(key), device_name(key)} <= existing for key in self._ready)
         return has_links and self._kernel.has_dns_link() and self._kernel.has_addresses()
 
-    def _are_ready(self, network_ids: Iterable[str]) -> bool:
+    def _are_ready(self, network_ids: Iterable[str], needs_ingress: bool) -> bool:
         """Return whether all these networks are set up.
 
         Raises TaskError if this host cannot have a network, and TemporaryError if a set-up has failed and is retried.
-        The host may refuse the ingress network, because the relay forwards published ports without it.
+        Unless the task `needs_ingress` for routes, the host may refuse the ingress network, because the relay forwards
+        published ports without it.
         """
         refused = self._refused.keys() & network_ids
         for network_id in refused:
-            if not self._networks[network_id].settings.ingress:
+            if needs_ingress or not self._networks[network_id].settings.ingress:
                 reason = self._refused[network_id]
                 raise TaskError(f"this node cannot set up network {self._name(network_id)}: {reason}")
         missing = set(network_ids) - refused - self._ready

@@ -4,7 +4,7 @@
   The exception is a task that connects to its own service, as its health check may do: it reaches itself.
 - Containers reach only containers and virtual IPs of their own networks.
 - Internal networks have no way out. On the node, their containers reach only the DNS server.
-- In the ingress network, only nodes reach containers.
+- In the ingress network, only nodes and routers reach containers.
 - Only nodes with containers in the same networks can send packets to this node's networks.
 
 Most sets and some rules exist twice, for IPv4 and for IPv6.
@@ -18,7 +18,7 @@ from core.linux.filter_tables import Table
 from core.model.network import NetworkPeer, node_mac_address
 from worker.network.dns.rules import QUERY
 from worker.network.fast_path import CLIENT_PORTS
-from worker.network.plan import BRIDGE_PREFIX, DEFAULT_PORT, bridge_name
+from worker.network.plan import BRIDGE_PREFIX, DEFAULT_PORT, bridge_name, mac_address
 from worker.network.state import KnownNetwork, Networks, has_external_access, memberships
 
 TABLE = "inet pyswarm"
@@ -35,7 +35,7 @@ _PROTOCOLS = {4: "ip", 6: "ip6"}
 _SETS = {
     # Packets between containers of one network.
     "same_bridge": "set { type ifname . ifname; }",
-    # Packets from nodes to containers in the ingress network.
+    # Packets from nodes and routers to containers in the ingress network.
     "entries": "set { type ifname . ifname . ether_addr; }",
     "internal": "set { type ifname; }",
     # The IPv6 subnets whose containers reach the outside with the node's address.
@@ -137,7 +137,8 @@ def rules(networks: Networks, node_id: str) -> Table:
         bridge = f'"{bridge_name(network.id)}"'
         if network.settings.ingress:
             nodes = [node_mac_address(peer.node_id) for peer in network.peers.values() if not peer.addresses]
-            elements["entries"].update((f"{bridge} . {bridge} . {mac}", "") for mac in nodes)
+            routers = [mac_address(peer.addresses) for peer in network.peers.values() if peer.is_router]
+            elements["entries"].update((f"{bridge} . {bridge} . {mac}", "") for mac in (*nodes, *routers))
         else:
             elements["same_bridge"][f"{bridge} . {bridge}"] = ""
         if network.settings.internal:

@@ -1,0 +1,244 @@
+"""The router state lists the routes, the tasks (servers) that serve them, and their certificates."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+
+from core.canary import share_of
+from core.codec import encode
+from core.model import Certificate, Node, NodeState, Router, Service, Task, TaskState
+from core.model.routes import Route
+from core.model.routing import RouteCertificate, RoutedService, RouterSettings, RouteServer
+from core.routes import is_router
+from manager.certificates.choice import certificate_for, name_for
+from manager.distribution.change_log import Log
+from manager.distribution.route_claims import RouteClaims
+from manager.distribution.route_servers import server_of
+from manager.routing.settings import router_of
+from manager.store import Event, EventKind, View
+from proto import dispatcher_pb2 as pb
+
+PART = 4 << 20
+"""The maximum number of bytes of services and certificates in one message, unless one of them is larger."""
+
+
+@dataclass(slots=True)
+class _Outdated:
+    """What the events of one log entry may have changed."""
+
+    specs: set[str] = field(default_factory=set)
+    """The ids of services whose routes and servers are all computed again."""
+    services: set[str] = field(default_factory=set)
+    tasks: dict[str, Task] = field(default_factory=dict)
+    hosts: set[str] = field(default_factory=set)
+    certificates: set[str] = field(default_factory=set)
+    """Names of Certificate objects."""
+
+
+class RouterTable:
+    """Versions are indexes of the Raft log, so that they also increase after a change of the leader."""
+
+    def __init__(self, view: View, version: int) -> None:
+        self.version = self._settings_at = version
+        self.routers: dict[str, set[str]] = {}
+        """Maps node ids to the ids of the node's unfinished router tasks."""
+        self._settings = _settings_of(router_of(view))
+        self._claims = RouteClaims()
+        self._routes: dict[str, tuple[Route, ...]] = {}
+        self._servers: dict[str, dict[str, RouteServer]] = {}
+        """Service id -> task id -> server."""
+        self._services: Log[RoutedService] = Log()
+        self._names: dict[str, str] = {}
+        """Maps hosts to the names of their Certificate objects."""
+        self._hosts: dict[str, set[str]] = {}
+        """The inverse of `_names`."""
+        self._certificate_ids: dict[str, str] = {}
+        """Maps names to the ids in `_certificates`."""
+        self._certificates: Log[RouteCertificate] = Log()
+        self._messages: dict[int, list[pb.DispatcherMessage]] = {}
+        """A cache for `messages_since`, because all routers receive the same changes."""
+        objects: tuple[Service | Task, ...] = (*view.services(), *filter(is_router, view.tasks()))
+        self.observe(view, [Event(EventKind.CREATE, item) for item in objects], version)
+
+    def observe(self, view: View, events: Iterable[Event], version: int) -> list[str]:
+        """Apply the events of the log entry `version`. Return the ids of the tasks that are no longer servers.
+
+        `view` is the state after this entry. A node's first router task also gives the state a new version.
+        """
+        outdated = _Outdated()
+        for event in events:
+            self._note(view, event, outdated, version)
+        withdrawn = self._update_servers(view, outdated)
+        for service_id in outdated.services:
+            self._update_service(view.service(service_id), service_id, version)
+        for host in outdated.hosts:
+            outdated.certificates.update(self._update_host(host))
+        for name in outdated.certificates:
+            self._update_certificate(view, name, version)
+        return withdrawn
+
+    def changed_services(self, version: int) -> set[str]:
+        """Return the ids of the services that a router with this version does not serve as they are now."""
+        if version < self._settings_at:
+            return set(self._routes)
+        hosts = (host for certificate in self._certificates.since(version)[0] for host in certificate.hosts)
+        changed = {service.id for service in self._services.since(version)[0]} | self._claims.services_of(hosts)
+        return changed & self._routes.keys()
+
+    def messages_since(self, version: int) -> list[pb.DispatcherMessage]:
+        """Return the changes after `version`; the whole state if `version` is -1 or too old."""
+        if version < max(self._services.forgotten, self._certificates.forgotten):
+            version = -1
+        if version not in self._messages:
+            self._messages[version] = [pb.DispatcherMessage(router_change=part) for part in self._parts(version)]
+        return self._messages[version]
+
+    def _parts(self, version: int) -> Iterator[pb.RouterChange]:
+        services, removed_services = self._services.since(version)
+        certificates, removed_certificates = self._certificates.since(version)
+        part = pb.RouterChange(
+            version=self.version,
+            complete=version == -1,
+            settings=encode(self._settings) if version < self._settings_at else None,
+            removed=() if version == -1 else (*removed_services, *removed_certificates),
+        )
+        size = 0
+        for item in (*services, *certificates):
+            message = encode(item)
+            if size and size + message.ByteSize() > PART:
+                part.more = True
+                yield part
+                part, size = pb.RouterChange(version=self.version), 0
+            (part.services if isinstance(item, RoutedService) else part.certificates).append(message)
+            size += message.ByteSize()
+        yield part
+
+    def _note(self, view: View, event: Event, outdated: _Outdated, version: int) -> None:
+        item, old, is_deleted = event.object, event.old, event.kind is EventKind.DELETE
+        if isinstance(item, Task):
+            if is_router(item):
+                self._update_router(item, is_deleted, version)
+            elif item.service_id in self._routes:
+                outdated.tasks[item.id] = item
+        elif isinstance(item, Service):
+            if is_deleted or not isinstance(old, Service) or old.spec_version != item.spec_version:
+                services, hosts = self._claims.put(item, is_deleted)
+                outdated.specs |= services | ({item.id} & self._routes.keys())
+                outdated.hosts |= hosts
+            elif item.id in self._routes:
+                outdated.services.add(item.id)
+        elif isinstance(item, Node):
+            if is_deleted or (isinstance(old, Node) and _reach_of(old) != _reach_of(item)):
+                outdated.tasks.update((task.id, task) for task in view.tasks_of_node(item.id))
+        elif isinstance(item, Certificate):
+            outdated.certificates.add(item.spec.name)
+        elif isinstance(item, Router) and (settings := _settings_of(router_of(view))) != self._settings:
+            self._settings, self._settings_at = settings, version
+            self._changed(version)
+
+    def _update_router(self, task: Task, is_deleted: bool, version: int) -> None:
+        if not is_deleted and TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING:
+            if task.node_id not in self.routers:
+                self._changed(version)
+            self.routers.setdefault(task.node_id, set()).add(task.id)
+        elif task.node_id in self.routers:
+            self.routers[task.node_id].discard(task.id)
+            if not self.routers[task.node_id]:
+                del self.routers[task.node_id]
+
+    def _update_servers(self, view: View, outdated: _Outdated) -> list[str]:
+        """Update the routes and the servers. Return the ids of the tasks that are no longer servers."""
+        before: set[str] = set()
+        for service_id in outdated.specs:
+            outdated.services.add(service_id)
+            before.update(self._servers.pop(service_id, ()))
+            self._routes.pop(service_id, None)
+            if routes := self._claims.served(service_id):
+                self._routes[service_id], self._servers[service_id] = routes, {}
+                outdated.tasks.update((task.id, task) for task in view.tasks_of_service(service_id))
+        for task_id, service_id in ((task.id, task.service_id) for task in outdated.tasks.values()):
+            service, servers = view.service(service_id), self._servers.get(service_id)
+            if service is None or servers is None:
+                continue
+            task, old = view.task(task_id), servers.pop(task_id, None)
+            new = server_of(view, task, service, self._routes[service_id]) if task is not None else None
+            if new is not None:
+                servers[task_id] = new
+                before.discard(task_id)
+            elif old is not None:
+                before.add(task_id)
+            if new != old:
+                outdated.services.add(service_id)
+        return sorted(before)
+
+    def _update_service(self, service: Service | None, service_id: str, version: int) -> None:
+        routed = None
+        if service is not None and service_id in self._routes:
+            servers = tuple(server for _, server in sorted(self._servers[service_id].items()))
+            routed = RoutedService(service_id, service.spec.name, self._routes[service_id], servers, share_of(service))
+        if routed != self._services.get(service_id):
+            self._services.put(service_id, routed, version)
+            self._changed(version)
+
+    def _update_host(self, host: str) -> Iterator[str]:
+        """Update the name of the host's certificate. Yield the old and the new name."""
+        if old := self._names.pop(host, ""):
+            self._hosts[old].discard(host)
+            if not self._hosts[old]:
+                del self._hosts[old]
+            yield old
+        if new := name_for(host, self._claims.tls_of(host)):
+            self._names[host] = new
+            self._hosts.setdefault(new, set()).add(host)
+            yield new
+
+    def _update_certificate(self, view: View, name: str, version: int) -> None:
+        choices = {host: certificate_for(view, host, self._claims.tls_of(host)) for host in self._hosts.get(name, ())}
+        hosts = tuple(sorted(host for host, choice in choices.items() if choice.pem))
+        new = RouteCertificate(choices[hosts[0]].id, hosts, choices[hosts[0]].pem) if hosts else None
+        old_id = self._certificate_ids.pop(name, "")
+        if old_id and (new is None or new.id != old_id):
+            self._certificates.put(old_id, None, version)
+            self._changed(version)
+        if new is not None:
+            self._certificate_ids[name] = new.id
+            if new != self._certificates.get(new.id):
+                self._certificates.put(new.id, new, version)
+                self._changed(version)
+
+    def _changed(self, version: int) -> None:
+        self.version = version
+        self._messages.clear()
+
+
+def _settings_of(router: Router) -> RouterSettings:
+    spec, account = router.spec, router.acme_account
+    thumbprint = account.thumbprint if account is not None else ""
+    return RouterSettings(
+        spec.http_port, spec.https_port, spec.tls, spec.trusted_proxies, router.cookie_key, thumbprint
+    )
+
+
+def _reach_of(node: Node) -> tuple[bool, int, tuple[str, ...]]:
+    """Return what decides whether the node's tasks can be servers."""
+    description = node.description
+    level, features = (description.level, description.network_features) if description is not None else (0, ())
+    return node.status.state is NodeState.DOWN, level, features
+
+
+class NodeRouter:
+    """Creates the messages about the router state for one connection of a node."""
+
+    def __init__(self, node_id: str) -> None:
+        self._node_id = node_id
+        self._version = -1
+        """The version of the last message; -1 if the node has no state."""
+
+    def next(self, table: RouterTable) -> list[pb.DispatcherMessage]:
+        """Return the changes since the last call. After its last router task, the node gets an empty state."""
+        version = self._version
+        self._version = table.version if self._node_id in table.routers else -1
+        if self._version == version:
+            return []
+        if self._version == -1:
+            return [pb.DispatcherMessage(router_change=pb.RouterChange(complete=True))]
+        return table.messages_since(version)

@@ -1,0 +1,113 @@
+"""Applies the leader's router state to this node's proxy, and reports the proxy's acks and traffic."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import Protocol
+
+from core.model.routing import (
+    RouteCertificate,
+    RoutedService,
+    RouterAck,
+    RouterChange,
+    RouterProxy,
+    RouterSettings,
+    RouterState,
+    RouterTraffic,
+    RouteTraffic,
+)
+
+_Key = tuple[str, str, bool]
+"""Service id, route key, and whether the servers are canaries."""
+
+
+class Leader(Protocol):
+    def acknowledge_router(self, ack: RouterAck) -> None: ...
+
+    def report_traffic(self, take: Callable[[], RouterTraffic]) -> None:
+        """Call `take` as soon as its result can be sent."""
+        ...
+
+
+class RouterFollower:
+    """Applies one state at a time. The last state stays applied while no manager is connected.
+
+    `networks_applied` waits until the kernel has the network updates that have arrived so far.
+    """
+
+    def __init__(self, proxy: RouterProxy, networks_applied: Callable[[], Awaitable[None]]) -> None:
+        self._proxy = proxy
+        self._networks_applied = networks_applied
+        self._settings = RouterSettings()
+        self._services: dict[str, RoutedService] = {}
+        self._certificates: dict[str, RouteCertificate] = {}
+        self._newest = RouterState()
+        self._wake = asyncio.Event()
+        self._leader: Leader | None = None
+        self._unsent: dict[_Key, RouteTraffic] = {}
+        self._refusing: dict[_Key, tuple[str, ...]] = {}
+
+    def offer(self, change: RouterChange, leader: Leader) -> None:
+        """Apply the state after `change` next. Earlier states that still wait are skipped."""
+        if change.complete:
+            self._settings, self._services, self._certificates = RouterSettings(), {}, {}
+        for item_id in change.removed:
+            self._services.pop(item_id, None)
+            self._certificates.pop(item_id, None)
+        self._settings = change.settings or self._settings
+        self._services |= {service.id: service for service in change.services}
+        self._certificates |= {certificate.id: certificate for certificate in change.certificates}
+        if change.more:
+            return
+        services = tuple(self._services[key] for key in sorted(self._services))
+        certificates = tuple(self._certificates[key] for key in sorted(self._certificates))
+        self._newest = RouterState(change.version, self._settings, services, certificates)
+        self._wake.set()
+        self._refusing = {key: tasks for key, tasks in self._refusing.items() if key[0] in self._services}
+        if leader is not self._leader:
+            self._leader = leader
+            # A new leader does not know which servers refuse connections.
+            again = tuple(RouteTraffic(*key, refusing=tasks) for key, tasks in self._refusing.items())
+            self._on_traffic(RouterTraffic(again))
+
+    async def run(self) -> None:
+        """Run the proxy, and apply the offered states until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._proxy.run(self._on_ack, self._on_traffic))
+            while True:
+                await self._wake.wait()
+                self._wake.clear()
+                state = self._newest
+                await self._networks_applied()  # else the packets to new servers would be lost
+                await self._proxy.apply(state)
+
+    def _on_ack(self, ack: RouterAck) -> None:
+        if self._leader is not None:
+            self._leader.acknowledge_router(ack)
+
+    def _on_traffic(self, traffic: RouterTraffic) -> None:
+        """Add the report to those that were not sent yet, for example because the cluster has no leader."""
+        for report in traffic.routes:
+            key = report.service_id, report.route_key, report.is_canary
+            self._unsent[key] = _added(self._unsent[key], report) if key in self._unsent else report
+            self._refusing.pop(key, None)
+            if report.refusing:
+                self._refusing[key] = report.refusing
+        if self._leader is not None and self._unsent:
+            self._leader.report_traffic(self._take_traffic)
+
+    def _take_traffic(self) -> RouterTraffic:
+        unsent, self._unsent = self._unsent, {}
+        return RouterTraffic(tuple(unsent.values()))
+
+
+def _added(earlier: RouteTraffic, later: RouteTraffic) -> RouteTraffic:
+    requests = earlier.requests + later.requests
+    return replace(
+        later,
+        requests=requests,
+        client_errors=earlier.client_errors + later.client_errors,
+        server_errors=earlier.server_errors + later.server_errors,
+        failed_connections=earlier.failed_connections + later.failed_connections,
+        latency=(earlier.latency * earlier.requests + later.latency * later.requests) // max(1, requests),
+    )

@@ -72,7 +72,7 @@ class AcmeIssuer:
         """Clean up DNS jobs and follow the authority's renewal times, until cancelled. Only for the leader."""
         async with asyncio.TaskGroup() as group:
             group.create_task(keep_running("the clean-up of DNS jobs", self._jobs.run))
-            renewals = RenewalTimes(self._store, self._replicator, self._clock, self._current_account)
+            renewals = RenewalTimes(self._store, self._replicator, self._clock, self.account)
             group.create_task(keep_running("the check of renewal times", renewals.run))
 
     async def issue(self, certificate: Certificate) -> Issued:
@@ -109,7 +109,7 @@ class AcmeIssuer:
                 await self._store_order(certificate, None)  # this also ends the job with the former settings
             raise Failure(Cause.WAITING, "the ACME settings have changed, so the attempt starts again") from None
 
-    def _current_account(self) -> Account | None:
+    def account(self) -> Account | None:
         """Return None without the user's consent."""
         settings = router_of(self._store).spec.acme
         if self._account is None or self._account.settings != settings:
@@ -118,7 +118,7 @@ class AcmeIssuer:
 
     async def _issue(self, certificate: Certificate) -> Issued:
         name, settings = certificate.spec.name, router_of(self._store).spec.acme
-        if (missing := missing_setting(settings, name)) or (account := self._current_account()) is None:
+        if (missing := missing_setting(settings, name)) or (account := self.account()) is None:
             raise Failure(Cause.SETTING, missing)
         order, is_checked = certificate.order, False
         if order is not None and order.directory == directory_of(settings):

@@ -609,12 +609,10 @@ class RouterSettings(_message.Message):
     HTTPS_PORT_FIELD_NUMBER: _builtins.int
     TLS_FIELD_NUMBER: _builtins.int
     TRUSTED_PROXIES_FIELD_NUMBER: _builtins.int
-    COOKIE_KEY_FIELD_NUMBER: _builtins.int
     ACME_THUMBPRINT_FIELD_NUMBER: _builtins.int
     http_port: _builtins.int
     https_port: _builtins.int
     tls: _builtins.bool
-    cookie_key: _builtins.str
     acme_thumbprint: _builtins.str
     @_builtins.property
     def trusted_proxies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
@@ -625,12 +623,11 @@ class RouterSettings(_message.Message):
         https_port: _builtins.int = ...,
         tls: _builtins.bool = ...,
         trusted_proxies: _abc.Iterable[_builtins.str] | None = ...,
-        cookie_key: _builtins.str = ...,
         acme_thumbprint: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_thumbprint", b"acme_thumbprint", "cookie_key", b"cookie_key", "http_port", b"http_port", "https_port", b"https_port", "tls", b"tls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_thumbprint", b"acme_thumbprint", "http_port", b"http_port", "https_port", b"https_port", "tls", b"tls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -29,6 +29,31 @@ class Leader(Protocol):
         ...
 
 
+class RouterCopy:
+    """The node's copy of the leader's router state."""
+
+    def __init__(self) -> None:
+        self._version = 0
+        self._settings = RouterSettings()
+        self._services: dict[str, RoutedService] = {}
+        self._certificates: dict[str, RouteCertificate] = {}
+
+    def apply(self, change: RouterChange) -> None:
+        if change.complete:
+            self._settings, self._services, self._certificates = RouterSettings(), {}, {}
+        for item_id in change.removed:
+            self._services.pop(item_id, None)
+            self._certificates.pop(item_id, None)
+        self._version, self._settings = change.version, change.settings or self._settings
+        self._services |= {service.id: service for service in change.services}
+        self._certificates |= {certificate.id: certificate for certificate in change.certificates}
+
+    def state(self) -> RouterState:
+        services = tuple(self._services[key] for key in sorted(self._services))
+        certificates = tuple(self._certificates[key] for key in sorted(self._certificates))
+        return RouterState(self._version, self._settings, services, certificates)
+
+
 class RouterFollower:
     """Applies one state at a time. The last state stays applied while no manager is connected.
 
@@ -38,9 +63,7 @@ class RouterFollower:
     def __init__(self, proxy: RouterProxy, networks_applied: Callable[[], Awaitable[None]]) -> None:
         self._proxy = proxy
         self._networks_applied = networks_applied
-        self._settings = RouterSettings()
-        self._services: dict[str, RoutedService] = {}
-        self._certificates: dict[str, RouteCertificate] = {}
+        self._copy = RouterCopy()
         self._newest = RouterState()
         self._wake = asyncio.Event()
         self._leader: Leader | None = None
@@ -49,21 +72,13 @@ class RouterFollower:
 
     def offer(self, change: RouterChange, leader: Leader) -> None:
         """Apply the state after `change` next. Earlier states that still wait are skipped."""
-        if change.complete:
-            self._settings, self._services, self._certificates = RouterSettings(), {}, {}
-        for item_id in change.removed:
-            self._services.pop(item_id, None)
-            self._certificates.pop(item_id, None)
-        self._settings = change.settings or self._settings
-        self._services |= {service.id: service for service in change.services}
-        self._certificates |= {certificate.id: certificate for certificate in change.certificates}
+        self._copy.apply(change)
         if change.more:
             return
-        services = tuple(self._services[key] for key in sorted(self._services))
-        certificates = tuple(self._certificates[key] for key in sorted(self._certificates))
-        self._newest = RouterState(change.version, self._settings, services, certificates)
+        self._newest = self._copy.state()
         self._wake.set()
-        self._refusing = {key: tasks for key, tasks in self._refusing.items() if key[0] in self._services}
+        services = {service.id for service in self._newest.services}
+        self._refusing = {key: tasks for key, tasks in self._refusing.items() if key[0] in services}
         if leader is not self._leader:
             self._leader = leader
             # A new leader does not know which servers refuse connections.

@@ -16,8 +16,6 @@ class RouterSettings:
     """False if the router serves only HTTP."""
     trusted_proxies: tuple[str, ...] = ()
     """The subnets of the clients whose X-Forwarded headers are kept."""
-    cookie_key: str = field(default="", repr=False)
-    """All routers derive the cookies of sticky routes from it."""
     acme_thumbprint: str = ""
     """Part of the response to an HTTP-01 challenge; empty without an ACME account."""
 

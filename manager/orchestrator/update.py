@@ -17,6 +17,7 @@ from core.model import (
     UpdateOrder,
     UpdateState,
 )
+from manager.ingress_network import needs_route_address
 from manager.orchestrator.ordered import is_ordered
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.rollout import OrderedRollout, Rollout
@@ -102,6 +103,8 @@ class UpdateSupervisor:
         Return false after an unfinished update, because tasks may already be outdated then.
         """
         if not isinstance(old, Service) or service.id in self._rollouts or is_unfinished(old) or is_unfinished(service):
+            return False
+        if needs_route_address(service.spec.task) and not needs_route_address(old.spec.task):
             return False
         return (old.spec.task, old.spec.endpoint) == (service.spec.task, service.spec.endpoint)
 

@@ -5,6 +5,7 @@ Exports are tasks on the relay's own node. Other relays may connect to these tas
 """
 
 import json
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -45,6 +46,15 @@ def test_remote_tasks_are_reached_through_their_node() -> None:
         exports={("task1", 80): "172.17.0.2"},
         nodes=frozenset({"node1", "node2"}),
     )
+
+
+def test_relay_sends_a_proxy_header_to_routers_while_the_kernel_forwards_without_one() -> None:
+    routers = state(replace(OWN, proxy_port=81), replace(OTHER, proxy_port=81))
+    found = plan(routers, "node1")
+    assert ([route.port for route in found.listeners[TCP]], found.proxied) == ([81, 81], {TCP: 2})
+    assert set(found.exports) == {("task1", 80), ("task1", 81)}
+    network = IngressNetwork("", "", {"task1": "10.255.0.1", "task2": "10.255.0.2"}, {"node1": "", "node2": ""})
+    assert targets(routers, network, {"task1": 9, "task2": 9}) == {TCP: (("10.255.0.1", 80), ("10.255.0.2", 80))}
 
 
 def test_node_without_tasks_serves_the_port() -> None:

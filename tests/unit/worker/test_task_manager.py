@@ -5,6 +5,8 @@ import dataclasses
 
 import pytest
 
+from core.clock import SECOND
+from core.defaults import STOP_GRACE_PERIOD
 from core.model import NetworkAddress, TaskState, TaskStatus
 from tests.support.clock import ManualClock
 from tests.support.fake_executor import FakeExecutor, Script
@@ -230,6 +232,19 @@ async def test_published_task_stops_after_the_limit_if_it_is_not_released():
     watched.set_desired(S.REMOVE)
     await watched.until(S.SHUTDOWN)
     assert asyncio.get_running_loop().time() - begin == pytest.approx(RELEASE_LIMIT, abs=0.1)
+
+
+async def test_draining_task_waits_at_most_its_grace_period_longer():
+    watched = Watched(make_task(ingress=True))
+    await watched.until(S.RUNNING)
+    begin = asyncio.get_running_loop().time()
+    watched.set_desired(S.SHUTDOWN)
+    for _ in range(2):  # a new leader says it again
+        watched.manager.drain()
+        await asyncio.sleep(5)
+    await watched.until(S.SHUTDOWN)
+    waited = asyncio.get_running_loop().time() - begin
+    assert waited == pytest.approx(RELEASE_LIMIT + STOP_GRACE_PERIOD / SECOND, abs=0.1)
 
 
 async def test_published_task_can_complete_before_its_release():

@@ -25,13 +25,17 @@ from core.model import (
     Task,
     TaskState,
 )
+from core.model.routing import RouteError, RouterProxy
 from core.timing import AgentTiming
 from manager.distribution import acks
 from manager.distribution.ingress_state import IngressTable
 from tests.support.fake_executor import FakeExecutor
 from tests.support.leading import WEB, Leader, leading, make_service, make_task
 from tests.support.no_published_ports import NoPublishedPorts
+from tests.support.recording_proxy import RecordingProxy
+from tests.support.router_world import INGRESS, SHOP, put_all, routed_service, router_task, server_task
 from tests.support.waiting import eventually
+from worker import task_manager
 from worker.agent import Agent
 from worker.connections import Connections
 from worker.database import MemoryDatabase
@@ -52,7 +56,11 @@ class SlowNetworks(NoNetworks):
 
 @asynccontextmanager
 async def real_agent(
-    leader: Leader, node_id: str, executor: FakeExecutor, networks: Networks | None = None
+    leader: Leader,
+    node_id: str,
+    executor: FakeExecutor,
+    networks: Networks | None = None,
+    proxy: RouterProxy | None = None,
 ) -> AsyncIterator[Agent]:
     credentials = leader.issuer.credentials(node_id, cluster_id=leader.cluster.id)
     agent = Agent(
@@ -65,6 +73,7 @@ async def real_agent(
         rng=Random(1),
         on_info=lambda _: None,
         networks=networks,
+        proxy=proxy,
     )
     running = asyncio.create_task(agent.run())
     try:
@@ -113,6 +122,41 @@ async def test_reconnected_agent_receives_the_current_tasks() -> None:
             await eventually(
                 "the container of task old is removed", lambda: set(executor.containers) == {"stays", "new"}
             )
+
+
+async def test_router_and_its_server_start_and_stop_in_order(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(acks, "LIMIT", 600 * SECOND)
+    monkeypatch.setattr(task_manager, "RELEASE_LIMIT", 0.05)
+    proxy, other, slow, web = RecordingProxy(), RecordingProxy(), SlowNetworks(), routed_service(SHOP)
+    async with (
+        leading() as leader,
+        real_agent(leader, "n1", FakeExecutor("vm1"), proxy=proxy),
+        real_agent(leader, "n2", FakeExecutor("vm2"), slow, other),
+    ):
+        await leader.change(lambda tx: put_all(tx, INGRESS, web, server_task(web, 1, "n2", TaskState.ASSIGNED)))
+        await eventually("the server runs", lambda: state(leader, "t1") is TaskState.RUNNING)
+        slow.ready.clear()
+        await leader.put(router_task("n1", TaskState.ASSIGNED))
+        await eventually("the router is prepared", lambda: state(leader, "router-n1") >= TaskState.READY)
+        await asyncio.sleep(0.2)
+        assert state(leader, "router-n1") is TaskState.READY  # n2 would drop its packets
+        assert leader.dispatcher.pending_routes() == {"web"}
+        slow.ready.set()
+        await eventually("the router serves the route", lambda: not leader.dispatcher.pending_routes())
+
+        errors = (RouteError("web", "refused"),)
+        proxy.report(draining=("t1",), errors=errors)
+        await eventually("the error is stored", lambda: leader.store.node("n1").route_errors == errors)
+        await leader.change(lambda tx: tx.update(_wanted(tx.task("t1"), TaskState.SHUTDOWN)))
+        await eventually("the router has no server", lambda: not proxy.states[-1].services[0].servers)
+        await asyncio.sleep(0.2)
+        assert state(leader, "t1") is TaskState.RUNNING
+        proxy.report(draining=())
+        await eventually("the server has stopped", lambda: state(leader, "t1") is TaskState.SHUTDOWN)
+
+        await leader.change(lambda tx: tx.update(_wanted(tx.task("router-n1"), TaskState.SHUTDOWN)))
+        await eventually("the error is gone with the router", lambda: not leader.store.node("n1").route_errors)
+        assert not other.states
 
 
 async def test_task_starts_after_its_address_is_applied_on_the_other_node(monkeypatch: pytest.MonkeyPatch) -> None:

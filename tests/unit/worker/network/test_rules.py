@@ -56,13 +56,15 @@ def test_rules_apply_to_the_data_path_ports_of_all_networks() -> None:
     assert found.chains["sending"][0] == "udp dport { 4789, 4790 } jump to_nodes"
 
 
-def test_only_nodes_reach_containers_in_the_ingress_network() -> None:
+def test_only_nodes_and_routers_reach_containers_in_the_ingress_network() -> None:
     entry = NetworkPeer("there", (), "there", "192.0.2.2")
-    change = network(1, *PEERS, entry, services=(DB,))
+    change = network(1, *PEERS, entry, replace(peer("router", "10.0.1.9", "there"), is_router=True), services=(DB,))
     assert change.settings is not None
     found = rules(known(replace(change, settings=replace(change.settings, ingress=True))), HERE)
     bridge = f'"psw{network_id(1)[:12]}"'
-    assert set(found.elements["entries"]) == {f"{bridge} . {bridge} . {node_mac_address('there')}"}
+    assert set(found.elements["entries"]) == {
+        f"{bridge} . {bridge} . {mac}" for mac in (node_mac_address("there"), "02:42:0a:00:01:09")
+    }
     assert not found.elements["same_bridge"]
     assert found.chains["to_10.0.1.2"] == ("dnat ip to 10.0.1.2",)
 

@@ -21,6 +21,7 @@ from manager.orchestrator import (
     VersionReaper,
 )
 from manager.orchestrator.path_keeper import PathKeeper
+from manager.orchestrator.router_keeper import RouterKeeper
 from manager.orchestrator.volume_keeper import VolumeKeeper
 from manager.paths.advice import access_of
 from manager.scheduler import Scheduler
@@ -35,6 +36,7 @@ def new_controllers(ids: IdSource, is_suspect: Callable[[str], bool]) -> Sequenc
         ConstraintEnforcer(),
         VolumeKeeper(ids),
         PathKeeper(ids),
+        RouterKeeper(ids),
         ReplicatedOrchestrator(ids),
         GlobalOrchestrator(ids),
         JobOrchestrator(ids),

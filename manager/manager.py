@@ -36,6 +36,7 @@ from manager.logbroker import LogBroker
 from manager.logkeys import with_log_key
 from manager.replicator import Replicator
 from manager.roles import RoleManager
+from manager.routing.image_maker import RouterImageMaker
 from manager.routing.traffic import TrafficTable
 from manager.store import Commit, Store, Transaction
 from manager.store.level import level_of
@@ -99,6 +100,7 @@ class Manager:
             self.traffic.add,
         )
         self._logs = LogBroker(self.store, self._dispatcher.sessions, clock, new_id)
+        self._router_images = RouterImageMaker(self.store, replicator, clock, downloader) if downloader else None
         self._local_control = Control(
             self.store,
             replicator,
@@ -108,6 +110,7 @@ class Manager:
             logs=self._logs.logs,
             is_suspect=self._dispatcher.is_suspect,
             invite=self._dispatcher.invite,
+            router_images=self._router_images,
             routing=lambda service_ids: self.traffic.status(
                 service_ids, self._dispatcher.pending_routes(), clock.now()
             ),
@@ -277,6 +280,8 @@ class Manager:
                 group.create_task(self._loop.run())
                 group.create_task(self._roles.run())
                 group.create_task(self._levels.run())
+                if self._router_images is not None:
+                    group.create_task(self._router_images.run())
         except Exception:
             log.exception("the leader's loops failed; handing over the leadership")
             with suppress(PyswarmError):  # another manager may be able to run the loops

@@ -740,6 +740,38 @@ class ImageList(_message.Message):
 Global___ImageList: _TypeAlias = ImageList  # noqa: Y015
 
 @_typing.final
+class UpdateRouterRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERSION_FIELD_NUMBER: _builtins.int
+    SPEC_FIELD_NUMBER: _builtins.int
+    RESTART_FIELD_NUMBER: _builtins.int
+    RENEW_IMAGE_FIELD_NUMBER: _builtins.int
+    BY_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    restart: _builtins.bool
+    renew_image: _builtins.bool
+    by: _builtins.str
+    @_builtins.property
+    def spec(self) -> _model_pb2.RouterSpec: ...
+    def __init__(
+        self,
+        *,
+        version: _builtins.int = ...,
+        spec: _model_pb2.RouterSpec | None = ...,
+        restart: _builtins.bool = ...,
+        renew_image: _builtins.bool = ...,
+        by: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "renew_image", b"renew_image", "restart", b"restart", "spec", b"spec", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UpdateRouterRequest: _TypeAlias = UpdateRouterRequest  # noqa: Y015
+
+@_typing.final
 class InviteNodeRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

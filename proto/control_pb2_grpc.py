@@ -166,6 +166,16 @@ class ControlStub(object):
                 request_serializer=proto_dot_control__pb2.PruneImagesRequest.SerializeToString,
                 response_deserializer=proto_dot_control__pb2.ImageList.FromString,
                 _registered_method=True)
+        self.UpdateRouter = channel.unary_unary(
+                '/pyswarm.v1.Control/UpdateRouter',
+                request_serializer=proto_dot_control__pb2.UpdateRouterRequest.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.Empty.FromString,
+                _registered_method=True)
+        self.CheckRouterImage = channel.unary_unary(
+                '/pyswarm.v1.Control/CheckRouterImage',
+                request_serializer=proto_dot_control__pb2.Empty.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.Empty.FromString,
+                _registered_method=True)
         self.InviteNode = channel.unary_unary(
                 '/pyswarm.v1.Control/InviteNode',
                 request_serializer=proto_dot_control__pb2.InviteNodeRequest.SerializeToString,
@@ -338,6 +348,18 @@ class ControlServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def UpdateRouter(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CheckRouterImage(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def InviteNode(self, request, context):
         """Sends an invitation to a node over its session.
         """
@@ -483,6 +505,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.PruneImages,
                     request_deserializer=proto_dot_control__pb2.PruneImagesRequest.FromString,
                     response_serializer=proto_dot_control__pb2.ImageList.SerializeToString,
+            ),
+            'UpdateRouter': grpc.unary_unary_rpc_method_handler(
+                    servicer.UpdateRouter,
+                    request_deserializer=proto_dot_control__pb2.UpdateRouterRequest.FromString,
+                    response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
+            ),
+            'CheckRouterImage': grpc.unary_unary_rpc_method_handler(
+                    servicer.CheckRouterImage,
+                    request_deserializer=proto_dot_control__pb2.Empty.FromString,
+                    response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
             ),
             'InviteNode': grpc.unary_unary_rpc_method_handler(
                     servicer.InviteNode,
@@ -1197,6 +1229,60 @@ class Control(object):
             '/pyswarm.v1.Control/PruneImages',
             proto_dot_control__pb2.PruneImagesRequest.SerializeToString,
             proto_dot_control__pb2.ImageList.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UpdateRouter(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/UpdateRouter',
+            proto_dot_control__pb2.UpdateRouterRequest.SerializeToString,
+            proto_dot_control__pb2.Empty.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CheckRouterImage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/CheckRouterImage',
+            proto_dot_control__pb2.Empty.SerializeToString,
+            proto_dot_control__pb2.Empty.FromString,
             options,
             channel_credentials,
             insecure,

@@ -63,6 +63,8 @@ class ControlStub:
     TagImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.TagImageRequest, _control_pb2.Empty]
     RemoveImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]
     PruneImages: _grpc.UnaryUnaryMultiCallable[_control_pb2.PruneImagesRequest, _control_pb2.ImageList]
+    UpdateRouter: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateRouterRequest, _control_pb2.Empty]
+    CheckRouterImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.Empty, _control_pb2.Empty]
     InviteNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.InviteNodeRequest, _control_pb2.Empty]
     """Sends an invitation to a node over its session."""
     Logs: _grpc.UnaryStreamMultiCallable[_control_pb2.LogsRequest, _dispatcher_pb2.LogLine]
@@ -97,6 +99,8 @@ class ControlAsyncStub(ControlStub):
     TagImage: _aio.UnaryUnaryMultiCallable[_control_pb2.TagImageRequest, _control_pb2.Empty]  # type: ignore[assignment]
     RemoveImage: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _control_pb2.Empty]  # type: ignore[assignment]
     PruneImages: _aio.UnaryUnaryMultiCallable[_control_pb2.PruneImagesRequest, _control_pb2.ImageList]  # type: ignore[assignment]
+    UpdateRouter: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateRouterRequest, _control_pb2.Empty]  # type: ignore[assignment]
+    CheckRouterImage: _aio.UnaryUnaryMultiCallable[_control_pb2.Empty, _control_pb2.Empty]  # type: ignore[assignment]
     InviteNode: _aio.UnaryUnaryMultiCallable[_control_pb2.InviteNodeRequest, _control_pb2.Empty]  # type: ignore[assignment]
     """Sends an invitation to a node over its session."""
     Logs: _aio.UnaryStreamMultiCallable[_control_pb2.LogsRequest, _dispatcher_pb2.LogLine]  # type: ignore[assignment]
@@ -284,6 +288,20 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.PruneImagesRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.ImageList, _abc.Awaitable[_control_pb2.ImageList]]: ...
+
+    @_abc_1.abstractmethod
+    def UpdateRouter(
+        self,
+        request: _control_pb2.UpdateRouterRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
+
+    @_abc_1.abstractmethod
+    def CheckRouterImage(
+        self,
+        request: _control_pb2.Empty,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
 
     @_abc_1.abstractmethod
     def InviteNode(

@@ -4532,9 +4532,11 @@ class Router(_message.Message):
     COOKIE_KEY_FIELD_NUMBER: _builtins.int
     ACME_ACCOUNT_FIELD_NUMBER: _builtins.int
     DEFAULT_IMAGE_FIELD_NUMBER: _builtins.int
+    IMAGE_ERROR_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     cookie_key: _builtins.str
     default_image: _builtins.str
+    image_error: _builtins.str
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -4550,10 +4552,11 @@ class Router(_message.Message):
         cookie_key: _builtins.str = ...,
         acme_account: Global___AcmeAccount | None = ...,
         default_image: _builtins.str = ...,
+        image_error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["acme_account", b"acme_account", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_account", b"acme_account", "cookie_key", b"cookie_key", "default_image", b"default_image", "id", b"id", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_account", b"acme_account", "cookie_key", b"cookie_key", "default_image", b"default_image", "id", b"id", "image_error", b"image_error", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -413,6 +413,8 @@ class Router:
     acme_account: AcmeAccount | None = None
     default_image: str = ""
     """The reference of the image that a leader has made from its host's HAProxy."""
+    image_error: str = ""
+    """Why the leader's last attempt to make a missing image has failed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from core.model import (
     NetworkSpec,
     Node,
     NodeSpec,
+    RouterSpec,
     SecretOrConfigKind,
     SecretOrConfigSpec,
     SecretSpec,
@@ -196,6 +197,19 @@ class LeaderApi(Protocol):
 
     async def command_volume(self, command: VolumeCommand) -> None:
         """Store a user's command for the volume with this name or id. The nodes execute it later."""
+        ...
+
+    async def update_router(
+        self, version: int, spec: RouterSpec, restart: bool = False, renew_image: bool = False, by: str = ""
+    ) -> None:
+        """Replace the router's settings. `version` is 0 while no router is stored. Raises OutOfSequence.
+
+        `restart` replaces the router's tasks. `renew_image` makes the default image again from the leader's HAProxy.
+        """
+        ...
+
+    async def check_router_image(self) -> None:
+        """Raise FailedPrecondition if a first route would find no image for the router."""
         ...
 
     async def add_image(self, spec: ImageSpec, node_id: str) -> str:

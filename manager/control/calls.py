@@ -58,6 +58,8 @@ class LeaderCalls:
     tag_image = LeaderCall(Api.tag_image, REPEATABLE, pb.TagImageRequest, pb.Empty)
     remove_image = LeaderCall(Api.remove_image, WRITE, pb.GetRequest, pb.Empty)
     prune_images = LeaderCall(Api.prune_images, WRITE, pb.PruneImagesRequest, pb.ImageList)
+    update_router = LeaderCall(Api.update_router, WRITE, pb.UpdateRouterRequest, pb.Empty)
+    check_router_image = LeaderCall(Api.check_router_image, READ, pb.Empty, pb.Empty)
     invite_node = LeaderCall(Api.invite_node, READ, pb.InviteNodeRequest, pb.Empty)
 
 

@@ -24,6 +24,8 @@ from core.model import (
     NetworkSpec,
     Node,
     NodeSpec,
+    Router,
+    RouterSpec,
     SecretOrConfigKind,
     SecretOrConfigSpec,
     SecretSpec,
@@ -37,8 +39,9 @@ from core.model import (
 )
 from core.model.secrets_and_configs import kind_of
 from core.model.traffic import RoutingStatus
+from core.routes import route_fields
 from manager.control import cluster as clusters
-from manager.control import nodes, secrets_and_configs, services
+from manager.control import nodes, router, secrets_and_configs, services
 from manager.control.api import NO_ROTATIONS, Filters, K, Rotations, State
 from manager.control.counts import KnownCounts, TaskCounts
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
@@ -60,6 +63,9 @@ from manager.control.validation import (
 from manager.control.validation.checks import check_size
 from manager.images import catalog
 from manager.replicator import Replicator
+from manager.routing.image import lacks_image
+from manager.routing.image_maker import RouterImageMaker
+from manager.routing.settings import router_of, router_service
 from manager.store import STORED, Kind, Store, View, lookup
 from manager.store.kinds import without_key
 from manager.store.level import TooNew
@@ -101,6 +107,7 @@ class Control:
         is_suspect: Callable[[str], bool],
         invite: Invite,
         routing: Callable[[Sequence[str]], RoutingStatus] = lambda service_ids: RoutingStatus(),
+        router_images: RouterImageMaker | None = None,
     ) -> None:
         self._store = store
         self._replicator = replicator
@@ -111,6 +118,7 @@ class Control:
         self._is_suspect = is_suspect
         self._invite = invite
         self._routing = routing
+        self._router_images = router_images
         self._counts = KnownCounts(store)
         self._port_errors = PortErrors(store)
         self._watches = Watches(store)
@@ -160,6 +168,7 @@ class Control:
     ) -> Service:
         service_id = _id_for(request_id)
         spec = _with_name(spec, service_id)
+        await self._check_first_route(spec)
         now = self._clock.now()
         await self._replicator.update(
             lambda tx: services.create_service(tx, service_id, catalog.with_pinned_image(tx, spec), now, by, with_stack)
@@ -179,7 +188,10 @@ class Control:
     async def update_service(
         self, service_id: str, version: int, spec: ServiceSpec, by: str = "", with_stack: bool = False
     ) -> Service:
+        current = self._store.service(service_id)
+        router.refuse_router(current)
         validate_service_spec(spec)
+        await self._check_first_route(spec, current)
         now = self._clock.now()
         await self._replicator.update(
             lambda tx: services.update_service(
@@ -325,6 +337,25 @@ class Control:
         await self._read_barrier()
         check_kind(kind, self._members(), self._store)
 
+    async def update_router(
+        self, version: int, spec: RouterSpec, restart: bool = False, renew_image: bool = False, by: str = ""
+    ) -> None:
+        check_size(spec)
+        check_kind(Router, self._members(), self._store)
+        if renew_image and spec.image:
+            raise InvalidArgument(f"the router uses the image {spec.image}, not the default one: add --default-image")
+        returns_to_default = not spec.image and bool(router_of(self._store).spec.image)
+        if self._router_images is not None and (renew_image or returns_to_default):
+            await self._router_images.check()
+        await self._replicator.update(lambda tx: router.update_router(tx, version, spec, restart, by))
+        if renew_image and self._router_images is not None:
+            await self._router_images.renew()
+
+    async def check_router_image(self) -> None:
+        await self._read_barrier()
+        if self._router_images is not None and router_service(self._store) is None and lacks_image(self._store):
+            await self._router_images.check()
+
     async def add_image(self, spec: ImageSpec, node_id: str) -> str:
         check_size(spec)
         check_kind(Image, self._members(), self._store)
@@ -369,6 +400,11 @@ class Control:
         copy, now = self._store.copy(), self._clock.now()
         suspects = frozenset(node.id for node in self._store.nodes() if self._is_suspect(node.id))
         return await asyncio.to_thread(lambda: explain(Scratch(copy(), suspects, now)))
+
+    async def _check_first_route(self, spec: ServiceSpec, current: Service | None = None) -> None:
+        routes = route_fields(spec.labels)
+        if routes and (current is None or routes != route_fields(current.spec.labels)):
+            await self.check_router_image()
 
     def _with_status(self, node: Node) -> Node:
         return nodes.with_manager_status(node, next((one for one in self._members() if one.node_id == node.id), None))

@@ -9,7 +9,9 @@ from core.ids import IdSource
 from core.model import Secret, SecretSpec, Service, ServiceSpec
 from core.model.routes import Route
 from core.routes import MAX_CLUSTER_ROUTES, PREFIX, SINCE, route_fields, routes_of, valid_routes, with_default_port
+from manager.control.router import check_router_can_run
 from manager.routing.ownership import new_routes, route_conflict
+from manager.routing.ports import check_new_ports
 from manager.store import Transaction, View
 from manager.store.level import TooNew, level_of
 
@@ -53,6 +55,11 @@ def check_routes(view: View, changes: Sequence[SpecChange], now: int, with_stack
         added += routes
     if added:
         _check_cluster(view, added, now)
+    if not with_stack:  # within a deployment, a port may pass between the router and a service in any order
+        if added:
+            check_router_can_run(view)
+        for spec, former in changes:
+            check_new_ports(view, spec, former)
 
 
 def check_stack_routes(

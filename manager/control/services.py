@@ -19,16 +19,18 @@ from core.model import (
     UpdateState,
     UpdateStatus,
 )
-from core.ports import JOINING_OFFSET, RELAY_PORT
+from core.routes import is_router
 from manager.control.fixed_addresses import check_fixed_addresses
 from manager.control.lookup import find_service
 from manager.control.networks import with_network_ids
 from manager.control.proxied_ports import check_proxied_ports
 from manager.control.references import check_references
+from manager.control.router import refuse_router, refuse_router_name
 from manager.control.routes import SpecChange, check_routes, with_route_ports
 from manager.orchestrator.start_conditions import wait_reason
 from manager.orchestrator.update_status import HALTED, is_unfinished, state_of
 from manager.paths.commands import check_limit
+from manager.routing.ports import own_ports
 from manager.store import Transaction, View
 
 
@@ -48,6 +50,7 @@ def create_service(
                 f"this request id was already used to create service {existing.spec.name}: use a new id"
             )
         return
+    refuse_router_name(spec.name)
     spec = with_route_ports(with_network_ids(tx, spec))
     _check_ports(tx, service_id, spec)
     check_fixed_addresses(tx, spec)
@@ -132,12 +135,15 @@ def rebalance_service(tx: Transaction, ref: str, max_unavailable: int, order: Up
     if is_unfinished(service):
         paused = ", and the update is paused" if state_of(service) in HALTED else ""
         raise FailedPrecondition(f"service {service.spec.name} is being updated{paused}: rebalance it after the update")
+    if is_router(service.spec.task):
+        order = UpdateOrder.START_FIRST
     tx.update(replace(service, rebalance=Rebalance(max_unavailable, order, started_at=now, progress_at=now)))
 
 
 def remove_service(tx: Transaction, ref: str, by: str = "") -> None:
     """Remove the service. The orchestrators remove its tasks."""
     service = find_service(tx, ref)
+    refuse_router(service)
     tx.update(replace(service, changed_by=by))  # the Raft log entry of the deletion contains `changed_by`
     tx.delete(Service, service.id)
 
@@ -151,6 +157,7 @@ def _at_version(tx: Transaction, service_id: str, version: int) -> Service:
     service = tx.service(service_id)
     if service is None:
         raise NotFound(f"service {service_id} not found")
+    refuse_router(service)
     if service.meta.version != version:
         raise OutOfSequence
     return service
@@ -188,11 +195,11 @@ def _check_ports(view: View, service_id: str, spec: ServiceSpec) -> None:
     wanted = PortHolders[PublishMode]()
     for port in ports:
         wanted.add(port.binding, port.publish_mode)
-    for number in _own_ports(view):
+    for number in own_ports(view):
         if not wanted.is_free(Binding(Protocol.TCP, number)):
             raise InvalidArgument(f"port '{number}' is used by pyswarm itself: publish another port")
     for other in view.services():
-        if other.id == service_id:
+        if other.id == service_id or is_router(other.spec.task):  # `check_routes` explains the router's ports
             continue
         for held in _ports_of(other):
             if any(PublishMode.INGRESS in (mode, held.publish_mode) for mode in wanted.of(held.binding)):
@@ -201,15 +208,6 @@ def _check_ports(view: View, service_id: str, spec: ServiceSpec) -> None:
                     f"port '{with_address(held.host_ip, held.published_port)}' is already in use by service "
                     f"'{other.spec.name}' ({other.id}) as {kind}"
                 )
-
-
-def _own_ports(view: View) -> Iterator[int]:
-    """Return the ports on which pyswarm itself listens."""
-    yield RELAY_PORT
-    for node in view.nodes():
-        if node.manager is not None:
-            port = int(node.manager.addr.rpartition(":")[2])
-            yield from (port, port + JOINING_OFFSET)
 
 
 def _ports_of(service: Service) -> Iterator[PortConfig]:

@@ -17,7 +17,7 @@ from core.model import Image
 from manager.images.cache import find_cached, grant_access, may_use
 from manager.images.catalog import add_image
 from manager.images.holders import copies_of, copying
-from manager.images.manifests import read_image
+from manager.images.manifests import LocalBlobs, read_image
 from manager.replicator import Replicator
 from manager.store import Transaction, View
 
@@ -28,11 +28,8 @@ RETRY_DELAY = 30.0
 log = logger("manager.images")
 
 
-class Downloader(Protocol):
+class Downloader(LocalBlobs, Protocol):
     """This manager's engine and blob store. The methods raise PyswarmError."""
-
-    @property
-    def node_id(self) -> str: ...
 
     async def check_access(self, origin: str, registry_auth: str) -> None:
         """Ask the registry for the image's manifest."""
@@ -40,10 +37,6 @@ class Downloader(Protocol):
 
     async def download(self, origin: str, registry_auth: str) -> str:
         """Check the access, write the image into the blob store, and return the digest of its new manifest."""
-        ...
-
-    async def read(self, digest: str) -> bytes:
-        """Return a manifest or config from the blob store."""
         ...
 
 

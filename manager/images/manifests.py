@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, Protocol
 
 from core import oci
 from core.errors import InvalidArgument, ResourceExhausted
@@ -19,6 +19,21 @@ _ATTESTATION = Platform("unknown", "unknown")
 
 Read = Callable[[str], Awaitable[bytes]]
 """Returns the verified data of a manifest, index or config."""
+
+
+class LocalBlobs(Protocol):
+    """This manager's blob store. The methods raise PyswarmError."""
+
+    @property
+    def node_id(self) -> str: ...
+
+    async def read(self, digest: str) -> bytes:
+        """Return a manifest or config from the blob store."""
+        ...
+
+    async def write(self, data: bytes) -> None:
+        """Add a blob to the blob store."""
+        ...
 
 
 async def read_image(name: str, digest: str, read: Read) -> ImageSpec:

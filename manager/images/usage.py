@@ -6,9 +6,18 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
 from core.image_cache import ORIGIN
-from core.images import CLUSTER_REGISTRY, KEPT_BUILDS, MIN_AGE, PROJECT_PATH, images_of, reference_of, without_tag
+from core.images import (
+    CLUSTER_REGISTRY,
+    KEPT_BUILDS,
+    MIN_AGE,
+    PROJECT_PATH,
+    images_of,
+    is_cluster_image,
+    reference_of,
+    without_tag,
+)
 from core.labels import STACK, STACK_RECORD
-from core.model import Image, TaskSpec
+from core.model import Image, Router, TaskSpec
 from manager.images.cache import cached_for
 from manager.images.holders import has_last_copy
 from manager.store import View
@@ -70,6 +79,9 @@ def _uses(view: View) -> Iterator[tuple[str, str]]:
             tasks = (task for task in view.tasks_of_service(service_id) if task.spec_version == version)
             if task := next((task for task in tasks if not is_dead(task)), None):
                 yield from ((reference, f"a task of service {task.service_name}") for reference in references)
+    for router in view.all(Router):
+        if is_cluster_image(router.spec.image):
+            yield without_tag(router.spec.image), "the router's settings"
     for config in view.configs():
         if config.spec.name.endswith(STACK_RECORD) and STACK in config.spec.labels:
             user = f"the rollback of stack {config.spec.labels[STACK]}"

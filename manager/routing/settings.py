@@ -1,8 +1,9 @@
-"""Reads and changes the cluster's one `Router` object."""
+"""Reads and changes the cluster's one `Router` object, and finds the router's service."""
 
 from typing import Any
 
-from core.model import Router
+from core.model import Router, Service
+from core.routes import ROUTER_NAME, is_router, valid_routes
 from manager.store import Transaction, View
 from manager.store.fast_replace import changed
 
@@ -21,3 +22,13 @@ def change_router(tx: Transaction, **values: Any) -> None:
         tx.create(changed(_DEFAULT, **values))
     else:
         tx.change(router, **values)
+
+
+def router_service(view: View) -> Service | None:
+    service = view.service_by_name(ROUTER_NAME)
+    return service if service is not None and is_router(service.spec.task) else None
+
+
+def routed_service(view: View) -> Service | None:
+    """Return one of the services that have routes, if any. This may read all services."""
+    return next((service for service in view.services() if valid_routes(service.spec.labels)), None)

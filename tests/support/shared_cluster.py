@@ -6,6 +6,7 @@ from contextlib import ExitStack, suppress
 from typing import Any
 
 from core.errors import PyswarmError
+from core.routes import ROUTER_NAME
 from pyswarm.client.errors import unless_not_found
 from pyswarm.tools.dev import OWN_FOLDER, Host
 from tests.support.engine_api import EngineApi
@@ -77,7 +78,7 @@ def _clean(cluster: Cluster, new: State) -> None:
     api = cluster.api("m1")
     for kind in _OBJECTS:
         for found in api.get(f"/{kind}"):
-            if _name(found) not in new[kind]:
+            if _name(found) not in (*new[kind], ROUTER_NAME):  # the router ends with the last route
                 api.delete(f"/{kind}/{found.get('ID') or found['Id']}")
     for node in api.get("/nodes"):
         wanted = new["nodes"][node["Description"]["Hostname"]][0]

@@ -22,7 +22,7 @@ PURE_MODULES = {
     "manager/attachments": "changes",
     "manager/certificates/acme": "addresses failure",
     "manager/control": "address_warnings ambiguous_names explain filters fixed_addresses kinds lookup networks nodes"
-    " objects overlaps port_errors proxied_ports references remedies secrets_and_configs services",
+    " objects overlaps port_errors proxied_ports references remedies router secrets_and_configs services",
     "manager/control/findings": "*",
     "manager/control/validation": "*",
     "manager/dispatcher": "assignments images inbox info nodes reports volumes",
@@ -32,6 +32,7 @@ PURE_MODULES = {
     "manager/logbroker": "order part",
     "manager/orchestrator": "*",
     "manager/paths": "*",
+    "manager/routing": "image ports settings",
     "manager/scheduler": "*",
     "manager/store": "*",
     "manager/volumes": "*",

@@ -12,6 +12,7 @@ from core.errors import Unavailable
 from core.image_archive import read_archive
 from core.image_cache import cache_name
 from core.images import MAX_MANIFEST, cluster_reference, engine_name
+from core.oci import digest_of
 from worker.engine.calls import Engine, EngineError, Object
 from worker.images.store import BlobStore
 from worker.task_errors import TaskError, TemporaryError
@@ -57,6 +58,14 @@ class Downloads:
 
     async def read(self, digest: str) -> bytes:
         return await asyncio.to_thread(self._store.read, digest, MAX_MANIFEST)
+
+    async def write(self, data: bytes) -> None:
+        def write() -> None:
+            with self._store.writer(digest_of(data), len(data)) as writer:
+                writer.write(data)
+                writer.commit()
+
+        await asyncio.to_thread(write)
 
     async def _save(self, image: str, details: Object) -> str:
         ours, theirs = socket.socketpair()

@@ -1,0 +1,73 @@
+"""Decides when the leader makes the router's default image from its host's HAProxy."""
+
+import re
+from typing import NamedTuple
+
+from core.images import reference_of
+from core.model import Image, ImageSpec
+from manager.images.catalog import add_image, tag_image
+from manager.images.holders import copies_of, copying
+from manager.routing.settings import change_router, router_of
+from manager.store import Transaction, View
+
+IMAGE_NAME = "pyswarm/router"
+_VERSION = "pyswarm.haproxy.version"
+_CHANGED_AT = "pyswarm.haproxy.changed-at"
+
+
+class Build(NamedTuple):
+    """Describes a host's HAProxy."""
+
+    architecture: str
+    version: str
+    changed_at: int
+    """The modification time of the newest file, in seconds. A package's files have the time of its release."""
+
+    @property
+    def rank(self) -> tuple[list[int], int]:
+        """Orders builds by their age. The time covers the updates of libraries, which change no version here."""
+        return [int(number) for number in re.findall("[0-9]{1,9}", self.version)[:3]], self.changed_at
+
+
+def default_image(view: View) -> Image | None:
+    reference = router_of(view).default_image
+    return view.named(Image, reference) if reference else None
+
+
+def build_of(image: Image) -> Build:
+    labels, platforms = image.spec.labels, image.spec.platforms
+    time = labels.get(_CHANGED_AT, "")
+    return Build(
+        platforms[0].architecture if platforms else "",
+        labels.get(_VERSION, ""),
+        int(time) if re.fullmatch("[0-9]{1,18}", time) else 0,
+    )
+
+
+def lacks_image(view: View) -> bool:
+    """Return whether the router uses its default image, and no node has it or is about to have it."""
+    if router_of(view).spec.image:
+        return False
+    image = default_image(view)
+    return image is None or not (copies_of(view, image) or copying(view, image))
+
+
+def is_upgrade(view: View, build: Build) -> bool:
+    """Return whether `build` should replace the default image.
+
+    Only a newer build does, so leaders with different packages do not replace each other's images.
+    """
+    image = default_image(view)
+    if image is None:
+        return False
+    current = build_of(image)
+    return build.architecture == current.architecture and build.rank > current.rank
+
+
+def set_default_image(
+    tx: Transaction, new_id: str, key: bytes, spec: ImageSpec, build: Build, node_id: str, now: int
+) -> None:
+    """Make the image whose blobs are on this node the default. Raises the errors of `add_image`."""
+    labels = {_VERSION: build.version, _CHANGED_AT: str(build.changed_at)}
+    tag_image(tx, add_image(tx, new_id, key, spec, node_id, now), "latest", labels, now)
+    change_router(tx, default_image=reference_of(spec), image_error="")

@@ -1,0 +1,77 @@
+"""The router's published ports, and their conflicts with the ports of users' services."""
+
+from collections.abc import Iterator
+
+from core.errors import InvalidArgument
+from core.host_addresses import with_address
+from core.model import PortConfig, Protocol, RouterSpec, Service, ServiceSpec
+from core.ports import JOINING_OFFSET, RELAY_PORT
+from core.routes import HTTP_PORT, HTTPS_PORT, is_router
+from manager.routing.settings import routed_service, router_of
+from manager.store import View
+
+
+def router_ports(settings: RouterSpec) -> tuple[PortConfig, ...]:
+    http = PortConfig("http", target_port=HTTP_PORT, published_port=settings.http_port)
+    https = PortConfig("https", target_port=HTTPS_PORT, published_port=settings.https_port)
+    return (http, https) if settings.tls else (http,)
+
+
+def ports_of(spec: ServiceSpec) -> tuple[PortConfig, ...]:
+    return spec.endpoint.ports if spec.endpoint is not None else ()
+
+
+def own_ports(view: View) -> Iterator[int]:
+    """Yield the ports on which pyswarm itself listens."""
+    yield RELAY_PORT
+    for node in view.nodes():
+        if node.manager is not None:
+            port = int(node.manager.addr.rpartition(":")[2])
+            yield from (port, port + JOINING_OFFSET)
+
+
+def port_conflict(view: View, settings: RouterSpec) -> str:
+    """Return why a router with these settings cannot have its ports; empty if it can."""
+    for service in view.services():
+        for port in _held_by(service):
+            if flag := _flag_for(settings, port):
+                name = service.spec.name
+                return (
+                    f"the router needs port {port.published_port} for routes, but service {name} publishes "
+                    f"{_shown(port)}. Remove that port from {name}, or move the router with `pyswarm router update "
+                    f"{flag} PORT`. If {name} is a proxy that should forward to the router, add `--no-tls "
+                    "--trusted-proxy CIDR`"
+                )
+    return ""
+
+
+def check_new_ports(view: View, spec: ServiceSpec, former: ServiceSpec | None) -> None:
+    """Raise InvalidArgument if `spec` adds a port of the router while a service has routes."""
+    settings = router_of(view).spec
+    for port in ports_of(spec):
+        is_new = former is None or port not in ports_of(former)
+        if is_new and (flag := _flag_for(settings, port)) and (routed := routed_service(view)) is not None:
+            raise InvalidArgument(
+                f"service {spec.name} cannot publish port {_shown(port)}: the router uses it for routes, such as those "
+                f"of service {routed.spec.name}. Use a route in place of the port, publish another port, or move the "
+                f"router with `pyswarm router update {flag} PORT`"
+            )
+
+
+def _held_by(service: Service) -> Iterator[PortConfig]:
+    """Yield the ports in a user's spec, and those that the allocator has chosen for it."""
+    if not is_router(service.spec.task):
+        wanted = ports_of(service.spec)
+        automatic = {port.target_port for port in wanted if not port.published_port}
+        yield from wanted
+        yield from (port for port in service.endpoint.ports if port.target_port in automatic)
+
+
+def _flag_for(settings: RouterSpec, port: PortConfig) -> str:
+    """Return the flag that moves the router away from `port`; empty if the router does not need this port."""
+    same = (own for own in router_ports(settings) if own.published_port == port.published_port)
+    return next((f"--{own.name}-port" for own in same), "") if port.protocol is Protocol.TCP else ""
+
+
+def _shown(port: PortConfig) -> str:
+    return with_address(port.host_ip, port.published_port)

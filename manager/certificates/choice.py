@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from core.model import Certificate
 from core.routes import OFF, SECRET
-from manager.certificates.pem import covers
+from manager.certificates.pem import covers, not_covered
 from manager.store import View
 
 
@@ -54,9 +54,3 @@ def certificate_for(view: View, host: str, tls: str) -> Choice:
     if not covers(found.names, host):
         return Choice(None, not_covered(name, found.names, host), is_blocked=True)
     return Choice(found, found.error, found.is_blocked)
-
-
-def not_covered(name: str, names: tuple[str, ...], host: str) -> str:
-    shown = ", ".join(names[:5]) + (", ..." if len(names) > 5 else "")
-    has = f"it is for {shown}" if names else "it has no subject alternative names"
-    return f"the certificate in {name} is not valid for {host} ({has}): use a certificate for this name"

@@ -19,6 +19,7 @@ class IssueError(Exception):
     """A failed attempt. The message says what to do, and the next attempt begins at `retry_at` (ns).
 
     `is_blocked` says that only the user can remove the cause. `counts` adds the attempt to `Certificate.failures`.
+    Without it, a repeated message is not stored, and a new leader does not know its `retry_at`.
     """
 
     def __init__(self, message: str, retry_at: int, is_blocked: bool = False, counts: bool = True) -> None:

@@ -1,11 +1,13 @@
 """Reads chains of certificates, and matches their names."""
 
 from collections.abc import Collection
-from datetime import datetime
+from dataclasses import replace
+from datetime import UTC, datetime
 
 from cryptography import x509
 
 from core.clock import SECOND
+from core.model import Certificate
 from core.routes import wildcard_of
 
 
@@ -37,3 +39,21 @@ def names_of(chain: bytes) -> tuple[str, ...]:
 def covers(names: Collection[str], host: str) -> bool:
     """Return whether a certificate with `names` is valid for `host`. A wildcard stands for exactly one label."""
     return host in names or wildcard_of(host) in names
+
+
+def not_covered(name: str, names: tuple[str, ...], host: str) -> str:
+    shown = ", ".join(names[:5]) + (", ..." if len(names) > 5 else "")
+    has = f"it is for {shown}" if names else "it has no subject alternative names"
+    return f"the certificate in {name} is not valid for {host} ({has}): use a certificate for this name"
+
+
+def show_time(time: int) -> str:
+    """Return a time (ns) for a message."""
+    return f"{datetime.fromtimestamp(time // SECOND, UTC):%Y-%m-%d %H:%M} UTC"
+
+
+def with_chain(certificate: Certificate, chain: bytes, key: bytes) -> Certificate:
+    """Return `certificate` with a new chain and key, and without the traces of earlier attempts."""
+    not_before, not_after = validity_of(chain)
+    made = Certificate(certificate.id, certificate.meta, certificate.spec, certificate.is_used, chain, key)
+    return replace(made, names=names_of(chain), not_before=not_before, not_after=not_after)

@@ -25,6 +25,7 @@ from core.model import (
     Task,
     Volume,
 )
+from manager.certificates import commands as certificates
 from manager.control import filters, networks, objects, secrets_and_configs
 from manager.control.api import Filters
 from manager.control.cluster import without_keys
@@ -106,7 +107,9 @@ _ALL: tuple[ControlKind[Any], ...] = (
     ControlKind(Image, public=without_key),
     ControlKind(HostPath, writes=Writes(paths.check_spec, paths.adopt, paths.forget)),
     ControlKind(Router, public=without_router_keys),
-    ControlKind(Certificate, public=without_private_keys),
+    ControlKind(
+        Certificate, public=without_private_keys, writes=Writes(check_size, certificates.request, certificates.remove)
+    ),
 )
 CONTROLLED: Mapping[type[Any], ControlKind[Any]] = {item.kind: item for item in _ALL}
 

@@ -1,0 +1,49 @@
+"""The certificates of routes, without their private keys."""
+
+from collections.abc import Sequence
+
+from cryptography.hazmat.primitives import hashes
+
+from core.model import Certificate
+from core.model.certificates import OWN
+from manager.certificates.pem import leaf_of
+from pyswarm.daemon.wire.json_types import Json, omit_zero, show_meta, show_time
+
+
+def show_certificate(certificate: Certificate, users: Sequence[str], now: int) -> Json:
+    """Return the JSON of a certificate. `users` are the names of the services whose routes need it."""
+    is_renewed = certificate.is_used and certificate.spec.issuer != OWN
+    times = omit_zero(
+        NotBefore=certificate.not_before,
+        NotAfter=certificate.not_after,
+        RenewAt=is_renewed and certificate.renew_at,
+        NextAttempt=is_renewed and certificate.next_attempt,
+    )
+    leaf = leaf_of(certificate.chain) if certificate.chain else None
+    return {
+        **show_meta(certificate.id, certificate.meta),
+        "Name": certificate.spec.name,
+        "Issuer": certificate.spec.issuer,
+        "State": state_of(certificate, now),
+        "Hosts": list(certificate.names),
+        "UsedBy": list(users),
+        **{name: show_time(time) for name, time in times.items()},
+        "SignedBy": leaf.issuer.rfc4514_string() if leaf else "",
+        "Fingerprint": leaf.fingerprint(hashes.SHA256()).hex() if leaf else "",
+        "Directory": certificate.directory,
+        "Failures": certificate.failures,
+        "Error": certificate.error,
+        "Chain": certificate.chain.decode(),
+    }
+
+
+def state_of(certificate: Certificate, now: int) -> str:
+    if not certificate.is_used:
+        return "unused"
+    if not certificate.chain:
+        return "failed" if certificate.error else "pending"
+    if certificate.not_after <= now:
+        return "expired"
+    if certificate.error:
+        return "renewal failed"
+    return "renewing" if certificate.spec.issuer != OWN and certificate.renew_at <= now else "valid"

@@ -75,16 +75,25 @@ def curl(node: Host, url: str, *flags: str, ca: Path | None = None, client: Host
 
     curl runs on this machine, or on the host `client`.
     """
-    command = [
-        *("curl", "-q", "--silent", "--max-time", "10", "--noproxy", "*", "--connect-to", f"::{node.address}:"),
+    command = curl_command(f"{node.address}:", url, *flags, ca=ca)
+    done = client.run(*command, check=False) if client else subprocess.run(command, capture_output=True, check=False)
+    return curl_response(done.stdout, done.stderr)
+
+
+def curl_command(target: str, url: str, *flags: str, ca: Path | None = None) -> list[str]:
+    """Return the command that requests `url` from `target`, which is `ADDRESS:` or `ADDRESS:PORT`."""
+    return [
+        *("curl", "-q", "--silent", "--max-time", "10", "--noproxy", "*", "--connect-to", f"::{target}"),
         *(("--cacert", str(ca)) if ca else ("--insecure",)),
         *("--write-out", "%{stderr}%{http_code} %{http_version} %{errormsg}\n%{header_json}", *flags, url),
     ]
-    done = client.run(*command, check=False) if client else subprocess.run(command, capture_output=True, check=False)
-    first, _, headers = done.stderr.decode().partition("\n")
+
+
+def curl_response(stdout: bytes, stderr: bytes) -> Response:
+    first, _, headers = stderr.decode().partition("\n")
     status, version, error = first.split(" ", 2)
     found = {name: ", ".join(values) for name, values in json.loads(headers).items()}
-    return Response(int(status), found, done.stdout.decode(errors="replace"), version, error)
+    return Response(int(status), found, stdout.decode(errors="replace"), version, error)
 
 
 def wait_for_status(node: Host, url: str, *flags: str, status: int = 200, ca: Path | None = None) -> Response:

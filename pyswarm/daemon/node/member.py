@@ -51,6 +51,7 @@ from worker.images.service import ImageService
 from worker.network.node import open_networks
 from worker.network.state import KnownNetwork, attached_to
 from worker.project_files.mounts import ProjectFiles
+from worker.router.proxy import Proxy
 from worker.secrets_and_configs import SecretsAndConfigs
 from worker.streams import Serve, StreamServer, connect_port
 from worker.usage.meter import Meter
@@ -112,6 +113,7 @@ class Member:
         self.repairs = HostRepairs((self._networks.repair, self._ports.kernel.repair))
         self.images, self.volumes = self._new_images_and_volumes()
         self._sockets = SocketMounts(_host_sockets(config), state.sockets)
+        self._proxy = Proxy(state.mounts)
         self._executor = self._new_executor(secrets_and_configs)
         engine = LocalEngine(config.engine)
         self.attachments = self._new_attachments(engine)
@@ -136,6 +138,7 @@ class Member:
             streams=self._stream_server(engine),
             volumes=self.volumes,
             images=self.images,
+            proxy=self._proxy,
             version=PYSWARM_VERSION,
             timeout_factor=credentials.timeout_factor,
         )
@@ -158,6 +161,7 @@ class Member:
             ),
             puller=self.images,
             hook_records=self._state.hooks,
+            proxy=self._proxy,
         )
 
     def _new_images_and_volumes(self) -> tuple[ImageService, VolumeServices]:

@@ -19,6 +19,7 @@ from worker.executor.docker.images import Images
 from worker.executor.docker.sockets import SocketMounts
 from worker.images import Puller
 from worker.network import Networks, NoNetworks
+from worker.router.proxy import Proxy
 from worker.task_errors import TaskError, TemporaryError
 
 CONCURRENCY_PER_CPU = 4
@@ -31,7 +32,7 @@ class DockerExecutor:
 
     `concurrency` limits how many containers are created, started or removed at the same time; 0 means
     `CONCURRENCY_PER_CPU` for each CPU. `generic_resources` are added to those that the engine reports.
-    Tasks with hooks need the folder `hook_records`.
+    Tasks with hooks need the folder `hook_records`, and router tasks need `proxy`.
     """
 
     def __init__(
@@ -48,6 +49,7 @@ class DockerExecutor:
         project: ProjectMounts | None = None,
         puller: Puller | None = None,
         hook_records: Path | None = None,
+        proxy: Proxy | None = None,
     ) -> None:
         self._engine = Engine(url)
         self._generic_resources = generic_resources
@@ -65,6 +67,7 @@ class DockerExecutor:
             sockets=sockets,
             project=project,
             hooks=Hooks(self._engine, hook_records) if hook_records else None,
+            proxy=proxy,
         )
 
     def resume(self, task_ids: Collection[str]) -> None:

@@ -6,6 +6,7 @@ import time
 from asyncio import FIRST_COMPLETED
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractContextManager, aclosing, asynccontextmanager, nullcontext, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from core.errors import FailedPrecondition
 from core.images import engine_name
 from core.logs import logger
 from core.model import ContainerStatus, Hook, LogLine, LogOptions, RunOptions, Task
+from core.routes import is_router
 from core.units import format_duration
 from worker.engine.calls import Engine, EngineError
 from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard
@@ -39,6 +41,8 @@ from worker.executor.docker.templates import Templates
 from worker.machine import Observed
 from worker.network import Attachment, Networks
 from worker.network.default_route import corrections, run_inside
+from worker.router import container as router
+from worker.router.proxy import Proxy
 from worker.task_errors import ExitError, TaskError, TemporaryError, UnhealthyError
 
 _NOT_FOUND = 404
@@ -71,6 +75,7 @@ class Shared:
     sockets: SocketMounts | None = None
     project: ProjectMounts | None = None
     hooks: Hooks | None = None
+    proxy: Proxy | None = None
     pull_policy: PullPolicy = dataclasses.field(default_factory=PullPolicy)
 
 
@@ -118,6 +123,8 @@ class DockerController:
         async with nullcontext() if started else self._files():
             await (self._run_change(self._start) if started else self._start_on_volumes())
         container = await self._running()
+        if is_router(self._task):
+            await self._wait_for_routes(container)
         if self._options.post_start:
             await self._post_start(container)
         await asyncio.wait((container.healthy, container.unhealthy, container.ended), return_when=FIRST_COMPLETED)
@@ -172,6 +179,21 @@ class DockerController:
         self._image = await self._shared.images.pull(spec.image, spec.registry_auth, self._options.platform)
         self._shared.pull_policy.record(spec, time.monotonic_ns())
 
+    async def _wait_for_routes(self, container: Container) -> None:
+        """Wait until a router serves the current routes, or has ended. If it cannot serve them, stop the container."""
+        if self._shared.proxy is None:
+            raise TaskError("this executor cannot run a router")
+        serving = asyncio.create_task(self._shared.proxy.serving(self._task.id))
+        try:
+            await asyncio.wait((serving, container.ended), return_when=FIRST_COMPLETED)
+            if serving.done():
+                serving.result()
+        except TaskError:
+            await self.shutdown()
+            raise
+        finally:
+            serving.cancel()
+
     async def _post_start(self, container: Container) -> None:
         """Run the hooks to their end, or until the container is unhealthy. If one fails, stop the container."""
         running = asyncio.create_task(self._run_hooks(container, "post_start", self._options.post_start))
@@ -210,9 +232,12 @@ class DockerController:
 
     @asynccontextmanager
     async def _files(self) -> AsyncIterator[None]:
-        """Provide the secrets and configs. Remove all files of the task if the block raises TaskError."""
+        """Provide the secrets and configs, or a router's files. Remove all files if the block raises TaskError."""
         shared = self._shared
         try:
+            if is_router(self._task):
+                fill = partial(router.prepare_folder, root=await shared.engine.container_root())
+                await shared.files.provide_folder(self._task.id, router.FOLDER_SIZE, router.FOLDER_FILES, fill)
             async with shared.files.provided(self._task, self._templates.payload, shared.engine.container_root):
                 yield
         except TaskError:
@@ -298,6 +323,8 @@ class DockerController:
         version = await engine.api_version()
         if shared.sockets is not None:
             task = await shared.sockets.replace(task)
+        if is_router(task):
+            task = router.with_haproxy(task, shared.files.mount_point(task.id))
         config = container_config(task, shared.cluster_id, shared.node_id, version, self._attachments)
         config["Image"] = self._image
         config["HostConfig"]["Mounts"] = [*config["HostConfig"].get("Mounts", ()), *shared.files.binds(task)]

@@ -71,7 +71,7 @@ class TaskFiles:
             files.append(_File(data, reference.file))
         root = await find_root()
         try:
-            await self._run(_write, self._mount_point(task.id), files, root)
+            await self._run(_write, self.mount_point(task.id), files, root)
         except OSError as error:
             raise TaskError(
                 f"the task's secrets and configs cannot be mounted: {error}; the daemon must run as root"
@@ -87,12 +87,20 @@ class TaskFiles:
             await self.remove(task.id)
             raise
 
+    async def provide_folder(self, task_id: str, size: int, files: int, fill: Callable[[Path], None]) -> None:
+        """Mount a writable tmpfs for a task without secrets and configs, and call `fill` with it. Raises TaskError."""
+        try:
+            await self._run(_mount_writable, self.mount_point(task_id), size, files)
+            await self._run(fill, self.mount_point(task_id))
+        except OSError as error:
+            raise TaskError(f"the task's files cannot be mounted: {error}; the daemon must run as root") from error
+
     def binds(self, task: Task) -> list[dict[str, Any]]:
         """Return the bind mounts of the files for the container's configuration."""
         return [
             {
                 "Type": "bind",
-                "Source": str(self._mount_point(task.id) / str(number)),
+                "Source": str(self.mount_point(task.id) / str(number)),
                 "Target": target_of(reference),
                 "ReadOnly": True,
             }
@@ -114,7 +122,7 @@ class TaskFiles:
     def close(self) -> None:
         self._thread.shutdown(wait=False)
 
-    def _mount_point(self, task_id: str) -> Path:
+    def mount_point(self, task_id: str) -> Path:
         """Return the task's folder. Raises TaskError for an invalid id, which could lead out of `folder`."""
         if not is_id(task_id):
             raise TaskError(f"invalid task id {task_id!r}")
@@ -140,9 +148,7 @@ def _write(mount_point: Path, files: Sequence[_File], root: tuple[int, int]) -> 
         if tmpfs.is_read_only(mount_point):
             return
         tmpfs.unmount(mount_point)
-    make_private_folder(mount_point.parent)
-    mount_point.mkdir(mode=0o700, exist_ok=True)
-    tmpfs.mount(mount_point, _size(files), len(files))
+    _mount_writable(mount_point, _size(files), len(files))
     try:
         for number, file in enumerate(files):
             _write_file(mount_point / str(number), file, root)
@@ -150,6 +156,13 @@ def _write(mount_point: Path, files: Sequence[_File], root: tuple[int, int]) -> 
     except OSError:
         _remove(mount_point)
         raise
+
+
+def _mount_writable(mount_point: Path, size: int, files: int) -> None:
+    if not mount_point.is_mount():
+        make_private_folder(mount_point.parent)
+        mount_point.mkdir(mode=0o700, exist_ok=True)
+        tmpfs.mount(mount_point, size, files)
 
 
 def _write_file(path: Path, file: _File, root: tuple[int, int]) -> None:

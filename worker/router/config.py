@@ -1,0 +1,273 @@
+"""Writes a layout as HAProxy's configuration, or as the commands that bring a running HAProxy to it.
+
+The configuration is valid for HAProxy 2.6 to 3.0. Its paths are relative to the folder of the router task.
+"""
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from core.model.routing import RouterSettings
+from core.routes import CHALLENGE_PATH
+from worker.router.layout import Layout, Server, networks_of
+
+CONFIG_FOLDER, SOCKET_FOLDER = "config", "sockets"
+CONFIG = f"{CONFIG_FOLDER}/haproxy.cfg"
+MAP = f"{CONFIG_FOLDER}/routes.map"
+CERTIFICATE_LIST = f"{CONFIG_FOLDER}/certificates.list"
+MASTER_SOCKET = f"{SOCKET_FOLDER}/master"
+WORKER_SOCKET = f"{SOCKET_FOLDER}/worker"
+COMMAND = ("haproxy", "-W", "-db", "-S", f"unix@{MASTER_SOCKET},mode,600", "-f", CONFIG)
+COOKIE = "pyswarm_route"
+HAND_OVER = "experimental-mode on; set var proc.replaced bool(1)"
+"""Makes an old worker pass the further requests of its open connections to the current worker."""
+MAX_COMMAND = 15_000
+"""A command with its payload must fit into HAProxy's buffer of 16 kB."""
+
+_MIN_SPARE_BACKENDS = 100
+_MIN_REMOVED_SERVERS = 2_000
+_MAX_TRUSTED_HOPS = 3
+_THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{1,128}")
+_CHECKS = "check inter 30s fastinter 1s downinter 1s fall 3 rise 1 observe layer4 error-limit 1"
+"""Failed connections count as failed checks, so regular checks can be rare."""
+_ERRORS = {
+    400: "Bad request",
+    403: "This address is not allowed",
+    404: "No route for this host and path",
+    408: "Request timeout",
+    500: "Internal error of the router",
+    502: "Invalid response from the service",
+    503: "The service has no task that accepts connections",
+    504: "The service did not respond in time",
+}
+
+_PROCESS = f"""\
+global
+  stats socket unix@{WORKER_SOCKET} mode 600 level admin
+  stats timeout 24d
+  mworker-max-reloads 10
+  fd-hard-limit 200000
+  max-spread-checks 1s
+  ssl-load-extra-files none
+  ssl-default-bind-options ssl-min-ver TLSv1.2
+  ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20
+defaults
+  mode http
+  balance roundrobin
+  timeout connect 2s
+  timeout http-request 30s
+  timeout http-keep-alive 65s
+  timeout client 1h
+  timeout server 1h
+  timeout client-fin 30s
+  option abortonclose
+  option idle-close-on-response
+  option redispatch 1
+  retries 5
+  retry-on conn-failure empty-response
+  option srvtcpka
+  srvtcpka-idle 5s
+  srvtcpka-intvl 2s
+  srvtcpka-cnt 3
+"""
+
+# The listeners' names are the URL schemes. `tcp-ut` exempts clients from the container's low tcp_retries2.
+_TLS = f"ssl crt-list {CERTIFICATE_LIST} strict-sni alpn h2,http/1.1"
+_LISTENERS = f"""\
+backend current-worker
+  use-server %[so_name]%[fc_http_major] if TRUE
+  default-server send-proxy-v2
+  server http1 "$HTTP_PROXIED"
+  server http2 "$HTTP_PROXIED" proto h2
+  server https1 "$HTTPS_PROXIED" ssl verify none sni ssl_fc_sni
+  server https2 "$HTTPS_PROXIED" ssl verify none sni ssl_fc_sni alpn h2
+frontend routes
+  bind "$HTTP" name http tcp-ut 5m
+  bind "$HTTP_PROXIED" name http tcp-ut 5m accept-proxy
+  bind "$HTTPS" name https tcp-ut 5m {_TLS}
+  bind "$HTTPS_PROXIED" name https tcp-ut 5m {_TLS} accept-proxy
+  acl replaced var(proc.replaced) -m found
+  acl needs_tls var(txn.route),field(2,|) -m len gt 0
+  acl has_allow_list var(txn.route),field(3,|) -m len gt 0
+  acl is_sticky var(txn.route),field(4,|) -m len gt 0
+  acl has_paths var(txn.route),field(5,|) -m len gt 0
+  acl redirects var(txn.route),field(6,|) -m len gt 0
+  acl is_secure var(txn.scheme) -m str https
+  http-request allow if replaced
+  http-request set-var(txn.scheme) so_name
+  http-request set-var(req.client) src
+  http-request set-var(req.path) path
+  http-request set-var(req.host) req.fhdr(host),field(1,:),lower,rtrim(.)
+  http-request set-var(req.site) var(req.host),concat(::),map_beg({MAP})
+  http-request set-var(req.site) var(req.host),regsub('"^[a-z0-9_-]+"',*),concat(::),map_beg({MAP}) \
+unless {{ var(req.site) -m found }}
+"""
+
+# A server may decode a path, ignore case, merge slashes, drop `;parameters` and resolve dots. So a request is refused
+# if it could mean another route there than here.
+_NORMAL_PATH = r"""regsub('";[^/]*"',,g),url_dec,regsub('"[;?#][^/]*"',,g),concat(/),regsub('"[/\\x5c]+"',/,g),lower"""
+_ROUTING = rf"""  http-request set-var(txn.route) var(req.site),concat(,req.path,/),map_beg({MAP})
+  http-request deny deny_status 404 unless {{ var(txn.route) -m found }}
+  acl ambiguous var(req.path) -m reg -i '%00|;[^/]*(%2f|%5c|\x5c)'
+  acl ambiguous var(req.normal) -m sub /../ /./
+  acl ambiguous var(req.site),concat(normal,req.normal),map_beg({MAP}),strcmp(req.expected),bool -m bool
+  http-request set-var(req.normal) var(req.path),{_NORMAL_PATH} if has_paths
+  http-request set-var(req.expected) var(txn.route),field(5,|) if {{ var(req.normal) -m found }}
+  http-request deny deny_status 400 if has_paths !{{ var(req.normal) -m found }} || has_paths ambiguous
+  http-request set-var-fmt(req.allowed) \
+%[var(txn.route),field(3,|)]_%[var(req.client),hex,length]_%[var(req.client),hex] if has_allow_list
+  http-request deny if has_allow_list !{{ var(req.allowed),map_beg({MAP}) -m found }}
+""".replace("\\\n", "")
+
+_FORWARDING = f"""\
+  http-request del-header x-real-ip
+  http-request set-header X-Forwarded-For %[var(req.client)]
+  http-request set-header X-Forwarded-Proto %[var(txn.scheme)]
+  http-request disable-l7-retry unless {{ method GET HEAD OPTIONS }}
+  http-request set-var(txn.server) \
+req.fhdr(cookie),regsub('"^(.*?; *)??{COOKIE}="',),field(1,;) if is_sticky
+  acl kept_server srv_name,strcmp(txn.server) eq 0
+  http-response add-header Set-Cookie "{COOKIE}=%[srv_name]; Path=%[var(txn.route),field(4,|)]; HttpOnly; Secure" \
+if is_sticky !kept_server is_secure
+  http-response add-header Set-Cookie "{COOKIE}=%[srv_name]; Path=%[var(txn.route),field(4,|)]; HttpOnly" \
+if is_sticky !kept_server !is_secure
+  use_backend current-worker unless {{ var(txn.route) -m found }}
+  use_backend %[var(txn.route),field(1,|)]
+"""
+
+
+def environment(address: str, http: int, https: int, http_proxied: int, https_proxied: int) -> dict[str, str]:
+    """Return HAProxy's variables with the addresses of its listeners. The proxied ones expect the PROXY protocol."""
+    ports = {"HTTP": http, "HTTPS": https, "HTTP_PROXIED": http_proxied, "HTTPS_PROXIED": https_proxied}
+    return {name: f"{address}:{port}" for name, port in ports.items()}
+
+
+def capacity_for(layout: Layout) -> int:
+    """Return the number of backends in the layout's configuration, including the spare ones."""
+    return len(layout.backends) + max(_MIN_SPARE_BACKENDS, len(layout.backends) // 4)
+
+
+def files_of(layout: Layout) -> dict[str, str]:
+    """Return the configuration and the map by their paths."""
+    backends = [
+        [f"backend route{number}", "  use-server %[var(txn.server)] if { var(txn.server) -m found }"]
+        for number in range(capacity_for(layout))
+    ]
+    for (number, name), server in layout.servers.items():
+        backends[number].append(f"  server {name} {_server_options(server)}")
+    errors = (
+        f'  http-error status {code} content-type text/plain string "{text}.\\n"' for code, text in _ERRORS.items()
+    )
+    parts = (
+        _PROCESS,
+        _lines(errors),
+        _LISTENERS,
+        _lines(_challenge_rules(layout.settings)),
+        _lines(_header_rules(layout.settings)),
+        _ROUTING,
+        _lines(_redirect_rules(layout.settings)),
+        _FORWARDING,
+        *map(_lines, backends),
+    )
+    return {CONFIG: "".join(parts), MAP: _lines(_map_lines(layout.entries))}
+
+
+def needs_reload(old: Layout, new: Layout, capacity: int, known: Collection[tuple[int, str]]) -> bool:
+    """Return whether commands cannot bring a worker with `capacity` backends and the servers `known` to `new`.
+
+    Removed servers stay in a worker, because `del server` can crash HAProxy 2.6 while requests refer to them.
+    """
+    has_leftovers = len(known) > 2 * len(new.servers) + _MIN_REMOVED_SERVERS
+    return old.settings != new.settings or len(new.backends) > capacity or has_leftovers
+
+
+def starting_commands(old: Layout, new: Layout, known: Collection[tuple[int, str]]) -> Iterator[str]:
+    """Yield the commands that add servers and change weights."""
+    for key, server in new.servers.items():
+        before = old.servers.get(key)
+        if before is not None and before.weight == server.weight:
+            continue
+        name = _server_path(key)
+        if key in known:
+            yield f"set weight {name} {server.weight}"
+        else:
+            yield f"add server {name} {_server_options(server)}"
+            yield f"enable health {name}"
+        if before is None:
+            yield f"enable server {name}"
+
+
+def stopping_commands(old: Layout, new: Layout) -> Iterator[str]:
+    """Yield the commands after which removed servers only finish their requests."""
+    return (f"disable server {_server_path(key)}" for key in old.servers if key not in new.servers)
+
+
+def map_commands(layout: Layout, version: int) -> Iterator[str]:
+    """Yield the commands that fill a prepared version of the map, and then replace all entries at once."""
+    for payload in joined(_map_lines(layout.entries), "\n"):
+        yield f"add map @{version} {MAP} <<\n{payload}\n"
+    yield f"commit map @{version} {MAP}"
+
+
+def joined(texts: Iterable[str], separator: str) -> Iterator[str]:
+    """Yield the joined texts in pieces that fit into one command."""
+    piece: list[str] = []
+    size = 0
+    for text in texts:
+        if piece and size + len(text) > MAX_COMMAND:
+            yield separator.join(piece)
+            piece, size = [], 0
+        piece.append(text)
+        size += len(text) + len(separator)
+    if piece:
+        yield separator.join(piece)
+
+
+def _lines(lines: Iterable[str]) -> str:
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _map_lines(entries: Mapping[str, str]) -> Iterator[str]:
+    return (f"{key} {value}" for key, value in entries.items())
+
+
+def _server_path(key: tuple[int, str]) -> str:
+    return f"route{key[0]}/{key[1]}"
+
+
+def _server_options(server: Server) -> str:
+    return f"{server.address} weight {server.weight} {_CHECKS}{' proto h2' * server.is_h2c}"
+
+
+def _challenge_rules(settings: RouterSettings) -> Iterator[str]:
+    if _THUMBPRINT.fullmatch(settings.acme_thumbprint):
+        yield (
+            "  http-request return status 200 content-type text/plain"
+            f" lf-string %[path,field(4,/)].{settings.acme_thumbprint}"
+            f" if {{ path_beg {CHALLENGE_PATH}/ }} {{ path_reg '^{CHALLENGE_PATH}/[A-Za-z0-9_-]+$' }}"
+            f" !{{ var(req.site),concat(no-acme),map_beg({MAP}) -m found }}"
+        )
+
+
+def _header_rules(settings: RouterSettings) -> Iterator[str]:
+    """Yield the rules that take the client and the scheme from trusted proxies, and drop the claims of others."""
+    networks = networks_of(settings.trusted_proxies)
+    untrusted = " unless hop0" if networks else ""
+    if networks:
+        senders = ["src", *(f"req.hdr_ip(x-forwarded-for,-{hop})" for hop in range(1, _MAX_TRUSTED_HOPS + 1))]
+        for hop in range(_MAX_TRUSTED_HOPS):
+            yield from (f"  acl hop{hop} {senders[hop]} {network}" for network in networks)
+            trusted = " ".join(f"hop{earlier}" for earlier in range(hop + 1))
+            yield f"  http-request set-var(req.client) {senders[hop + 1]} if {trusted}"
+        scheme = "req.hdr(x-forwarded-proto,-1),lower"
+        yield f"  http-request set-var(txn.scheme) {scheme} if hop0 {{ {scheme} -m str http https }}"
+    yield f"  http-request del-header forwarded -m sub{untrusted}"
+    yield "  http-request add-header X-Forwarded-Host %[req.fhdr(host)] unless { req.fhdr(x-forwarded-host) -m found }"
+
+
+def _redirect_rules(settings: RouterSettings) -> Iterator[str]:
+    port = "" if settings.https_port == 443 else f":{settings.https_port:d}"
+    other_host, same_port = "%[var(txn.route),field(6,|)]", """%[req.fhdr(host),regsub('"^[^:]*"',)]"""
+    redirect = "  http-request redirect code 308 location"
+    yield f"{redirect} https://{other_host}{port}%[pathq] if redirects needs_tls !is_secure"
+    yield f"{redirect} %[var(txn.scheme)]://{other_host}{same_port}%[pathq] if redirects"
+    yield f"{redirect} https://%[var(req.host)]{port}%[pathq] if !is_secure needs_tls"

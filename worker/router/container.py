@@ -1,0 +1,48 @@
+"""Completes the spec of a router task, so that any image with `haproxy` in its PATH can run it."""
+
+from dataclasses import replace
+from pathlib import Path
+
+from core.model import HealthCheck, Mount, MountType, Privileges, Task
+from core.proxy_protocol import router_proxy_port
+from core.routes import HTTP_PORT, HTTPS_PORT
+from worker.router import config, folder
+
+USER = 65529
+"""Also the group. Distributions and systemd assign this id to nobody, so no other process can read HAProxy's memory."""
+FOLDER_SIZE = 256 << 20
+FOLDER_FILES = 20_000
+_FOLDER = "/run/pyswarm-router"
+_SYSCTLS = {"net.ipv4.tcp_retries2": "4"}
+"""A request on an open connection to a lost node then fails after 6 s instead of 15 minutes, and can be retried.
+HAProxy 2.6 accepts no `tcp-ut` for a server that is added at run time."""
+
+
+def prepare_folder(task_folder: Path, root: tuple[int, int]) -> None:
+    """Write HAProxy's first files. `root` are the user id and group id that root in a container has on the host."""
+    folder.prepare(task_folder, (root[0] + USER, root[1] + USER))
+
+
+def with_haproxy(task: Task, task_folder: Path) -> Task:
+    """Return the task with the command, the mounts and the restrictions that its container gets."""
+    ports = (HTTP_PORT, HTTPS_PORT)
+    variables = config.environment("*", *ports, *map(router_proxy_port, ports))
+    container = replace(
+        task.spec.container,
+        command=config.COMMAND,
+        args=(),
+        env=tuple(f"{name}={value}" for name, value in variables.items()),
+        dir=_FOLDER,
+        user=f"{USER}:{USER}",
+        stop_signal="SIGUSR1",  # HAProxy then finishes its requests
+        mounts=tuple(
+            Mount(MountType.BIND, str(task_folder / name), f"{_FOLDER}/{name}", read_only=name == config.CONFIG_FOLDER)
+            for name in (config.CONFIG_FOLDER, config.SOCKET_FOLDER)
+        ),
+        read_only=True,
+        health_check=HealthCheck(test=("NONE",)),
+        sysctls=_SYSCTLS,
+        cap_drop=("ALL",),
+        privileges=Privileges(no_new_privileges=True),
+    )
+    return replace(task, spec=replace(task.spec, container=container))

@@ -1,0 +1,113 @@
+"""Reads HAProxy's statistics, and computes the traffic of routes from their increase."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from operator import itemgetter
+from typing import NamedTuple
+
+from core.clock import SECOND
+from core.model.routing import RouteTraffic
+
+BACKEND = "BACKEND"
+"""The name in the row of a backend itself."""
+_PREFIX = "route"
+_RESPONSES = ("hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "hrsp_other")
+_ACTIVITY = ("stot", "scur", "act", "wretr", "wredis", *_RESPONSES)
+_MILLISECOND = SECOND // 1000
+
+TrafficKey = tuple[str, str, bool]
+"""A service's id, a route's key, and whether the servers are canaries."""
+
+
+class Counts(NamedTuple):
+    requests: int = 0
+    client_errors: int = 0
+    server_errors: int = 0
+    failed_connections: int = 0
+
+
+class Row(NamedTuple):
+    """The statistics of a server. The row of a backend counts only the requests for which it had no server."""
+
+    counts: Counts = Counts()
+    in_flight: int = 0
+    latency: int = 0
+    is_refusing: bool = False
+
+
+def activity(table: str) -> dict[str, tuple[str, ...]]:
+    """Return, by HAProxy's id of each backend, figures of which at least one changes if its servers' rows change."""
+    header, *lines = table.splitlines()
+    columns = header.split(",")
+    positions = [columns.index(name) for name in _ACTIVITY]
+    select, id_position, last = itemgetter(*positions), columns.index("iid"), max(positions) + 1
+    rows = (line.split(",", last) for line in lines if line.startswith(_PREFIX))
+    return {row[id_position]: select(row) for row in rows}
+
+
+def rows_of(tables: str) -> dict[tuple[int, str], Row]:
+    """Return the rows by backend and name. In `tables`, each backend follows its servers."""
+    header, *lines = tables.splitlines()
+    columns = header.removeprefix("# ").split(",")
+    rows = {}
+    unanswered = 0
+    for line in lines:
+        if not line.startswith(_PREFIX):
+            continue
+        row = dict(zip(columns, line.split(","), strict=False))
+        key = (int(row["pxname"].removeprefix(_PREFIX)), row["svname"])
+        if row["svname"] == BACKEND:
+            without_server = max(0, int(row["econ"]) - unanswered)
+            rows[key], unanswered = Row(Counts(without_server, 0, without_server)), 0
+        else:
+            rows[key] = _server_row(row)
+            unanswered += int(row["econ"])
+    return rows
+
+
+def increase(key: TrafficKey, old: Row, new: Row) -> RouteTraffic:
+    requests, client_errors, server_errors, failed = (
+        max(0, b - a) for a, b in zip(old.counts, new.counts, strict=True)
+    )
+    return RouteTraffic(*key, requests, client_errors, server_errors, failed, new.latency)
+
+
+def report(
+    increases: Iterable[RouteTraffic],
+    refusing: Mapping[TrafficKey, tuple[str, ...]],
+    reported: Mapping[TrafficKey, tuple[str, ...]],
+) -> Iterator[RouteTraffic]:
+    """Yield the sum for each key that has traffic, or other refusing tasks than those `reported`."""
+    parts: dict[TrafficKey, list[RouteTraffic]] = {
+        key: [] for key in (*refusing, *reported) if refusing.get(key) != reported.get(key)
+    }
+    for part in increases:
+        if part.requests or part.failed_connections:
+            parts.setdefault((part.service_id, part.route_key, part.is_canary), []).append(part)
+    for key, found in parts.items():
+        yield replace(_sum(key, found), refusing=refusing.get(key, ()))
+
+
+def _server_row(row: Mapping[str, str]) -> Row:
+    # These requests got HAProxy's own 502, 503 or 504, or their responses broke off.
+    failed = int(row["econ"]) + int(row["eresp"])
+    counts = Counts(
+        requests=sum(int(row[name]) for name in _RESPONSES) + failed,
+        client_errors=int(row["hrsp_4xx"]),
+        server_errors=int(row["hrsp_5xx"]) + failed,
+        failed_connections=int(row["econ"]) + int(row["wretr"]) + int(row["wredis"]),
+    )
+    is_refusing = row["status"].startswith("DOWN") and "refused" in row["last_chk"]
+    return Row(counts, int(row["scur"]), int(row["rtime"]) * _MILLISECOND, is_refusing)
+
+
+def _sum(key: TrafficKey, parts: Sequence[RouteTraffic]) -> RouteTraffic:
+    requests = sum(part.requests for part in parts)
+    return RouteTraffic(
+        *key,
+        requests=requests,
+        client_errors=sum(part.client_errors for part in parts),
+        server_errors=sum(part.server_errors for part in parts),
+        failed_connections=sum(part.failed_connections for part in parts),
+        latency=sum(part.latency * part.requests for part in parts) // max(requests, 1),
+    )

@@ -1,0 +1,137 @@
+"""Keeps HAProxy in one router task at the current state."""
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from core.logs import logger
+from core.model.routing import RouteError, RouterState, RouteTraffic
+from worker.router import certificates, config, folder, master
+from worker.router.certificates import Entry
+from worker.router.layout import Layout, layout_of
+from worker.router.process import CommandError, Process
+
+_RELOAD_TIMEOUT = 120.0
+_RELOAD_POLL = 0.02
+
+log = logger("worker.router")
+
+
+class Instance:
+    """Calls must not overlap."""
+
+    def __init__(self, task_folder: Path) -> None:
+        self.folder = task_folder
+        self.processes: list[Process] = []
+        """The current worker is the last one."""
+        self.state: RouterState | None = None
+        """What the current worker serves; None before the first update, and if HAProxy does not run."""
+        self.errors: tuple[RouteError, ...] = ()
+        self._rejected: dict[str, str] = {}
+        """Why HAProxy has rejected certificates, by path."""
+
+    def close(self) -> None:
+        for process in self.processes:
+            process.close()
+
+    async def update(self, state: RouterState) -> None:
+        """Make HAProxy serve `state`, if it runs. Raises OSError, or ValueError for an unexpected response."""
+        process = await self._current()
+        if process is None or state is self.state:
+            return
+        entries = certificates.entries_of(state)
+        await self._update_certificates(process, entries)
+        layout = layout_of(state, process.layout.backends if process.layout else {})
+        try:
+            is_changed = await process.change(layout)
+        except CommandError as error:
+            log.warning("HAProxy has refused a change; reloading it", error=str(error))
+            is_changed = False
+        if not is_changed:
+            await process.read_info()
+            if not process.is_stopping:  # a reload would undo the router's stop
+                await self._reload(process, layout_of(state, {}), entries)
+        rejected = (
+            RouteError(entries[path].certificate_id, f"HAProxy rejects the certificate: {reason}")
+            for path, reason in self._rejected.items()
+        )
+        self.state, self.errors = state, (*layout.errors, *rejected)
+
+    async def read_traffic(self) -> list[RouteTraffic]:
+        """Return the increases since the last call, and let the old workers end that have no connections."""
+        increases = []
+        for process in self.processes:
+            try:
+                connections = await process.read_info()
+                increases += await process.read_traffic()
+                if process.is_stopping and not connections:
+                    process.close()
+            except (OSError, ValueError, LookupError) as error:
+                log.info("cannot read the counters of HAProxy", error=str(error))
+                process.close()
+        if self.processes and self.processes[-1].is_closed:
+            self.state = None
+        self.processes = [process for process in self.processes if not process.is_closed]
+        return increases
+
+    async def _current(self) -> Process | None:
+        """Return the newest worker. A stopping router has only its old worker, which still needs the changes."""
+        last = self.processes[-1] if self.processes and not self.processes[-1].is_closed else None
+        if last is None or last.is_stopping:
+            with suppress(FileNotFoundError, ConnectionError):  # HAProxy has not started yet, or is stopping
+                return await self._follow(await Process.connect(self.folder))
+        return last
+
+    async def _follow(self, process: Process) -> Process:
+        """Make `process` the current worker, unless it already is."""
+        if known := next((old for old in self.processes if old.pid == process.pid and not old.is_closed), None):
+            process.close()
+            return known
+        self.state = None
+        self.processes.append(process)
+        return process
+
+    async def _update_certificates(self, process: Process, entries: Mapping[str, Entry]) -> None:
+        """Add and remove certificates. This also precedes a reload, which one rejected certificate would prevent."""
+        loaded = set(certificates.listed_paths(await process.ask(f"show ssl crt-list {config.CERTIFICATE_LIST}")))
+        self._rejected = {path: reason for path, reason in self._rejected.items() if path in entries}
+        for path, entry in entries.items():
+            is_new = path not in loaded and path not in self._rejected
+            if is_new and (reason := await process.add_certificate(path, entry)):
+                self._rejected[path] = reason
+        for path in loaded - entries.keys():
+            await process.ask(certificates.removing_command(path))
+
+    async def _reload(self, old: Process, layout: Layout, entries: Mapping[str, Entry]) -> None:
+        accepted = [(path, entry) for path, entry in entries.items() if path not in self._rejected]
+        try:
+            await asyncio.to_thread(
+                lambda: folder.write(self.folder, config.files_of(layout) | certificates.files_of(accepted))
+            )
+            async with asyncio.timeout(_RELOAD_TIMEOUT):
+                await self._replace(old)
+        finally:
+            await asyncio.to_thread(folder.remove_keys, self.folder)
+        if (new := await self._follow(await Process.connect(self.folder))) is old:
+            raise CommandError("HAProxy has started no new worker")
+        new.started_with(layout)
+        await old.ask(config.HAND_OVER)
+
+    async def _replace(self, old: Process) -> None:
+        """Reload, and wait until `old` accepts no connections. Raises CommandError if HAProxy rejects the files."""
+        while not (before := await master.count_reloads(self.folder)):
+            await _pause(old)
+        await master.start_reload(self.folder)
+        while (after := await master.count_reloads(self.folder) or before).total == before.total:
+            await _pause(old)
+        if after.failed:
+            raise CommandError("HAProxy rejects its configuration; see `pyswarm service logs pyswarm-router`")
+        while not old.is_stopping:
+            await _pause(old)
+
+
+async def _pause(process: Process) -> None:
+    """Wait briefly. Raises OSError if HAProxy has ended."""
+    await asyncio.sleep(_RELOAD_POLL)
+    await process.read_info()

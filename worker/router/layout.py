@@ -1,0 +1,230 @@
+"""Decides which backends, servers and map entries HAProxy needs for a router state.
+
+Each value is checked here before it becomes part of a file or a command, whatever the managers have accepted.
+
+The map is searched for the longest key that is a prefix of the input. No host name has a colon, so the kinds of keys
+cannot match each other's inputs:
+
+| key | value |
+| --- | --- |
+| `HOST::` | `HOST:` |
+| `HOST:/PATH/` | the fields of `_Target`, separated by vertical bars |
+| `HOST:normal/path/` | the path in lower case; only for hosts with an allow-list |
+| `HOST:no-acme` | present if the host's services get the requests of ACME challenges |
+| `LIST_LENGTH_PREFIX` | present if the allow-list has the addresses whose hex digits have this length and prefix |
+"""
+
+import hashlib
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import lru_cache
+from ipaddress import IPv4Network, IPv6Network, ip_network
+from typing import NamedTuple
+
+from core.model.routes import Route
+from core.model.routing import RoutedService, RouteError, RouterSettings, RouterState, RouteServer
+from core.routes import AUTO, H2C, MAX_CLUSTER_ROUTES, MAX_PATH, OFF
+from core.words import shortened
+
+HOST = re.compile(r"(?:\*\.)?[a-z0-9][a-z0-9.-]{0,252}")
+_PATH = re.compile(r"/|(?:/[A-Za-z0-9._~@:+=-]+)+")
+_TASK_ID = re.compile(r"[A-Za-z0-9_-]{1,64}")
+_OCTET = r"(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
+_ADDRESS = re.compile(rf"(?!0\.){_OCTET}(?:\.{_OCTET}){{3}}")
+"""For 0.0.0.0, HAProxy would connect to the address that the client has used."""
+_MAX_WEIGHT = 256
+_LONGEST_QUOTE = 80
+
+RouteId = tuple[str, str]
+"""A service's id and a route's key."""
+
+
+class Server(NamedTuple):
+    address: str
+    """With the port."""
+    is_h2c: bool
+    is_canary: bool
+    weight: int
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    settings: RouterSettings
+    backends: Mapping[RouteId, int]
+    """The number of each route's backend. A removed route keeps its number, because requests may be in flight."""
+    servers: Mapping[tuple[int, str], Server]
+    """By backend and name. The name is the same on all routers, because it is the cookie of sticky routes."""
+    entries: Mapping[str, str]
+    errors: tuple[RouteError, ...]
+
+
+class _Target(NamedTuple):
+    """The rules in `config.py` read these fields by their positions. An empty field means no."""
+
+    backend: str = ""
+    needs_tls: str = ""
+    allow_list: str = ""
+    cookie_path: str = ""
+    normal_path: str = ""
+    """Empty if the host has no other path than the root."""
+    redirect_host: str = ""
+
+
+def layout_of(state: RouterState, backends: Mapping[RouteId, int]) -> Layout:
+    """Return the layout for `state` in which routes keep their numbers in `backends`. Wrong values are left out."""
+    errors: list[RouteError] = []
+    numbers = dict(backends)
+    servers: dict[tuple[int, str], Server] = {}
+    by_host: dict[str, dict[str, tuple[RouteId, Route]]] = {}
+    for service in state.services:
+        usable = [server for server in service.servers if _is_usable(server)]
+        if len(usable) < len(service.servers):
+            errors.append(RouteError(service.id, "a task has an invalid id or address, and gets no requests"))
+        for route in service.routes:
+            if problem := _problem(route, by_host):
+                errors.append(_error(service.id, route, problem))
+                continue
+            route_id = (service.id, route.key)
+            by_host.setdefault(route.host, {})[route.path] = (route_id, route)
+            number = numbers.setdefault(route_id, len(numbers))
+            servers.update(((number, name), server) for name, server in _servers(service, route, usable))
+    entries: dict[str, str] = {}
+    for host, paths in by_host.items():
+        entries.update(_host_entries(host, [(numbers[id_], route) for id_, route in paths.values()], state.settings))
+    for (service_id, _), route in (item for paths in by_host.values() for item in paths.values()):
+        if route.allow and not _allow_list(route.allow).is_complete:
+            errors.append(_error(service_id, route, "its allow-list has an invalid network"))
+        for name in route.redirects:
+            redirect = _redirect_entries(name, route, state.settings)
+            if not HOST.fullmatch(name) or name in by_host or not _same_target(entries.get(f"{name}:/"), route):
+                errors.append(_error(service_id, route, f"the name {_quoted(name)} is invalid or has another route"))
+            else:
+                entries.update(redirect)
+    return Layout(state.settings, numbers, servers, entries, tuple(errors))
+
+
+def task_of(server_name: str) -> str:
+    return server_name.partition(".")[0]
+
+
+def digest(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()[:32]
+
+
+def networks_of(texts: Sequence[str]) -> list[IPv4Network | IPv6Network]:
+    """Return the valid ones among the networks. An IPv6 zone is invalid, because it can be any text."""
+    networks = []
+    for text in texts:
+        with suppress(ValueError):
+            if "%" not in text:
+                networks.append(ip_network(text))
+    return networks
+
+
+def _is_usable(server: RouteServer) -> bool:
+    return bool(_TASK_ID.fullmatch(server.task_id) and _ADDRESS.fullmatch(server.address))
+
+
+def _problem(route: Route, taken: Mapping[str, Mapping[str, object]]) -> str:
+    if not HOST.fullmatch(route.host):
+        return "its host name is invalid"
+    if len(route.path) > MAX_PATH or not _PATH.fullmatch(route.path):
+        return "its path is invalid"
+    if not _is_port(route.port):
+        return "its port is invalid"
+    return "another route has the same host and path" if route.path in taken.get(route.host, ()) else ""
+
+
+def _is_port(port: int) -> bool:
+    return 0 < port < 65536
+
+
+def _error(service_id: str, route: Route, problem: str) -> RouteError:
+    return RouteError(service_id, f"route {_quoted(route.key)}: {problem}")
+
+
+def _quoted(text: str) -> str:
+    return ascii(shortened(text, _LONGEST_QUOTE))
+
+
+def _servers(service: RoutedService, route: Route, usable: Sequence[RouteServer]) -> Iterator[tuple[str, Server]]:
+    serving = [server for server in usable if _is_port(server.port_for(route))]
+    is_h2c = route.protocol == H2C
+    for server, weight in _weighted(serving, min(max(service.canary_share, 0), 100)):
+        address = f"{server.address}:{server.port_for(route)}"
+        # A server's address and protocol cannot change in HAProxy, so other values need another name.
+        name = f"{server.task_id}.{digest(f'{address} {is_h2c}'.encode())[:8]}"
+        yield name, Server(address, is_h2c, server.is_canary, weight)
+
+
+def _weighted(servers: Sequence[RouteServer], share: int) -> list[tuple[RouteServer, int]]:
+    """Return the servers that get requests. The canaries have exactly `share` percent of the sum of the weights."""
+    canaries = [server for server in servers if server.is_canary and share]
+    stable = [server for server in servers if not server.is_canary and not (canaries and share == 100)]
+    if not (canaries and stable):
+        return [(server, 1) for server in canaries or stable]
+    groups = ((canaries, share), (stable, 100 - share))
+    factor = min(_MAX_WEIGHT * len(group) // percent for group, percent in groups)
+    return [
+        (server, (factor * percent + position) // len(group))
+        for group, percent in groups
+        for position, server in enumerate(group)
+    ]
+
+
+def _host_entries(host: str, routes: Sequence[tuple[int, Route]], settings: RouterSettings) -> dict[str, str]:
+    entries = {f"{host}::": f"{host}:"}
+    if all(route.tls != AUTO for _, route in routes):
+        entries[f"{host}:no-acme"] = "1"
+    has_paths = any(route.path != "/" for _, route in routes)
+    is_guarded = has_paths and any(route.allow for _, route in routes)
+    for number, route in routes:
+        prefix = route.path.removesuffix("/") + "/"
+        target = _Target(
+            backend=f"route{number}",
+            needs_tls=_needs_tls(route, settings),
+            allow_list=_allow_list(route.allow).name if route.allow else "",
+            cookie_path=route.path if route.sticky else "",
+            normal_path=prefix.lower() if has_paths else "",
+        )
+        entries[f"{host}:{prefix}"] = "|".join(target)
+        if is_guarded:
+            entries[f"{host}:normal{target.normal_path}"] = target.normal_path
+        if route.allow:
+            entries.update(_allow_list(route.allow).entries)
+    return entries
+
+
+def _redirect_entries(name: str, route: Route, settings: RouterSettings) -> dict[str, str]:
+    target = _Target(needs_tls=_needs_tls(route, settings), redirect_host=route.host)
+    entries = {f"{name}::": f"{name}:", f"{name}:/": "|".join(target)}
+    return entries if route.tls == AUTO else entries | {f"{name}:no-acme": "1"}
+
+
+def _same_target(entry: str | None, route: Route) -> bool:
+    return entry is None or _Target(*entry.split("|")).redirect_host == route.host
+
+
+def _needs_tls(route: Route, settings: RouterSettings) -> str:
+    return "1" if settings.tls and route.tls != OFF else ""
+
+
+class _AllowList(NamedTuple):
+    name: str
+    entries: Mapping[str, str]
+    is_complete: bool
+
+
+@lru_cache(maxsize=MAX_CLUSTER_ROUTES)
+def _allow_list(texts: tuple[str, ...]) -> _AllowList:
+    """Return the map entries of an allow-list. HAProxy cannot create a list of networks without a reload."""
+    networks = networks_of(texts)
+    name = digest(" ".join(map(str, networks)).encode())
+    entries = {}
+    for network in networks:
+        length, digits = network.max_prefixlen // 4, -(-network.prefixlen // 4)
+        for subnet in network.subnets(new_prefix=4 * digits):
+            entries[f"{name}_{length}_{subnet.network_address.packed.hex().upper()[:digits]}"] = "1"
+    return _AllowList(name, entries, len(networks) == len(texts))

@@ -1,0 +1,148 @@
+"""The connection to one worker process of HAProxy. A reload starts a new worker, and the old one ends when idle."""
+
+import asyncio
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+
+from core.model.routing import RouteTraffic
+from core.words import shortened
+from worker.router import certificates, config, counters, folder
+from worker.router.counters import Row, TrafficKey
+from worker.router.layout import Layout, task_of
+
+TIMEOUT = 30.0
+"""Seconds for the response to one command."""
+_PROMPT = b"\n> "
+_LONGEST_ERROR = 300
+
+
+class CommandError(OSError):
+    """HAProxy has refused a command."""
+
+
+class Process:
+    """Calls raise OSError, or ValueError for an unexpected response. They must not overlap.
+
+    An old worker does not end while this connection is open, so its last counts can be read.
+    """
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._reader, self._writer = reader, writer
+        self.pid = ""
+        self.layout: Layout | None = None
+        """None if this daemon has not written the worker's configuration."""
+        self.needs_reload = True
+        self.is_stopping = False
+        self.is_closed = False
+        self._capacity = 0
+        self._is_canary: dict[tuple[int, str], bool] = {}
+        """For all servers that the worker has, including the removed ones."""
+        self._routes: list[tuple[str, str]] = []
+        """By the numbers of their backends."""
+        self._activity: Mapping[str, tuple[str, ...]] = {}
+        self._rows: dict[tuple[int, str], Row] = {}
+
+    @classmethod
+    async def connect(cls, task_folder: Path) -> "Process":
+        """Connect to the newest worker."""
+        process = cls(*await folder.connect(task_folder / config.WORKER_SOCKET))
+        try:
+            await process.ask("prompt")
+            await process.read_info()
+        except BaseException:
+            process.close()
+            raise
+        return process
+
+    def close(self) -> None:
+        self.is_closed = True
+        self._writer.close()
+
+    async def ask(self, command: str) -> str:
+        """Return the response to a command, or to several commands with semicolons."""
+        count = command.partition("\n")[0].count(";") + 1
+        try:
+            self._writer.write(f"{command}\n".encode())
+            async with asyncio.timeout(TIMEOUT):
+                responses = [(await self._reader.readuntil(_PROMPT)).removesuffix(_PROMPT) for _ in range(count)]
+        except (OSError, EOFError, asyncio.LimitOverrunError) as error:
+            self.close()  # a late response would be taken for that of the next command
+            raise ConnectionError("HAProxy does not respond") from error
+        # HAProxy prompts for each line of a payload.
+        return re.sub(r"^\+ ", "", b"\n".join(responses).decode(errors="replace"), flags=re.M).strip()
+
+    async def read_info(self) -> int:
+        """Update `pid` and `is_stopping`, and return the number of client connections."""
+        info = dict(re.findall(r"^(\w+): (.*)$", await self.ask("show info"), re.M))
+        self.pid, self.is_stopping = info.get("Pid", ""), info.get("Stopping") == "1"
+        return int(info.get("CurrConns", ""))
+
+    def started_with(self, layout: Layout) -> None:
+        self._capacity, self.needs_reload = config.capacity_for(layout), False
+        self._record(layout)
+
+    async def change(self, layout: Layout) -> bool:
+        """Bring the worker to `layout`. Return False, and change nothing, if this needs a reload."""
+        old, known = self.layout, self._is_canary
+        if old is None or self.needs_reload or config.needs_reload(old, layout, self._capacity, known):
+            return False
+        starting = list(config.starting_commands(old, layout, known))
+        self.needs_reload = True  # if a command fails
+        self._record(layout)
+        await self._run(config.joined(starting, ";"))
+        if layout.entries != old.entries:
+            version = int((await self.ask(f"prepare map {config.MAP}")).rpartition(" ")[2])
+            await self._run(config.map_commands(layout, version))
+        await self._run(config.joined(config.stopping_commands(old, layout), ";"))
+        self.needs_reload = False
+        return True
+
+    async def add_certificate(self, path: str, entry: certificates.Entry) -> str:
+        """Return why HAProxy rejects the certificate; empty if it now serves it."""
+        try:
+            commands = certificates.adding_commands(path, entry)
+        except ValueError as error:
+            return str(error)
+        for command, success in commands:
+            if success not in (response := await self.ask(command)):
+                await self.ask(certificates.removing_command(path))
+                return _one_line(response.replace(path, "PEM"))
+        return ""
+
+    async def read_traffic(self) -> list[RouteTraffic]:
+        """Return the increases since the last call. Only the servers of backends with any activity are read."""
+        activity = counters.activity(await self.ask("show stat -1 2 -1"))
+        changed = (id_ for id_, figures in activity.items() if figures != self._activity.get(id_))
+        increases = []
+        for command in config.joined((f"show stat {int(id_)} 6 -1" for id_ in changed), ";"):
+            for key, row in counters.rows_of(await self.ask(command)).items():
+                old, self._rows[key] = self._rows.get(key, Row()), row
+                if row.counts != old.counts and key[0] < len(self._routes):
+                    increases.append(counters.increase(self._traffic_key(key), old, row))
+        self._activity = activity
+        return increases
+
+    def busy_tasks(self) -> Iterator[str]:
+        return (task_of(name) for (_, name), row in self._rows.items() if row.in_flight)
+
+    def refusing_tasks(self) -> Iterator[tuple[TrafficKey, str]]:
+        servers = self.layout.servers if self.layout else {}
+        refusing = (key for key, row in self._rows.items() if row.is_refusing and key in servers)
+        return ((self._traffic_key(key), task_of(key[1])) for key in refusing)
+
+    def _record(self, layout: Layout) -> None:
+        self.layout, self._routes = layout, list(layout.backends)
+        self._is_canary.update((key, server.is_canary) for key, server in layout.servers.items())
+
+    def _traffic_key(self, key: tuple[int, str]) -> TrafficKey:
+        return (*self._routes[key[0]], self._is_canary.get(key, False))
+
+    async def _run(self, commands: Iterable[str]) -> None:
+        for command in commands:
+            if response := (await self.ask(command)).replace("New server registered.", "").strip():
+                raise CommandError(_one_line(response))
+
+
+def _one_line(response: str) -> str:
+    return shortened(" ".join(response.split()), _LONGEST_ERROR)

@@ -1,0 +1,125 @@
+"""Applies the router state to all router tasks of this node, and reports their acks and traffic."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from core.logs import logger
+from core.model.routing import RouteError, RouterAck, RouterState, RouterTraffic
+from worker.router import counters, folder
+from worker.router.counters import TrafficKey
+from worker.router.instance import Instance
+from worker.task_errors import TaskError
+
+PERIOD = 1.0
+"""Seconds between two readings of the counters."""
+DRAINING_PERIOD = 0.2
+"""The same while a removed server has requests in flight, because its task waits."""
+_START_POLL = 0.05
+
+log = logger("worker.router")
+
+
+class Proxy:
+    """Implements `RouterProxy`. `tasks_folder` has a folder for each task with files. `run` does all the work."""
+
+    def __init__(self, tasks_folder: Path) -> None:
+        self._tasks_folder = tasks_folder
+        self._instances: dict[str, Instance] = {}
+        self._failures: dict[str, str] = {}
+        """Why the last update of an instance has failed, by task id."""
+        self._state: RouterState | None = None
+        self._ack = RouterAck()
+        self._refusing: Mapping[TrafficKey, tuple[str, ...]] = {}
+        self._waiting: list[asyncio.Future[RouterAck]] = []
+        self._wake = asyncio.Event()
+
+    async def apply(self, state: RouterState) -> RouterAck:
+        """Wait until new requests use `state` or a newer one. After a failure, the ack has the previous version."""
+        if self._state is None and self._tasks_folder.is_dir():  # routers outlive the daemon
+            for path in filter(folder.is_prepared, self._tasks_folder.iterdir()):
+                self._instance(path.name)
+        self._state = state
+        return await self._next_round()
+
+    async def serving(self, task_id: str) -> None:
+        """Wait until HAProxy in the task's started container serves the state. Raises TaskError."""
+        instance = self._instance(task_id)
+        while True:
+            await self._next_round()
+            if task_id in self._failures:
+                raise TaskError(self._failures[task_id])
+            if instance.state is not None:
+                return
+            await asyncio.sleep(_START_POLL)
+
+    async def run(self, on_ack: Callable[[RouterAck], None], on_traffic: Callable[[RouterTraffic], None]) -> None:
+        try:
+            while True:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(self._pause()):
+                        await self._wake.wait()
+                self._wake.clear()
+                waiting, self._waiting = self._waiting, []
+                if (state := self._state) is not None:
+                    await self._update(state)
+                    if (traffic := await self._read_traffic()).routes:
+                        on_traffic(traffic)
+                    before, self._ack = self._ack, self._new_ack(state)
+                    if waiting or self._ack != before:
+                        on_ack(self._ack)
+                for future in waiting:
+                    if not future.done():
+                        future.set_result(self._ack)
+        finally:
+            for instance in self._instances.values():
+                instance.close()
+
+    def _pause(self) -> float | None:
+        if not self._instances:
+            return None
+        return DRAINING_PERIOD if self._ack.draining else PERIOD
+
+    def _instance(self, task_id: str) -> Instance:
+        return self._instances.setdefault(task_id, Instance(self._tasks_folder / task_id))
+
+    async def _next_round(self) -> RouterAck:
+        future: asyncio.Future[RouterAck] = asyncio.get_running_loop().create_future()
+        self._waiting.append(future)
+        self._wake.set()
+        return await future
+
+    async def _update(self, state: RouterState) -> None:
+        failures = {}
+        for task_id, instance in list(self._instances.items()):
+            if not folder.is_prepared(instance.folder):  # the task has ended
+                self._instances.pop(task_id).close()
+                continue
+            try:
+                await instance.update(state)
+            except (OSError, ValueError) as error:
+                failures[task_id] = f"cannot update the router: {str(error) or 'timeout'}"
+                if failures[task_id] != self._failures.get(task_id):
+                    log.warning("cannot update the router; retrying", task=task_id, error=repr(error))
+        self._failures = failures
+
+    async def _read_traffic(self) -> RouterTraffic:
+        increases = []
+        tasks: dict[TrafficKey, set[str]] = {}
+        for instance in list(self._instances.values()):
+            increases += await instance.read_traffic()
+            for process in instance.processes[-1:]:
+                for key, task_id in process.refusing_tasks():
+                    tasks.setdefault(key, set()).add(task_id)
+        reported, self._refusing = self._refusing, {key: tuple(sorted(ids)) for key, ids in tasks.items()}
+        return RouterTraffic(tuple(counters.report(increases, self._refusing, reported)))
+
+    def _new_ack(self, state: RouterState) -> RouterAck:
+        instances = self._instances.values()
+        errors = [RouteError("", message) for message in self._failures.values()]
+        errors += (error for instance in instances for error in instance.errors)
+        busy = {task_id for instance in instances for process in instance.processes for task_id in process.busy_tasks()}
+        busy -= {server.task_id for service in state.services for server in service.servers}
+        version = self._ack.version if self._failures else state.version
+        return RouterAck(version, tuple(dict.fromkeys(errors)), tuple(sorted(busy)))

@@ -5,9 +5,10 @@ They are labels, so that Docker's clients can set them too.
 
 import ipaddress
 import re
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
+from itertools import count
 from typing import Any
 
 from core.errors import InvalidArgument
@@ -77,11 +78,7 @@ def routes_of(labels: Mapping[str, str], unchecked: Collection[str] = ()) -> tup
 
 def valid_routes(labels: Mapping[str, str]) -> tuple[Route, ...]:
     """Return the well-formed routes in the labels of a stored service. Earlier versions have stored any label."""
-    routes = []
-    for name, fields in route_fields(labels).items():
-        with suppress(InvalidArgument):
-            routes.append(_named_route(name, tuple(fields.items())))
-    return tuple(routes)
+    return tuple(route for _, _, route in _valid(labels))
 
 
 def route_fields(labels: Mapping[str, str]) -> dict[str, dict[str, str]]:
@@ -94,13 +91,42 @@ def route_fields(labels: Mapping[str, str]) -> dict[str, dict[str, str]]:
     return {name: groups[name] for name in sorted(groups, key=lambda name: (len(name), name))}
 
 
-def route_labels(routes: Iterable[Route], first: int = 1) -> dict[str, str]:
-    """Return the labels for `routes`, which are numbered from `first`."""
+def route_labels(routes: Iterable[Route], taken: Collection[str] = ()) -> dict[str, str]:
+    """Return the labels for `routes`. Their names are the lowest numbers that are not `taken`."""
+    names = (name for name in map(str, count(1)) if name not in taken)
     return {
-        f"{PREFIX}{number}.{key}": value
-        for number, route in enumerate(routes, first)
+        f"{PREFIX}{name}.{key}": value
+        for route, name in zip(routes, names, strict=False)
         for key, value in fields_of(route).items()
     }
+
+
+def with_routes(labels: Mapping[str, str], routes: Iterable[Route], target_ports: Collection[int]) -> dict[str, str]:
+    """Return `labels` with further routes. Routes that lack only their port get the service's only target port."""
+    groups = route_fields(labels)
+    result = {**labels, **route_labels(routes, groups)}
+    for name, fields in groups.items():
+        with suppress(InvalidArgument):
+            if "port" not in fields:
+                result[f"{PREFIX}{name}.port"] = str(parse_route(with_default_port(fields, target_ports)).port)
+    return result
+
+
+def without_routes(labels: Mapping[str, str], keys: Collection[str] | None = None) -> dict[str, str]:
+    """Return `labels` without the well-formed routes, or without those whose key or host is in `keys`."""
+    removed = {
+        f"{PREFIX}{name}.{key}"
+        for name, fields, route in _valid(labels)
+        if keys is None or route.key in keys or route.host in keys
+        for key in fields
+    }
+    return {label: value for label, value in labels.items() if label not in removed}
+
+
+def settings_of(route: Route) -> str:
+    """Return the route's settings as in a flag, without host and path: `port=80,sticky=true`."""
+    fields = [(key, value) for key, value in fields_of(route).items() if key not in ("host", "path")]
+    return ",".join(f"{key}={item}" for key, value in fields for item in value.split(","))
 
 
 def fields_of(route: Route) -> dict[str, str]:
@@ -150,7 +176,7 @@ def parse_route(fields: Fields) -> Route:
 def parse_field(key: str, text: str) -> Any:
     """Return the value of one field of a route. Raises InvalidArgument."""
     if key not in _PARSERS:
-        raise InvalidArgument(f"unknown key {_quoted(key)}: a route has the keys {', '.join(_PARSERS)}")
+        raise InvalidArgument(f"unknown key {_quoted(key)}: a route has the keys {', '.join(KEYS)}")
     return _PARSERS[key](text)
 
 
@@ -202,6 +228,15 @@ def is_internal(host: str) -> bool:
 def tls_of(route: Route, host: str) -> str:
     """Return `route.tls` for one of `route.hosts`. AUTO is returned only for names that need an ACME authority."""
     return INTERNAL if route.tls == AUTO and is_internal(host) else route.tls
+
+
+def _valid(labels: Mapping[str, str]) -> Iterator[tuple[str, Fields, Route]]:
+    for name, fields in route_fields(labels).items():
+        try:
+            route = _named_route(name, tuple(fields.items()))
+        except InvalidArgument:
+            continue
+        yield name, fields, route
 
 
 @lru_cache(maxsize=2 * MAX_CLUSTER_ROUTES)

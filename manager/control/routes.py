@@ -6,9 +6,9 @@ from typing import NamedTuple
 
 from core.errors import InvalidArgument, ResourceExhausted
 from core.ids import IdSource
-from core.model import Secret, SecretSpec, Service, ServiceSpec
+from core.model import Protocol, Secret, SecretSpec, Service, ServiceSpec
 from core.model.routes import Route
-from core.routes import MAX_CLUSTER_ROUTES, PREFIX, SINCE, route_fields, routes_of, valid_routes, with_default_port
+from core.routes import MAX_CLUSTER_ROUTES, SINCE, route_fields, routes_of, valid_routes, with_routes
 from manager.control.router import check_router_can_run
 from manager.routing.ownership import new_routes, route_conflict
 from manager.routing.ports import check_new_ports
@@ -26,17 +26,10 @@ def with_route_ports(spec: ServiceSpec, former: ServiceSpec | None = None) -> Se
 
     Labels that `former` has too are not checked, because earlier versions have stored any label.
     """
+    ports = spec.endpoint.ports if spec.endpoint else ()
+    labels = with_routes(spec.labels, (), [port.target_port for port in ports if port.protocol is Protocol.TCP])
     stored = route_fields(former.labels) if former is not None else {}
-    groups = route_fields(spec.labels)
-    ports = [port.target_port for port in (spec.endpoint.ports if spec.endpoint else ())]
-    unchanged = {name for name, fields in groups.items() if fields == stored.get(name)}
-    if len(unchanged) == len(groups):
-        return spec
-    labels = dict(spec.labels)
-    for name in groups.keys() - unchanged:
-        if port := with_default_port(groups[name], ports).get("port"):
-            labels[f"{PREFIX}{name}.port"] = port
-    routes_of(labels, unchanged)
+    routes_of(labels, {name for name, fields in route_fields(labels).items() if fields == stored.get(name)})
     return replace(spec, labels=labels)
 
 
@@ -100,10 +93,10 @@ def check_stack_routes(
 
 def _check_reachable(spec: ServiceSpec) -> None:
     if spec.mode.is_job:
-        raise InvalidArgument(f"service {spec.name} is a job, which cannot have routes: use a replicated service")
+        raise InvalidArgument(f"service {spec.name}: a job cannot have routes: use a replicated service")
     if "host" in spec.task.node_networks:
         raise InvalidArgument(
-            f"service {spec.name} is on the network 'host', where the router cannot reach it: "
+            f"service {spec.name}: the router cannot reach a service on the network 'host': "
             "leave out the routes or the network"
         )
 

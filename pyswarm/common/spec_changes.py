@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from core.host_addresses import with_address
 from core.project_files import CONTENT_LABEL, FILES_LABEL
+from core.routes import settings_of, valid_routes, without_routes
 from core.volumes import PREFIX, own_labels
 
 Json = Any
@@ -20,7 +21,9 @@ _TEXTS = ("Env", "Labels", "Options", "DriverOpts", "Sysctls")
 _ZERO_IS_NOT_DEFAULT = ("StopGracePeriod", "Delay", "Init", "SwapBytes", "MemorySwappiness", "Replicas")
 _UPDATE = {"FailureAction": "pause", "Order": "stop-first"}
 """Defaults of UpdateConfig and RollbackConfig."""
-_RESTARTING = ("TaskTemplate.", "EndpointSpec.Ports")
+_FIRST_ROUTE = "Reachable by the router"
+"""A first route replaces the tasks that have no address in the ingress network."""
+_RESTARTING = ("TaskTemplate.", "EndpointSpec.Ports", _FIRST_ROUTE)
 _WITHOUT_RESTART = ("TaskTemplate.Placement.", "TaskTemplate.RestartPolicy.")
 _MAX_SHOWN = 100
 """The maximum length of a value in `FieldChange.values`. Longer values are cut."""
@@ -50,6 +53,8 @@ class FieldChange(NamedTuple):
 def changes(current: Json, desired: Json, network_names: Mapping[str, str]) -> list[FieldChange]:
     """Return the fields that differ between the two specs. `network_names` maps ids to names."""
     before, after = (dict(_fields(_comparable(spec, network_names), "")) for spec in (current, desired))
+    if route_settings(desired) and not _is_in_ingress_network(current):
+        after[_FIRST_ROUTE] = True
     return [
         FieldChange(field, before.get(field), after.get(field))
         for field in sorted(before.keys() | after.keys())
@@ -110,12 +115,24 @@ def _comparable(spec: Json, network_names: Mapping[str, str]) -> Json:
     return {
         **spec,
         **updates,
+        "Labels": without_routes(spec.get("Labels") or {}),
+        **route_settings(spec),
         "Networks": None,
         "Volumes": volumes,
         "Mode": mode,
         "EndpointSpec": endpoint,
         "TaskTemplate": {**template, "ContainerSpec": container, "Networks": networks, "RestartPolicy": restart},
     }
+
+
+def route_settings(spec: Json) -> dict[str, str]:
+    """Return a field for each route. It does not depend on the route's name in the labels."""
+    return {f"Route {route.key}": settings_of(route) for route in valid_routes(spec.get("Labels") or {})}
+
+
+def _is_in_ingress_network(spec: Json) -> bool:
+    ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
+    return bool(route_settings(spec)) or any(port.get("PublishMode") != "host" for port in ports)
 
 
 def _short_port(port: Json) -> str:

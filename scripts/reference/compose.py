@@ -25,8 +25,8 @@ Specification](https://github.com/compose-spec/compose-spec). [Stacks](../stacks
 
 `*` stands for a name that you choose. In a list such as `ports`, the keys are those of each item's long form.
 
-pyswarm has no `x-` keys of its own. It accepts any key that begins with `x-` wherever the specification does, for
-example to hold YAML anchors. Its own settings are [labels](labels.md)."""
+The `x-` keys on this page are pyswarm's own. It accepts any other key that begins with `x-` wherever the specification
+does, for example to hold YAML anchors. Its further settings are [labels](labels.md)."""
 _SECTIONS = ("services", "networks", "volumes", "secrets", "configs")
 
 

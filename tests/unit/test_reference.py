@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from core import proxy_protocol, socket_mounts, volumes
+from core import proxy_protocol, routes, socket_mounts, volumes
 from manager.orchestrator.ordered import ORDERED
 from scripts.reference import compose
 from scripts.reference.__main__ import FOLDER, PAGES, page
@@ -25,7 +25,9 @@ def test_every_key_of_the_schema_has_a_treatment() -> None:
     assert {"services.*.volumes.bind.selinux", "networks.*.ipam.options", "services.*.ulimits.*.hard"} <= keys
     whole = tuple(f"{path}." for path, (treatment, _) in found.items() if treatment != "used")
     assert [key for key in keys if key not in found and not key.startswith(whole)] == []
-    assert found.keys() - keys == {"services.*.cgroupns_mode"}, "only Docker's command has this key"
+    own = {key for key in found if key.startswith("services.*.x-")}
+    assert {f"services.*.x-routes.{key}" for key in routes.KEYS} <= own
+    assert found.keys() - keys - own == {"services.*.cgroupns_mode"}, "only Docker's command has this key"
 
 
 def test_flags_on_the_compose_page_exist() -> None:

@@ -10,6 +10,7 @@ from core.host_addresses import PortHolders
 from pyswarm.cli.service.flags import apply_shared
 from pyswarm.cli.service.lists import by_key, change_lists, change_mapping
 from pyswarm.cli.service.mode import change_mode
+from pyswarm.cli.service.routes import change_routes
 from pyswarm.cli.service.secrets_configs import remove_references
 from pyswarm.client.connection import Json
 from pyswarm.client.formatting import tagged_image_name
@@ -44,6 +45,7 @@ def change_spec(spec: Json, given: dict[str, Any]) -> None:
     _check_targets(given["mount_add"])
     _change(container, "Mounts", given["mount_add"], given["mount_rm"], lambda mount: mount["Target"])
     _change_ports(spec, [port for ports in given["publish_add"] for port in ports], given["publish_rm"])
+    change_routes(spec, given["route_add"], given["route_rm"])
     remove_references(container, given)
     if given["force"]:
         template["ForceUpdate"] = template.get("ForceUpdate", 0) + 1

@@ -17,6 +17,7 @@ from pyswarm.cli.service.flags import apply_shared, shared_flags
 from pyswarm.cli.service.lists import by_key, create_lists, set_lists
 from pyswarm.cli.service.mode import MODES, new_mode
 from pyswarm.cli.service.networks import NETWORK, change_networks
+from pyswarm.cli.service.routes import ROUTE, change_routes
 from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.service.waiting import follow_change
 from pyswarm.cli.volume.notes import print_plan
@@ -41,6 +42,13 @@ _NOUNS = "badger crane falcon ferret finch gecko heron ibex koala lemur lynx mar
 @click.option("--container-label", multiple=True, type=LABEL, help="Container labels, like key=value.")
 @click.option(
     "-p", "--publish", multiple=True, type=PUBLISH, help="Publish a port: [127.0.0.1:]8080:80, or target=80,mode=host."
+)
+@click.option(
+    "--route",
+    multiple=True,
+    type=ROUTE,
+    help="Answer at a host name over HTTPS: HOST[:PORT][/PATH], or host=HOST,port=PORT with the further keys path, "
+    "tls, protocol, sticky, redirect and allow.",
 )
 @click.option("--constraint", multiple=True, help="Placement constraints, like node.role==worker.")
 @click.option("--mount", multiple=True, type=MOUNT, help="Attach a filesystem mount: type=bind,source=/a,target=/b.")
@@ -101,6 +109,7 @@ def service_spec(name: str, image: str, arguments: Sequence[str], given: dict[st
     }
     if ports := [port for ports in given["publish"] for port in ports]:
         spec["EndpointSpec"]["Ports"] = ports
+    change_routes(spec, given["route"])
     set_lists(template, given)
     apply_shared(spec, given)
     return spec

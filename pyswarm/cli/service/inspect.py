@@ -12,6 +12,7 @@ from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
 from pyswarm.cli.service.flags import services_argument
 from pyswarm.cli.service.networks import network_names
+from pyswarm.cli.service.routes import route_lines
 from pyswarm.cli.service.run_options import pretty_lines
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
@@ -95,6 +96,7 @@ def pretty_service(service: Json, networks: Sequence[str], now: float, relays: S
                 yield "  ClientAddress = in the PROXY protocol"
             elif relays and _is_on_every_node(port):
                 yield f"  ClientAddress = hidden by {', '.join(relays)}"
+    yield from route_lines(spec.get("Labels") or {})
     yield from _health(template["ContainerSpec"].get("Healthcheck"))
     yield ""
 

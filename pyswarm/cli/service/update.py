@@ -12,6 +12,7 @@ from pyswarm.cli.service.change import change_spec, unmatched_removals
 from pyswarm.cli.service.flags import service_argument, shared_flags
 from pyswarm.cli.service.lists import add_and_remove, update_lists
 from pyswarm.cli.service.networks import NETWORK, change_networks
+from pyswarm.cli.service.routes import ROUTE, ROUTE_KEY
 from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.service.waiting import follow_change
 from pyswarm.client.connection import Client, path_to
@@ -31,6 +32,7 @@ _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
 @add_and_remove("container-label", "a container label", " by its key", LABEL)
 @add_and_remove("constraint", "a placement constraint", "", str)
 @add_and_remove("publish", "a published port", " by its target port", PUBLISH, PUBLISH)
+@add_and_remove("route", "a route", " by its host name, or by its name and path", ROUTE, ROUTE_KEY)
 @add_and_remove("mount", "a mount", " by its target path", MOUNT)
 @add_and_remove("secret", "a secret", " by its name or id", SECRET, SECRET_NAME)
 @add_and_remove("config", "a config", " by its name or id", CONFIG, CONFIG_NAME)

@@ -8,6 +8,7 @@ import posixpath
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from typing import Any
 
+from pyswarm.client.compose import routes
 from pyswarm.client.compose.document import Items, KeyPath, Place, Table
 from pyswarm.client.compose.readings import Difference, Readings
 
@@ -175,6 +176,9 @@ def _lists(earlier: Items, later: Items, path: str, like_docker: bool) -> Items:
         )
     if path == "ports":
         kept = _free_ports(kept, later, like_docker)
+    elif path == routes.KEY:
+        replaced = set(map(routes.identity_of, later))
+        kept = [(item, at) for item, at in kept if routes.identity_of(item) not in replaced]
     elif like_docker and path in ("configs", "secrets"):
         sources = {reference.get("source") for reference in later}
         kept = [(reference, at) for reference, at in kept if reference.get("source") not in sources]

@@ -351,4 +351,5 @@ _SERVICE: Mapping[str, Normalize] = {
     "sysctls": _SETTINGS,
     "tmpfs": _TEXTS,
     "ulimits": _limits,
+    "x-routes": _items(lambda value, place: [value]),
 }

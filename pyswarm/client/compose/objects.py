@@ -7,6 +7,7 @@ from typing import Any
 from core.limits import MAX_DATA
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, labelled, object_name
+from pyswarm.client.compose.routes import secrets_of_routes
 from pyswarm.client.compose.section import Section
 
 Json = dict[str, Any]
@@ -21,6 +22,7 @@ def file_bodies(stack: Stack, name: str, kind: str) -> list[Json]:
     bodies = []
     services = [Section(table, "") for table in stack.services.values()]
     only_for_builds = _sources([service.section("build") for service in services], kind) - _sources(services, kind)
+    only_for_builds.difference_update(*map(secrets_of_routes, stack.services.values()))
     for key, table in getattr(stack, kind).items():
         definition = Section(table, f"{kind}.{key}")
         if is_external(definition) or key in only_for_builds:

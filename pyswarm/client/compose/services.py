@@ -10,6 +10,7 @@ from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.mounts import mounts
 from pyswarm.client.compose.names import IMAGE, labelled, object_name, undefined
 from pyswarm.client.compose.networks import attachments, is_on_host_network
+from pyswarm.client.compose.routes import labels_with_routes
 from pyswarm.client.compose.run_options import NO_NEW_PRIVILEGES, run_options
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.start_order import dependencies, must_complete
@@ -44,7 +45,7 @@ def service_body(stack: Stack, name: str, key: str) -> Json:
     }
     body = {
         "Name": f"{name}_{key}",
-        "Labels": labelled(name, deploy.mapping("labels")) | {IMAGE: image},
+        "Labels": labelled(name, labels_with_routes(service, stack.secrets, name)) | {IMAGE: image},
         "TaskTemplate": _present(template),
         "Mode": _mode(service, deploy),
         "UpdateConfig": _update_config(deploy, "update_config"),

@@ -69,6 +69,7 @@ def check(stack: Stack) -> Iterator[str]:
             used.setdefault(key, []).append(str(service.places[key]))
         yield from _ignored_values(service, f"services.{name}", stack)
         yield from run_options(Section(service, f"services.{name}"), stack).warnings
+        yield from _misplaced_routes(Section(service, f"services.{name}"))
         yield from _ignored_sharing(Section(service, f"services.{name}"))
         yield from _ignored_network_keys(Section(service, f"services.{name}"), stack)
     for definition in (definition_of(stack, key) for key in stack.networks):
@@ -127,6 +128,14 @@ def _ignored_network_keys(service: Section, stack: Stack) -> Iterator[str]:
     for target, alias in links_of(service):
         if is_ambiguous(stack, target, alias):
             yield _ignored(service, "links", f"{alias} also stands for another service: use the name {target}")
+
+
+def _misplaced_routes(service: Section) -> Iterator[str]:
+    """Yield warnings for likely mistakes, because the schema accepts any key that begins with `x-`."""
+    if "x-route" in service:
+        yield _ignored(service, "x-route", "the key is called x-routes")
+    if "x-routes" in service.section("deploy"):
+        yield _ignored(service.section("deploy"), "x-routes", "it belongs to the service, outside `deploy`")
 
 
 def _ignored_sharing(service: Section) -> Iterator[str]:

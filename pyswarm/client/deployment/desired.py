@@ -13,6 +13,7 @@ from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name, scoped
 from pyswarm.client.compose.networks import is_on_host_network, network_bodies
 from pyswarm.client.compose.objects import file_bodies
+from pyswarm.client.compose.routes import KEY as ROUTES_KEY
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.connection import Client, Json
@@ -22,6 +23,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.port_order import port_holders, published_ports
 from pyswarm.client.deployment.project_paths import convert_project_paths
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.routes import check_routes
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
 from pyswarm.client.errors import DAEMON_PREFIX, NOT_FOUND, ApiError
 from pyswarm.client.project_files.mounts import Copied
@@ -72,6 +74,7 @@ def desired_stack(client: Client, stack: Stack, name: str, options: DeployOption
     _check_ports(stack, name, options.prune, existing)
     port_holders(desired.services, {service["Spec"]["Name"]: service for service in existing})  # raises InvalidArgument
     check_services(client, with_placeholder_ids(desired.services), reporter)
+    _check_routes(client, desired, existing if options.prune else ())
     return desired
 
 
@@ -127,6 +130,21 @@ def _check_new_networks(client: Client, stack: Stack, desired: DesiredStack, kno
         except ApiError as error:
             if error.status != NOT_FOUND:  # daemons of earlier versions lack the route
                 definition.fail("", error.message.removeprefix(DAEMON_PREFIX))
+
+
+def _check_routes(client: Client, desired: DesiredStack, prunable: Sequence[Json]) -> None:
+    """Raise an error if the cluster would refuse a route. It has the place in the files, if it is about one service."""
+    keys = {scoped(desired.name, key): key for key in desired.source.services}
+    own = [item["Spec"]["Name"] for item in prunable if (item["Spec"].get("Labels") or {}).get(STACK) == desired.name]
+    try:
+        removed = [name for name in own if name not in keys]
+        check_routes(client, with_placeholder_ids(desired.services), removed, desired.files["secret"])
+    except ApiError as error:
+        subject, _, reason = error.message.removeprefix(DAEMON_PREFIX).partition(": ")
+        if key := keys.get(subject.removeprefix("service ")):
+            service = Section(desired.source.services[key], f"services.{key}")
+            service.fail(ROUTES_KEY if ROUTES_KEY in service else "deploy", reason)
+        raise
 
 
 def _external(definitions: Mapping[str, Table], section: str, stack: str) -> dict[str, Section]:

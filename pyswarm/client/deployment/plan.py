@@ -10,7 +10,7 @@ from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.sending import prepare_services
 from pyswarm.client.lookups import network_names, objects_of, services_by_name
 from pyswarm.common.rights import gained_rights
-from pyswarm.common.spec_changes import FieldChange, changes, other_versions
+from pyswarm.common.spec_changes import FieldChange, changes, other_versions, route_settings
 
 
 def plan_stack(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> list[str]:
@@ -47,6 +47,7 @@ def _services(client: Client, desired: DesiredStack, existing: Mapping[str, Json
     for service in desired.services:
         if service["Name"] not in existing:
             yield f"+ service {service['Name']}"
+            yield from (f"    {field}: {settings}" for field, settings in route_settings(service).items())
             yield from _rights(None, service)
             continue
         current = client.get(path_to("/services", existing[service["Name"]]["ID"]), {"insertDefaults": False})["Spec"]

@@ -9,6 +9,7 @@ from pyswarm.client.deployment.plan import lines_for
 from pyswarm.client.deployment.port_order import port_holders
 from pyswarm.client.deployment.removal import remove_objects
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.routes import check_routes
 from pyswarm.client.deployment.sending import (
     Headers,
     description,
@@ -76,7 +77,7 @@ def plan_restoration(client: Client, stack: str, specs: Specs, with_registry_aut
     """Return the changes that lead to `specs`. Change nothing.
 
     Raise OperationFailed if `specs` refer to a network, secret or config that was removed, and InvalidArgument if
-    services would exchange published ports.
+    services would exchange published ports. Raise ApiError if another service has taken a route.
     """
     existing = services_by_name(client, stack)
     changed = {name: spec for name, spec in specs.items() if spec and _needs_update(existing.get(name), spec)}
@@ -88,6 +89,7 @@ def plan_restoration(client: Client, stack: str, specs: Specs, with_registry_aut
     port_holders(list(changed.values()), existing)  # raises InvalidArgument
     headers = {name: registry_headers(image_of(spec), with_registry_auth) for name, spec in changed.items()}
     removed = [existing[name] for name, spec in specs.items() if spec is None and name in existing]
+    check_routes(client, list(changed.values()), [service["Spec"]["Name"] for service in removed])
     return Restoration(existing, removed, list(changed.values()), headers)
 
 

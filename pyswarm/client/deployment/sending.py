@@ -3,12 +3,14 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
+from core.levels import WITH_STACK_HEADER
 from pyswarm.client.compose.names import IMAGE
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.groups import groups_to_send
 from pyswarm.client.deployment.images import is_never_pulled, pin_image
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.routes import has_routes
 from pyswarm.client.deployment.service_calls import send_update
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.registry_auth import auth_headers
@@ -107,17 +109,18 @@ def send_services(
     `existing` maps names to the stack's services. `headers` maps names to the headers with the registry credentials.
     With `is_rollback`, managers roll back the services that return to their previous spec.
 
-    Services are sent in groups. After an error, no further group is sent.
+    Services are sent in groups. After an error, no further group is sent. The caller has called `check_routes`.
     """
 
     def send(service: Json) -> None:
         name = service["Name"]
         if name in unchanged:
             return
+        own = {**headers[name], WITH_STACK_HEADER: "1"} if has_routes([service]) else headers[name]
         if known := existing.get(name):
-            _update(client, known, service, headers[name], is_rollback, reporter)
+            _update(client, known, service, own, is_rollback, reporter)
         else:
-            _create(client, service, headers[name], reporter)
+            _create(client, service, own, reporter)
 
     with ThreadPoolExecutor(_AT_ONCE) as threads:
         for group in groups_to_send(client, services, existing, _AT_ONCE):

@@ -2,11 +2,13 @@
 
 from collections.abc import Mapping, Sequence
 
+from core import routes
 from core.errors import FailedPrecondition
 from core.host_addresses import SINCE
 from core.levels import COMPLETE_SPEC_HEADER
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.routes import has_routes
 
 _NEWER_FIELDS = {
     "TaskTemplate.ContainerSpec.Mounts.BindOptions.SELinux": 5,
@@ -25,6 +27,11 @@ def check_known_fields(client: Client, spec: Json) -> None:
         raise FailedPrecondition(
             f"service {spec['Name']} has a port on {addresses[0]}, but the daemon at {client.host} runs a version of "
             "pyswarm that would open it on all addresses: update and restart the daemon"
+        )
+    if has_routes([spec]) and client.feature_level() < routes.SINCE:
+        raise FailedPrecondition(
+            f"service {spec['Name']} has a route, but the daemon at {client.host} runs a version of pyswarm that "
+            "would ignore it: update and restart the daemon"
         )
     for path, level in _NEWER_FIELDS.items():
         if _values(spec, path.split(".")) and client.feature_level() < level:

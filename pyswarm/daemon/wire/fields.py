@@ -87,7 +87,7 @@ class Fields:
 
     def text_lists(self, key: str) -> tuple[tuple[str, ...], ...]:
         name = self.name(key)
-        return tuple(_texts(item, f"{name}[{position}]") for position, item in enumerate(self._list(key)))
+        return tuple(_texts(item, f"{name}[{position}]") for position, item in enumerate(self.items(key)))
 
     def labels(self, key: str) -> dict[str, str]:
         """Return an object of strings. The case of its keys is kept."""
@@ -115,7 +115,7 @@ class Fields:
 
     def children(self, key: str) -> "list[Fields]":
         name = self.name(key)
-        return [Fields(item, f"{name}[{position}]") for position, item in enumerate(self._list(key))]
+        return [Fields(item, f"{name}[{position}]") for position, item in enumerate(self.items(key))]
 
     def refuse(self, *keys: str) -> None:
         """Raise InvalidArgument if one of `keys` is set, because pyswarm does not support them."""
@@ -133,7 +133,7 @@ class Fields:
             if key.lower() not in allowed and not is_zero(value):
                 raise InvalidArgument(f"{self.name(key)} is not a key of this request: check its spelling")
 
-    def _list(self, key: str) -> list[object]:
+    def items(self, key: str) -> list[object]:
         return _list(self._take(key), self.name(key))
 
     def _take(self, key: str) -> object:

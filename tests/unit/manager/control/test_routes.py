@@ -130,7 +130,7 @@ async def test_only_target_port_is_the_default(world: ControlWorld) -> None:
 
 
 async def test_unreachable_services_have_no_routes(world: ControlWorld) -> None:
-    with pytest.raises(InvalidArgument, match="is a job"):
+    with pytest.raises(InvalidArgument, match="a job cannot have routes"):
         await world.create("job", labels=labels("", SHOP), mode=ServiceMode.REPLICATED_JOB)
     service = await world.create(labels=labels("", SHOP))
     with pytest.raises(InvalidArgument, match="on the network 'host'"):
@@ -142,7 +142,7 @@ async def test_labels_of_earlier_versions_prevent_no_update(world: ControlWorld)
     await store_unchecked(world, "first", odd)
     second = await store_unchecked(world, "second", odd)
     await world.change(second, replicas=3)
-    await world.change(second, labels=odd | route_labels([API], first=3))
+    await world.change(second, labels=odd | route_labels([API], taken=("1", "2")))
     with pytest.raises(InvalidArgument, match="invalid host name 'still no host'"):
         await world.change(second, labels=odd | {"pyswarm.route.2.host": "still no host"})
 

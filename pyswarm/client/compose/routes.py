@@ -1,0 +1,89 @@
+"""Converts the key `x-routes` of a service to labels."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+from core.errors import InvalidArgument
+from core.model.routes import Route
+from core.routes import AUTO, LIST_KEYS, OFF, SECRET, parse_field, parse_route, with_default_port, with_routes
+from pyswarm.client.compose.document import Place, StackError, Table, text_of
+from pyswarm.client.compose.names import object_name, undefined
+from pyswarm.client.compose.section import Section
+from pyswarm.client.inputs.routes import short_route
+
+KEY = "x-routes"
+
+
+def labels_with_routes(service: Section, secrets: Mapping[str, Table], stack: str) -> dict[str, str]:
+    """Return the service's `deploy.labels` with the labels for its routes. Raises StackError."""
+    ports = [port.whole("target") or 0 for port in service.sections("ports") if port.text("protocol").lower() == "tcp"]
+    routes: dict[str, Route] = {}
+    for item in _items(service):
+        try:
+            route = _with_secret_names(parse_route(with_default_port(_fields(item), ports)), item, secrets, stack)
+        except StackError:
+            raise
+        except InvalidArgument as error:
+            item.fail("", error.message)
+        if routes.setdefault(route.key, route) is not route:
+            item.fail("", f"the route {route.key} is listed twice: remove one, or give it another path")
+    return with_routes(service.section("deploy").mapping("labels"), routes.values(), ports)
+
+
+def secrets_of_routes(service: Table) -> set[str]:
+    """Return the file's names of the secrets that hold certificates for the service's routes."""
+    items = [item for item in service.get(KEY) or () if isinstance(item, Table)]
+    return {name for item in items for name in Route(tls=str(item.get("tls"))).secrets}
+
+
+def identity_of(item: Any) -> str:
+    """Return the host and path of an item, which may still be malformed. Merged files have one item for each."""
+    fields = item if isinstance(item, Table) else short_route(str(item))
+    host = str(fields.get("host"))
+    with suppress(InvalidArgument):
+        host = parse_field("host", host)
+    return host + str(fields.get("path") or "").removesuffix("/")
+
+
+def _items(service: Section) -> Iterator[Section]:
+    items = service.table.get(KEY) or ()
+    for number, item in enumerate(items):
+        path, place = f"{service.path}.{KEY}[{number}]", service.table[KEY].places[number]
+        yield Section(item if isinstance(item, Table) else _long_form(item, place, path), path)
+
+
+def _long_form(item: Any, place: Place, path: str) -> Table:
+    if not isinstance(item, str):
+        raise StackError(place, path, "write a route like shop.example.com:8000, or as a mapping with host and port")
+    return Table(place, **short_route(item))
+
+
+def _fields(item: Section) -> dict[str, str]:
+    fields = {}
+    for key, value in item.table.items():
+        if key.startswith("x-") or (key in LIST_KEYS and value == [] and key != "allow"):
+            continue
+        values = value if isinstance(value, list) and key in LIST_KEYS else [value]
+        if any(isinstance(each, dict | list) for each in values):
+            item.fail(key, "must be text or a list of texts" if key in LIST_KEYS else "must be a single value")
+        if key == "tls" and isinstance(value, bool):
+            values = [AUTO if value else OFF]
+        elif key == "sticky" and value is not None:
+            values = [bool(item.flag(key))]
+        fields[key] = ",".join(map(text_of, values))
+        try:
+            parse_field(key, fields[key])
+        except InvalidArgument as error:
+            item.fail(key, error.message)
+    return fields
+
+
+def _with_secret_names(route: Route, item: Section, secrets: Mapping[str, Table], stack: str) -> Route:
+    """Return the route with the names that its secrets have in the cluster."""
+    for key in route.secrets:
+        if key not in secrets:
+            item.fail("tls", undefined(key, "secrets", secrets))
+    names = [object_name(stack, key, Section(secrets[key], f"secrets.{key}")) for key in route.secrets]
+    return replace(route, tls=SECRET + "+".join(names)) if names else route

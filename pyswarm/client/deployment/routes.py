@@ -1,0 +1,23 @@
+"""Lets a manager check the routes of a whole stack before a deployment or rollback changes anything."""
+
+from collections.abc import Iterable, Sequence
+
+from core.routes import route_fields, valid_routes
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.errors import unless_not_found
+
+
+def has_routes(specs: Iterable[Json]) -> bool:
+    return any(valid_routes(spec.get("Labels") or {}) for spec in specs)
+
+
+def check_routes(client: Client, specs: Sequence[Json], removed: Sequence[str], secrets: Sequence[Json] = ()) -> None:
+    """Raise ApiError if the cluster would refuse a route after it has stored `specs` and `secrets`.
+
+    `removed` has the names of the services that the change removes.
+    """
+    if not any(route_fields(spec.get("Labels") or {}) for spec in specs):
+        return
+    used = {name for spec in specs for route in valid_routes(spec.get("Labels") or {}) for name in route.secrets}
+    body = {"Services": specs, "Removed": removed, "Secrets": [item for item in secrets if item["Name"] in used]}
+    unless_not_found(client.post, "/pyswarm/routes/check", body)  # `check_known_fields` refuses earlier daemons

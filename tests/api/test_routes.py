@@ -1,0 +1,127 @@
+"""Routes in the commands for services and stacks."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from core.routes import valid_routes
+from tests.support.docker_cli import DockerCli, Result
+from tests.support.memory_cluster import MemoryCluster
+from tests.support.pyswarm_cli import PyswarmCli
+
+CREATE = ("service", "create", "--detach", "--no-resolve-image")
+
+
+def routes_in(cluster: MemoryCluster) -> dict[str, list[str]]:
+    return {
+        service.spec.name: [f"{route.key} {route.port} {route.tls}" for route in routes]
+        for service in cluster.store.services()
+        if (routes := valid_routes(service.spec.labels))
+    }
+
+
+class Stacks:
+    def __init__(self, pyswarm: PyswarmCli, file: Path) -> None:
+        self._pyswarm = pyswarm
+        self._file = file
+
+    async def run(self, verb: str, stack: str, *flags: str, **routes: Any) -> Result:
+        """Run the command for a file with one line for each service in `routes`."""
+        lines = [f"  {name}: {json.dumps({'image': 'nginx', 'x-routes': items})}" for name, items in routes.items()]
+        self._file.write_text("\n".join(["services:", *lines]))
+        return await self._pyswarm.run("stack", verb, "-d", "--resolve-image=never", f"-c={self._file}", *flags, stack)
+
+    async def deploy(self, stack: str, *flags: str, **routes: Any) -> None:
+        result = await self.run("deploy", stack, *flags, **routes)
+        assert result.exit == 0, result.stderr
+
+
+@pytest.fixture
+def stacks(pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path) -> Stacks:
+    return Stacks(pyswarm, tmp_path / "stack.yml")
+
+
+async def test_flags_add_replace_and_remove_routes(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:
+    await pyswarm(*CREATE, "--name=web", "-p=8000:80", "--route=A.test", "--route=a.test:81/api", "nginx")
+    assert routes_in(cluster) == {"web": ["a.test/ 80 auto", "a.test/api 81 auto"]}
+    update = ("service", "update", "--detach", "web")
+    await pyswarm(*update, "--route-add=host=a.test,port=82,sticky", "--route-add=b.test", "--route-rm=a.test/api")
+    pretty = (await pyswarm("service", "inspect", "--pretty", "web")).stdout
+    assert "Routes:\n a.test/\tport=82,sticky=true\n b.test/\tport=80\n" in pretty
+    removed = await pyswarm(*update, "--route-rm=a.test", "--route-rm=c.test")
+    assert removed.stderr == "--route-rm c.test removed nothing: the service does not have it\n"
+    assert routes_in(cluster) == {"web": ["b.test/ 80 auto"]}
+    history = (await pyswarm("service", "history", "web")).stdout
+    assert 'Route a.test/: "port=82,sticky=true" -> (none)' in history
+    assert "pyswarm.route" not in history
+
+
+async def test_docker_sets_routes_with_the_same_checks(docker: DockerCli, cluster: MemoryCluster) -> None:
+    label = "--label=pyswarm.route.1.host=a.test"
+    await docker(*CREATE, "--name=web", "-p=8000:80", label, "nginx")
+    assert routes_in(cluster) == {"web": ["a.test/ 80 auto"]}
+    assert "has no port" in (await docker.run(*CREATE, label, "nginx")).stderr
+    assert "belongs to service web" in (await docker.run(*CREATE, "-p=8001:80", label, "nginx")).stderr
+
+
+@pytest.mark.parametrize("verb", ["plan", "deploy"])
+async def test_host_of_another_stack_is_refused_before_any_change(
+    stacks: Stacks, cluster: MemoryCluster, verb: str
+) -> None:
+    await stacks.deploy("shop", web=["*.shop.test:80"])
+    index = cluster.store.index
+    refused = await stacks.run(verb, "blog", db=[], web=["blog.shop.test:80"])
+    assert (refused.exit, refused.stdout, cluster.store.index) == (1, "", index)
+    assert "stack.yml:3: services.web.x-routes: the host name blog.shop.test overlaps *.shop.test" in refused.stderr
+    twice = await stacks.run(verb, "blog", one=["blog.test:80"], two=["blog.test:80"])
+    assert (twice.exit, cluster.store.index) == (1, index)
+    assert "services.one.x-routes: service blog_two already has the route blog.test/" in twice.stderr
+
+
+async def test_services_of_a_stack_exchange_routes_and_change_tls_together(
+    stacks: Stacks, pyswarm: PyswarmCli, cluster: MemoryCluster
+) -> None:
+    await stacks.deploy("shop", one=["a.test:1"], two=["a.test:2/api"])
+    before = routes_in(cluster)
+    plain = {"host": "a.test", "tls": "off"}
+    await stacks.deploy("shop", one=[plain | {"port": 1, "path": "/api"}], two=[plain | {"port": 2}])
+    assert routes_in(cluster) == {"shop_one": ["a.test/api 1 off"], "shop_two": ["a.test/ 2 off"]}
+    assert "already has the route" in (await pyswarm.run("service", "rollback", "-d", "shop_one")).stderr
+    await pyswarm("stack", "rollback", "--detach", "shop")
+    assert routes_in(cluster) == before
+
+
+async def test_renamed_service_gets_its_route_only_with_prune(stacks: Stacks, cluster: MemoryCluster) -> None:
+    await stacks.deploy("shop", old=["a.test:1"])
+    assert "service shop_old already has" in (await stacks.run("deploy", "shop", new=["a.test:1"])).stderr
+    await stacks.deploy("shop", "--prune", new=["a.test:1"])
+    assert routes_in(cluster) == {"shop_new": ["a.test/ 1 auto"]}
+
+
+async def test_rollback_of_a_stack_takes_no_host_and_changes_nothing(
+    stacks: Stacks, pyswarm: PyswarmCli, cluster: MemoryCluster
+) -> None:
+    await stacks.deploy("shop", db=["db.test:1"], web=["a.test:1"])
+    await stacks.deploy("shop", db=["db.test:2"], web=["b.test:1"])
+    await stacks.deploy("blog", web=["a.test:1"])
+    index = cluster.store.index
+    assert "a.test belongs to stack blog" in (await pyswarm.run("stack", "rollback", "--detach", "shop")).stderr
+    assert cluster.store.index == index
+
+
+async def test_plan_shows_routes_and_whether_they_restart_tasks(stacks: Stacks) -> None:
+    assert (await stacks.run("plan", "shop", web=["a.test:1"])).stdout.endswith(
+        "+ service shop_web\n    Route a.test/: port=1\n"
+    )
+    await stacks.deploy("shop", one=[], two=["a.test:1", "b.test:1"])
+    assert (await stacks.run("plan", "shop", one=[], two=["b.test:1", "a.test:1"])).stdout == "No changes.\n"
+    assert (await stacks.run("plan", "shop", one=["a.test:1"], two=["b.test:2"])).stdout.splitlines() == [
+        "~ service shop_one: restarts its tasks",
+        "    Reachable by the router: (none) -> true",
+        '    Route a.test/: (none) -> "port=1"',
+        "~ service shop_two: restarts no task",
+        '    Route a.test/: "port=1" -> (none)',
+        '    Route b.test/: "port=1" -> "port=2"',
+    ]

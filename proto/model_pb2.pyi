@@ -4529,12 +4529,10 @@ class Router(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
-    COOKIE_KEY_FIELD_NUMBER: _builtins.int
     ACME_ACCOUNT_FIELD_NUMBER: _builtins.int
     DEFAULT_IMAGE_FIELD_NUMBER: _builtins.int
     IMAGE_ERROR_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    cookie_key: _builtins.str
     default_image: _builtins.str
     image_error: _builtins.str
     @_builtins.property
@@ -4549,14 +4547,13 @@ class Router(_message.Message):
         id: _builtins.str = ...,
         meta: Global___Meta | None = ...,
         spec: Global___RouterSpec | None = ...,
-        cookie_key: _builtins.str = ...,
         acme_account: Global___AcmeAccount | None = ...,
         default_image: _builtins.str = ...,
         image_error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["acme_account", b"acme_account", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_account", b"acme_account", "cookie_key", b"cookie_key", "default_image", b"default_image", "id", b"id", "image_error", b"image_error", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_account", b"acme_account", "default_image", b"default_image", "id", b"id", "image_error", b"image_error", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -408,8 +408,6 @@ class Router:
     id: str = ""
     meta: Meta = field(default_factory=Meta)
     spec: RouterSpec = field(default_factory=RouterSpec)
-    cookie_key: str = field(default="", repr=False)
-    """Makes the cookies of sticky sessions equal on all of the router's tasks. Set with the first route."""
     acme_account: AcmeAccount | None = None
     default_image: str = ""
     """The reference of the image that a leader has made from its host's HAProxy."""

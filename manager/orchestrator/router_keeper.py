@@ -30,7 +30,7 @@ from manager.images.holders import copies_of
 from manager.orchestrator.update_status import is_under_way
 from manager.routing.image import default_image, lacks_image
 from manager.routing.ports import port_conflict, router_ports
-from manager.routing.settings import change_router, routed_service, router_of, router_service
+from manager.routing.settings import routed_service, router_of, router_service
 from manager.scheduler.filters import READY, filters_for, objection_of
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.requirements import requirements_of, with_images
@@ -42,6 +42,7 @@ SPARE_REPLICAS = 2
 """By default, the router has this many more tasks than there are managers. So some tasks run on workers."""
 STOP_GRACE_PERIOD = 30 * SECOND
 REBALANCE_INTERVAL = 60 * SECOND
+MAKING_IMAGE = "the leader is making the router's image"
 _CLUSTER = "the cluster"
 
 
@@ -91,8 +92,6 @@ class RouterKeeper:
                 tx.change(service, changed_by=_CLUSTER)  # the Raft log entry of the deletion contains `changed_by`
                 tx.delete(Service, service.id)
             return None
-        if not router_of(tx).cookie_key:
-            change_router(tx, cookie_key=self._ids() + self._ids())
         if service is not None:
             return _spread(tx, update_service(tx, service, _CLUSTER), now)
         if not _obstacle(tx):
@@ -142,7 +141,7 @@ def _obstacle(view: View) -> str:
 
 
 def _image_problem(view: View) -> str:
-    return router_of(view).image_error or "the leader is making the router's image"
+    return router_of(view).image_error or MAKING_IMAGE
 
 
 def _wanted_spec(view: View, current: Service | None) -> ServiceSpec:

@@ -13,13 +13,13 @@ from core.images import KEY_BYTES
 from core.logs import logger
 from core.model import Image, Node, Router, Service
 from core.routes import valid_routes
-from manager.images.holders import is_candidate
+from manager.images.holders import is_candidate, is_up
 from manager.images.manifests import LocalBlobs, read_image
 from manager.replicator import Replicator
 from manager.routing.haproxy_files import HostProxy, find_haproxy, image_blobs
 from manager.routing.image import IMAGE_NAME, is_upgrade, lacks_image, set_default_image
 from manager.routing.settings import change_router, routed_service, router_of
-from manager.store import Commit, Event, Store
+from manager.store import Commit, Event, EventKind, Store
 
 UPGRADE_INTERVAL = 600.0
 """Seconds between checks whether the host's packages were updated."""
@@ -66,8 +66,9 @@ class RouterImageMaker:
                 if is_due := now() >= upgrade_at:
                     upgrade_at = now() + UPGRADE_INTERVAL
                 if lacks_image(self._store):
-                    if routed_service(self._store) is not None and self._is_ready():
-                        await self._provide()
+                    if routed_service(self._store) is not None:
+                        if self._is_ready():
+                            await self._provide()
                         await asyncio.sleep(RETRY_DELAY)
                         continue
                 elif is_due and not router_of(self._store).spec.image:
@@ -82,7 +83,10 @@ class RouterImageMaker:
         item = event.object
         if isinstance(item, Service):
             return bool(valid_routes(item.spec.labels))
-        return isinstance(item, Router | Image | Node) and bool(router_of(self._store).cookie_key)
+        if isinstance(item, Node):  # it may have had the last copy
+            is_lost = event.kind is EventKind.DELETE or not is_up(item)
+            return is_lost and bool(self._store.find(Image, "node", item.id))
+        return isinstance(item, Router | Image)
 
     def _is_ready(self) -> bool:
         """Return whether this node can hold an image."""

@@ -120,7 +120,7 @@ def without_key(image: Image) -> Image:
 
 def without_router_keys(router: Router) -> Router:
     account = router.acme_account
-    return changed(router, cookie_key="", acme_account=account and replace(account, key=b""))
+    return changed(router, acme_account=account and replace(account, key=b""))
 
 
 def without_private_keys(certificate: Certificate) -> Certificate:

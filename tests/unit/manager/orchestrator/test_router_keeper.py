@@ -18,16 +18,15 @@ def test_router_exists_from_the_first_route_to_the_last() -> None:
     cluster.create(spec(name="plain"))
     assert router_service(cluster.store) is None
     one, other = cluster.create(routed("one")), cluster.create(routed("other"))
-    service, key = cluster.router, router_of(cluster.store).cookie_key
+    service = cluster.router
     assert is_router(service.spec.task)
     assert [port.published_port for port in service.endpoint.ports] == [80, 443]
-    assert key
     cluster.remove_service(one.id)
     assert cluster.router.id == service.id
     cluster.update(other.id, spec(name="other"))
     assert router_service(cluster.store) is None
     cluster.create(routed("third"))
-    assert router_of(cluster.store).cookie_key == key
+    assert cluster.router.id != service.id
 
 
 @pytest.mark.parametrize(("nodes", "managers", "replicas"), [(1, 1, 1), (2, 1, 2), (6, 1, 3), (4, 3, 4), (9, 3, 5)])

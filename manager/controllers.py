@@ -8,6 +8,7 @@ from manager.ca import RootRotator
 from manager.dispatcher import Orphans
 from manager.images.keeper import ImageKeeper
 from manager.orchestrator import (
+    CanarySupervisor,
     ConstraintEnforcer,
     Controller,
     GlobalOrchestrator,
@@ -20,15 +21,19 @@ from manager.orchestrator import (
     UpdateSupervisor,
     VersionReaper,
 )
+from manager.orchestrator.canary import Traffic
 from manager.orchestrator.path_keeper import PathKeeper
 from manager.orchestrator.router_keeper import RouterKeeper
 from manager.orchestrator.volume_keeper import VolumeKeeper
 from manager.paths.advice import access_of
+from manager.routing.traffic import ServiceTraffic
 from manager.scheduler import Scheduler
 from manager.volumes.placement import VolumePlacement
 
 
-def new_controllers(ids: IdSource, is_suspect: Callable[[str], bool]) -> Sequence[Controller]:
+def new_controllers(
+    ids: IdSource, is_suspect: Callable[[str], bool], traffic: Traffic = lambda service_id: ServiceTraffic()
+) -> Sequence[Controller]:
     """Return new controllers. `is_suspect` returns whether the connection to a node is broken."""
     return (
         Orphans(),
@@ -37,6 +42,7 @@ def new_controllers(ids: IdSource, is_suspect: Callable[[str], bool]) -> Sequenc
         VolumeKeeper(ids),
         PathKeeper(ids),
         RouterKeeper(ids),
+        CanarySupervisor(ids, traffic),
         ReplicatedOrchestrator(ids),
         GlobalOrchestrator(ids),
         JobOrchestrator(ids),

@@ -120,7 +120,10 @@ class Manager:
         self.authority = Authority(self.store, replicator, self._raft, credentials, WallClock(), new_id)
         self._roles = RoleManager(self.store, replicator, self._raft, self._dispatcher.is_worker)
         self._loop = LeaderLoop(
-            self.store, replicator, clock, lambda: new_controllers(new_id, self._dispatcher.is_suspect)
+            self.store,
+            replicator,
+            clock,
+            lambda: new_controllers(new_id, self._dispatcher.is_suspect, self.traffic.totals),
         )
         self._levels = LevelKeeper(self.store, replicator, self._raft)
         self._servers: list[grpc.aio.Server] = []

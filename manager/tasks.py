@@ -92,8 +92,21 @@ def newest(tasks: Iterable[Task]) -> Task | None:
 
 
 def neighbours(view: View, task: Task) -> Sequence[Task]:
-    """Return all tasks in the slot of `task`, including `task`."""
-    return view.tasks_of_slot(task.service_id, slot_of(task))
+    """Return the tasks in the slot of `task`, including `task`. Canaries and other tasks are not neighbours."""
+    return [other for other in view.tasks_of_slot(task.service_id, slot_of(task)) if other.is_canary == task.is_canary]
+
+
+def without_canary(service: Service) -> Service:
+    """Return the service with the task spec and the spec version that its tasks have if they are no canaries."""
+    if service.canary is None or service.previous_spec is None:
+        return service
+    spec = replace(service.spec, task=service.previous_spec.task)
+    return replace(service, spec=spec, spec_version=service.canary.old_version)
+
+
+def service_for(service: Service, task: Task) -> Service:
+    """Return the service with the spec that applies to `task` and to its replacement."""
+    return service if task.is_canary else without_canary(service)
 
 
 def must_leave(node: Node | None) -> bool:
@@ -135,6 +148,11 @@ def is_dirty(view: View, task: Task, service: Service) -> bool:
         return True
     # The allocator has not assigned the ports of a NEW task yet.
     return task.status.state > TaskState.NEW and not _has_ports(task, service)
+
+
+def replaces_tasks(old: TaskSpec, new: TaskSpec) -> bool:
+    """Return whether a change from `old` to `new` replaces tasks on any node."""
+    return _compare(_Pair(old, new)) is _Difference.MORE
 
 
 class _Difference(Enum):
@@ -253,7 +271,9 @@ def example_task(service: Service) -> Task:
 
 def successor(service: Service, task: Task, ids: IdSource, now: int) -> Task:
     """Return a new task that replaces `task`. The controller `Starter` starts the new task after the restart delay."""
-    new = new_task(service, task.slot, "" if task.slot else task.node_id, ids, now, TaskState.READY)
+    new = new_task(service_for(service, task), task.slot, "" if task.slot else task.node_id, ids, now, TaskState.READY)
+    if task.is_canary and service.canary is not None:
+        new = replace(new, is_canary=True)
     if not ended_by_itself(task) or task.spec != new.spec or task.job_iteration != new.job_iteration:
         return new
     earlier = task.failures

@@ -512,6 +512,28 @@ class RemoveServiceRequest(_message.Message):
 Global___RemoveServiceRequest: _TypeAlias = RemoveServiceRequest  # noqa: Y015
 
 @_typing.final
+class PromoteServiceRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REF_FIELD_NUMBER: _builtins.int
+    BY_FIELD_NUMBER: _builtins.int
+    ref: _builtins.str
+    by: _builtins.str
+    def __init__(
+        self,
+        *,
+        ref: _builtins.str = ...,
+        by: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "ref", b"ref"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PromoteServiceRequest: _TypeAlias = PromoteServiceRequest  # noqa: Y015
+
+@_typing.final
 class RebalanceServiceRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -71,6 +71,11 @@ class ControlStub(object):
                 request_serializer=proto_dot_control__pb2.UpdateServiceRequest.SerializeToString,
                 response_deserializer=proto_dot_model__pb2.Service.FromString,
                 _registered_method=True)
+        self.PromoteService = channel.unary_unary(
+                '/pyswarm.v1.Control/PromoteService',
+                request_serializer=proto_dot_control__pb2.PromoteServiceRequest.SerializeToString,
+                response_deserializer=proto_dot_model__pb2.Service.FromString,
+                _registered_method=True)
         self.RebalanceService = channel.unary_unary(
                 '/pyswarm.v1.Control/RebalanceService',
                 request_serializer=proto_dot_control__pb2.RebalanceServiceRequest.SerializeToString,
@@ -228,6 +233,12 @@ class ControlServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def UpdateService(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PromoteService(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -409,6 +420,11 @@ def add_ControlServicer_to_server(servicer, server):
             'UpdateService': grpc.unary_unary_rpc_method_handler(
                     servicer.UpdateService,
                     request_deserializer=proto_dot_control__pb2.UpdateServiceRequest.FromString,
+                    response_serializer=proto_dot_model__pb2.Service.SerializeToString,
+            ),
+            'PromoteService': grpc.unary_unary_rpc_method_handler(
+                    servicer.PromoteService,
+                    request_deserializer=proto_dot_control__pb2.PromoteServiceRequest.FromString,
                     response_serializer=proto_dot_model__pb2.Service.SerializeToString,
             ),
             'RebalanceService': grpc.unary_unary_rpc_method_handler(
@@ -715,6 +731,33 @@ class Control(object):
             target,
             '/pyswarm.v1.Control/UpdateService',
             proto_dot_control__pb2.UpdateServiceRequest.SerializeToString,
+            proto_dot_model__pb2.Service.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PromoteService(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/PromoteService',
+            proto_dot_control__pb2.PromoteServiceRequest.SerializeToString,
             proto_dot_model__pb2.Service.FromString,
             options,
             channel_credentials,

@@ -112,6 +112,10 @@ class LeaderApi(Protocol):
         """Swap the service's spec with its previous spec. Raises FailedPrecondition if there is no previous spec."""
         ...
 
+    async def promote_service(self, ref: str, by: str = "") -> Service:
+        """Skip the remaining steps of a canary update. Raises FailedPrecondition if the service has no canary."""
+        ...
+
     async def rebalance_service(self, ref: str, max_unavailable: int, order: UpdateOrder) -> Service:
         """Request a rebalance, which spreads the tasks of a replicated service evenly over the nodes.
 

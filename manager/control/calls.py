@@ -25,6 +25,7 @@ class LeaderCalls:
     rollback_service = LeaderCall(
         Api.rollback_service, WRITE, pb.UpdateServiceRequest, model.Service, rpc="UpdateService", rollback=True
     )
+    promote_service = LeaderCall(Api.promote_service, WRITE, pb.PromoteServiceRequest, model.Service)
     rebalance_service = LeaderCall(Api.rebalance_service, WRITE, pb.RebalanceServiceRequest, model.Service)
     remove_service = LeaderCall(Api.remove_service, WRITE, pb.RemoveServiceRequest, pb.Empty)
     dry_run_service = LeaderCall(Api.dry_run_service, READ, pb.DryRunServiceRequest, model.Explanation)

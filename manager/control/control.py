@@ -43,6 +43,7 @@ from core.routes import route_fields
 from manager.control import cluster as clusters
 from manager.control import nodes, router, secrets_and_configs, services
 from manager.control.api import NO_ROTATIONS, Filters, K, Rotations, State
+from manager.control.canaries import promote_service
 from manager.control.counts import KnownCounts, TaskCounts
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
 from manager.control.findings import Finding, of_service, of_task
@@ -205,6 +206,11 @@ class Control:
         await self._replicator.update(
             lambda tx: services.rollback_service(tx, service_id, version, now, by, with_stack)
         )
+        return self._written(Service, service_id)
+
+    async def promote_service(self, ref: str, by: str = "") -> Service:
+        service_id, now = find_service(self._store, ref).id, self._clock.now()
+        await self._replicator.update(lambda tx: promote_service(tx, service_id, now, by))
         return self._written(Service, service_id)
 
     async def rebalance_service(self, ref: str, max_unavailable: int, order: UpdateOrder) -> Service:

@@ -147,9 +147,12 @@ def has_labels(labels: Mapping[str, str], wanted: Iterable[str]) -> bool:
 
 
 def _is_current(view: View, task: Task) -> bool:
-    """Return whether the task has the service's current spec and, for a job, belongs to the current run."""
+    """Return whether the task has the service's current spec and, for a job, belongs to the current run.
+
+    No task is current during a canary update, so that Docker's commands wait for its outcome.
+    """
     service = view.service(task.service_id)
-    if service is None or task.job_iteration != iteration_of(service):
+    if service is None or service.canary is not None or task.job_iteration != iteration_of(service):
         return False
     return not is_dirty(view, task, service)
 

@@ -24,6 +24,7 @@ from core.words import pluralize
 from manager.control import objects
 from manager.control.references import refers, users_of, versions_of
 from manager.control.services import with_spec
+from manager.orchestrator.canary_status import store_update
 from manager.orchestrator.update_status import is_under_way
 from manager.store import Transaction, View, lookup
 
@@ -96,7 +97,7 @@ def add_version(
         if used and used + size > _MAX_CHANGE:
             return newest.id, True
         used += size
-        tx.update(with_spec(service, _with_newest_version(service.spec, older, newest), None, by))
+        store_update(tx, service, with_spec(service, _with_newest_version(service.spec, older, newest), None, by))
     return newest.id, False
 
 

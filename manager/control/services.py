@@ -20,6 +20,7 @@ from core.model import (
     UpdateStatus,
 )
 from core.routes import is_router
+from manager.control.canaries import check_canary
 from manager.control.fixed_addresses import check_fixed_addresses
 from manager.control.lookup import find_service
 from manager.control.networks import with_network_ids
@@ -27,6 +28,7 @@ from manager.control.proxied_ports import check_proxied_ports
 from manager.control.references import check_references
 from manager.control.router import refuse_router, refuse_router_name
 from manager.control.routes import SpecChange, check_routes, with_route_ports
+from manager.orchestrator.canary_status import stop_canaries, store_update
 from manager.orchestrator.start_conditions import wait_reason
 from manager.orchestrator.update_status import HALTED, is_unfinished, state_of
 from manager.paths.commands import check_limit
@@ -57,6 +59,7 @@ def create_service(
     check_proxied_ports(tx, spec)
     check_references(tx, spec)
     check_limit(tx, spec)
+    check_canary(tx, spec, None)
     job = JobStatus(last_execution=now) if spec.mode.is_job else None
     reason = wait_reason(tx, spec)
     tx.create(Service(service_id, spec=_with_labels_for_tasks(spec), job_status=job, wait_reason=reason, changed_by=by))
@@ -84,10 +87,11 @@ def update_service(
     check_proxied_ports(tx, spec, service)
     check_references(tx, spec)
     check_limit(tx, spec)
+    check_canary(tx, spec, service)
     if spec.mode.is_job:
         tx.update(_run_again(with_spec(service, _with_labels_for_tasks(spec), None, by), now))
     elif spec != service.spec:
-        tx.update(with_spec(service, _with_labels_for_tasks(spec), None, by))
+        store_update(tx, service, with_spec(service, _with_labels_for_tasks(spec), None, by))
     elif state_of(service) in HALTED:
         tx.update(replace(service, spec_version=service.spec_version + 1, update_status=None))
     else:
@@ -115,7 +119,8 @@ def rollback_service(
         tx.update(_run_again(with_spec(service, service.previous_spec, None, by), now))
         return
     status = UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message="manually requested rollback")
-    tx.update(with_spec(service, service.previous_spec, status, by))
+    stop_canaries(tx, service)
+    tx.update(replace(with_spec(service, service.previous_spec, status, by), canary=None))
     check_routes(tx, [SpecChange(service.previous_spec, service.spec)], now, with_stack)
 
 

@@ -4,6 +4,7 @@ The controllers derive their state from stored objects. For example, they count 
 tasks. A new leader therefore continues where the previous one stopped.
 """
 
+from manager.orchestrator.canary import CanarySupervisor
 from manager.orchestrator.controller import Controller
 from manager.orchestrator.enforcer import ConstraintEnforcer
 from manager.orchestrator.global_services import GlobalOrchestrator
@@ -17,6 +18,7 @@ from manager.orchestrator.update import UpdateSupervisor
 from manager.orchestrator.versions import VersionReaper
 
 __all__ = [
+    "CanarySupervisor",
     "ConstraintEnforcer",
     "Controller",
     "GlobalOrchestrator",

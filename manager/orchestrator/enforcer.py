@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from core.model import Node, Resources, Task, TaskState
 from manager.store import Event, EventKind, Transaction
-from manager.tasks import LOST_RESOURCES, UNMET_CONSTRAINTS, in_order, is_live, is_usable, satisfies
+from manager.tasks import LOST_RESOURCES, UNMET_CONSTRAINTS, in_order, is_live, is_usable, satisfies, service_for
 from manager.worklist import Worklist
 
 MAX_CHECKS = 1_000
@@ -88,7 +88,7 @@ class _FreeResources:
 def _is_allowed(tx: Transaction, node: Node, task: Task) -> bool:
     """Return whether the node satisfies the current constraints of the task's service."""
     service = tx.service(task.service_id)
-    return service is None or satisfies(node, service.spec.task)
+    return service is None or satisfies(node, service_for(service, task).spec.task)
 
 
 def _reservations(task: Task) -> Resources:

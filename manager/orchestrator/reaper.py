@@ -6,8 +6,8 @@ from dataclasses import replace
 from core.model import Cluster, Node, Service, Task, TaskState
 from manager.orchestrator.restart import policy_of
 from manager.orchestrator.update_status import is_unfinished
-from manager.store import Event, EventKind, Transaction
-from manager.tasks import in_order, is_dead, is_wanted, neighbours, want
+from manager.store import Event, EventKind, Transaction, slot_of
+from manager.tasks import in_order, is_dead, is_wanted, want
 from manager.worklist import Worklist
 
 MAX_WRITES = 200
@@ -46,7 +46,7 @@ class Reaper:
         deleted = event.kind is EventKind.DELETE
         if isinstance(item, Task):
             began = isinstance(event.old, Task) and event.old.desired_state is TaskState.READY is not item.desired_state
-            adds_to_history = (began or event.kind is EventKind.CREATE) and len(neighbours(tx, item)) > 1
+            adds_to_history = (began or event.kind is EventKind.CREATE) and len(_slot(tx, item)) > 1
             if not deleted and (adds_to_history or not is_wanted(item) or tx.service(item.service_id) is None):
                 self._tasks.add(item.id)
         elif isinstance(item, Service):
@@ -89,7 +89,7 @@ class Reaper:
         # To count restarts, the slot's first task and one task for each restart must be kept.
         attempts = policy_of(service).max_attempts
         limit = attempts + 1 if attempts else max(1, cluster.spec.task_history_limit)
-        tasks = in_order(neighbours(tx, task))
+        tasks = in_order(_slot(tx, task))
         ended = [other for other in tasks if is_dead(other) and not is_wanted(other)]
         held = any(is_wanted(other) and other.desired_state is TaskState.READY for other in tasks)
         needed = held or is_dead(tasks[-1]) or is_unfinished(service)
@@ -99,6 +99,10 @@ class Reaper:
         kept = max(limit - (min(others, 1) if attempts else others), needed)
         for other in ended[: max(0, len(ended) - kept)]:
             tx.delete(Task, other.id)
+
+
+def _slot(tx: Transaction, task: Task) -> Sequence[Task]:
+    return tx.tasks_of_slot(task.service_id, slot_of(task))
 
 
 def _node_was_removed(tx: Transaction, task: Task) -> bool:

@@ -21,6 +21,7 @@ from manager.tasks import (
     replicas_of,
     spec_changed,
     want,
+    without_canary,
 )
 from manager.volumes.binding import can_bind, has_slot_volumes, must_be_replaced, own_slots
 from manager.worklist import Timers, Worklist
@@ -133,6 +134,8 @@ class ReplicatedOrchestrator:
         self._tasks.extend(task.id for tasks in slots.values() for task in tasks if is_wanted(task) and is_dead(task))
         self._tasks.extend(tasks[-1].id for tasks in slots.values() if waits_for_slot(tasks[-1]))
         (self._ordered.add if is_ordered(service.spec) else self._ordered.discard)(service_id)
+        if service.canary is not None:
+            service, slots = without_canary(service), {slot: _old(tasks) for slot, tasks in slots.items()}
         filled = {slot for slot, tasks in slots.items() if is_filled(tx, service, tasks, now)}
         replicas = replicas_of(service)
         if is_ordered(service.spec) or has_slot_volumes(tx, service):
@@ -148,11 +151,13 @@ class ReplicatedOrchestrator:
     def _execute_plan(self, tx: Transaction, limit: int, now: int) -> None:
         """Continue the oldest plan until the transaction has `limit` writes."""
         service_id, plan = next(iter(self._plans.items()))
-        service = tx.service(service_id)
+        stored = tx.service(service_id)
+        service = stored and without_canary(stored)
         while service is not None and tx.mark < limit:
             if plan.missing:
                 slot = plan.missing.popleft()
                 tasks = tx.tasks_of_slot(service_id, slot)
+                tasks = tasks if service.canary is None else _old(tasks)
                 if not is_filled(tx, service, tasks, now):
                     # manager.orchestrator.starter starts a READY task only after the slot's earlier tasks have stopped.
                     desired = TaskState.READY if tasks else TaskState.RUNNING
@@ -164,6 +169,11 @@ class ReplicatedOrchestrator:
                 break
         if service is None or not (plan.missing or plan.surplus):
             del self._plans[service_id]
+
+
+def _old(tasks: Sequence[Task]) -> list[Task]:
+    """Return the tasks that are no canaries. Only they fill slots during a canary update."""
+    return [task for task in tasks if not task.is_canary]
 
 
 def _keep_lowest(replicas: int, filled: set[int], slots: dict[int, Sequence[Task]]) -> _Plan:

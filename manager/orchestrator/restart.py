@@ -21,6 +21,7 @@ from manager.tasks import (
     is_wanted,
     neighbours,
     newest,
+    service_for,
     successor,
     want,
 )
@@ -70,6 +71,7 @@ def restart(tx: Transaction, service: Service, task: Task, ids: IdSource, now: i
     A task can fail before its own restart delay is over, for example while its image is pulled. Then change nothing,
     and return the time (ns) at which to call this function again. Otherwise return None.
     """
+    service = service_for(service, task)
     if task.desired_state < TaskState.RUNNING and not is_dirty(tx, task, service):
         time = _delay_end(tx, service, task, now)
         if time > now:
@@ -83,6 +85,7 @@ def replace_task(tx: Transaction, service: Service, task: Task, ids: IdSource, n
 
     The policy does not apply to a task with an outdated spec.
     """
+    service = service_for(service, task)
     allowed = is_dirty(tx, task, service) or may_replace(tx, service, task, now)
     want(tx, task, TaskState.SHUTDOWN)
     if allowed and not any(is_live(other) for other in neighbours(tx, task)):
@@ -101,7 +104,7 @@ def start_time(view: View, service: Service, task: Task, now: int) -> int:
 
     If an earlier task does not stop, the wait ends STOP_MARGIN after its grace period.
     """
-    waits = [_delay_end(view, service, task, now)]
+    waits = [_delay_end(view, service_for(service, task), task, now)]
     created = task.meta.created_at or now
     for other in neighbours(view, task):
         if other.id != task.id and not is_wanted(other) and may_still_run(view, other):

@@ -25,7 +25,7 @@ from core.model import (
 from core.units import format_duration
 from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.restart import delay_of, may_replace, may_still_run
-from manager.orchestrator.update_status import state_of
+from manager.orchestrator.update_status import early_end, state_of
 from manager.scheduler.verdicts import could_replace
 from manager.store import Slot, Transaction
 from manager.tasks import (
@@ -250,8 +250,7 @@ class Rollout:
             if task.spec_version == self.version and ended_by_itself(task) and run_time(task.status) <= monitor:
                 if _has_completed_as_meant(tx, service, task, tasks, now):
                     continue
-                cause = task.status.err or ("exit code 0" if task.status.state is TaskState.COMPLETE else "")
-                self._failed[slot] = f"due to failure or early termination of task {task.id}: {cause}".rstrip(": ")
+                self._failed[slot] = early_end(task)
                 return
 
     def _check_placement(self, tx: Transaction, service: Service, slot: Slot, tasks: Sequence[Task], now: int) -> None:

@@ -147,7 +147,8 @@ class UpdateSupervisor:
 
     def _start_rollout(self, tx: Transaction, service_id: str) -> None:
         service = tx.service(service_id)
-        if service is None or service.spec.mode.is_job:
+        if service is None or service.spec.mode.is_job or service.canary is not None:
+            self._rollouts.pop(service_id, None)
             return
         former = self._rollouts.get(service_id)
         downwards = is_ordered(service.spec) and state_of(service) is not UpdateState.ROLLBACK_STARTED
@@ -159,7 +160,7 @@ class UpdateSupervisor:
     def _advance(self, tx: Transaction, service_id: str, limit: int, now: int) -> None:
         """Continue the service's rollout until `tx.mark`, the number of writes, reaches `limit`."""
         rollout, service = self._rollouts.get(service_id), tx.service(service_id)
-        if rollout is None or service is None:
+        if rollout is None or service is None or service.canary is not None:
             return
         state, config = state_of(service), config_of(tx, service)
         rolling = state in ROLLING

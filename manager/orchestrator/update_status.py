@@ -3,14 +3,28 @@
 import re
 from dataclasses import replace
 
-from core.model import FailureAction, Service, ServiceSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus
+from core.canary import valid_canary
+from core.model import (
+    FailureAction,
+    Service,
+    ServiceSpec,
+    Task,
+    TaskState,
+    UpdateConfig,
+    UpdateOrder,
+    UpdateState,
+    UpdateStatus,
+)
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of
+from manager.routing.ownership import route_conflict
 from manager.store import Transaction, View
 from manager.tasks import is_dirty, is_wanted
 from manager.volumes.binding import exclusive_volumes
 
 ROLLING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 HALTED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
+CANARY_FAILED = "because of the canary's errors: "
+"""Precedes the counts in the message of a rollback."""
 _WAITING = re.compile(r": task \S+ waits: .*", re.DOTALL)
 _FAILURE = re.compile(r"(?:due to failure or early termination of|because) task ([^\s:;]+):? ?(.*)", re.DOTALL)
 _ROLLBACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED)
@@ -30,6 +44,8 @@ def is_under_way(view: View, service: Service) -> bool:
     An update is about to start if tasks have an outdated spec and the service has no update status yet. Jobs have no
     rolling updates.
     """
+    if service.canary is not None:
+        return True
     if service.update_status is not None or service.spec.mode.is_job:
         return is_unfinished(service)
     return any(is_wanted(task) and is_dirty(view, task, service) for task in view.tasks_of_service(service.id))
@@ -38,9 +54,12 @@ def is_under_way(view: View, service: Service) -> bool:
 def config_of(view: View, service: Service) -> UpdateConfig:
     """Return the settings of the update or rollback.
 
-    With a volume for one writer or with a fixed address, the order is always stop-first.
+    With a volume for one writer or with a fixed address, the order is always stop-first. An update of a service
+    with canary settings, which has neither, is always start-first.
     """
     config = (service.spec.rollback if state_of(service) in _ROLLBACK else service.spec.update) or UpdateConfig()
+    if state_of(service) not in _ROLLBACK and valid_canary(service.spec.labels) is not None:
+        config = replace(config, order=UpdateOrder.START_FIRST)
     if config.order is UpdateOrder.START_FIRST and (
         exclusive_volumes(view, service) or any(network.address for network in service.spec.task.networks)
     ):
@@ -65,7 +84,7 @@ def finish(tx: Transaction, service: Service, now: int) -> None:
     rolled_back = state_of(service) in _ROLLBACK
     state = UpdateState.ROLLBACK_COMPLETED if rolled_back else UpdateState.COMPLETED
     message = "rollback completed" if rolled_back else "update completed"
-    if rolled_back and failure_of(_status(service))[0]:
+    if rolled_back and any(failure_of(_status(service))):
         message += f": {_WAITING.sub('', _status(service).message)}"
     _write(tx, service, replace(_status(service), state=state, completed_at=now, message=message))
 
@@ -82,26 +101,45 @@ def fail(tx: Transaction, service: Service, failure: str, now: int) -> None:
             reason = f"; not rolled back, because the previous spec uses objects that no longer exist: {missing}"
             _pause(tx, service, UpdateState.PAUSED, f"update paused {failure}{reason}")
             return
-        message = f"update rolled back {failure}"
-        former = replace(
-            service,
-            spec=service.previous_spec,
-            spec_version=service.spec_version + 1,
-            previous_spec=None,
-            changed_by="the cluster",
-        )
-        _write(tx, former, UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message=message))
+        if conflict := route_conflict(tx, service.previous_spec, service.spec):
+            _pause(tx, service, UpdateState.PAUSED, f"update paused {failure}; not rolled back, because {conflict}")
+            return
+        roll_back(tx, service, failure, now)
     else:
         _pause(tx, service, UpdateState.PAUSED, f"update paused {failure}")
 
 
+def roll_back(tx: Transaction, service: Service, failure: str, now: int) -> None:
+    assert service.previous_spec is not None
+    former = replace(
+        service,
+        spec=service.previous_spec,
+        spec_version=service.spec_version + 1,
+        previous_spec=None,
+        changed_by="the cluster",
+        canary=None,
+    )
+    message = f"update rolled back {failure}"
+    _write(tx, former, UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message=message))
+
+
+def early_end(task: Task) -> str:
+    """Return the failure of an update whose new task has ended by itself."""
+    cause = task.status.err or ("exit code 0" if task.status.state is TaskState.COMPLETE else "")
+    return f"due to failure or early termination of task {task.id}: {cause}".rstrip(": ")
+
+
 def failure_of(status: UpdateStatus) -> tuple[str, str]:
-    """Return the id of the task that made the update fail, and the cause. Both are empty if no task did."""
-    match = _FAILURE.search(_WAITING.sub("", status.message))
+    """Return the id of the task that made the update fail, and the cause. Both are empty if nothing failed.
+
+    A canary with too many errors has a cause, but no task.
+    """
+    message = _WAITING.sub("", status.message)
+    match = _FAILURE.search(message)
     if match is None:
-        return "", ""
+        return "", message.partition(CANARY_FAILED)[2]
     cause = match[2].removeprefix("; ")
-    return match[1], f"it {cause}" if cause.startswith("has found no node") else cause
+    return match[1], f"it {cause}" if cause.startswith(("has found no node", "has not become healthy")) else cause
 
 
 def _missing_dependencies(view: View, spec: ServiceSpec) -> str:

@@ -3,6 +3,7 @@
 Tests advance the clock, and report the states of tasks.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from enum import Enum
@@ -30,6 +31,7 @@ from manager.control import services
 from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
 from manager.dispatcher.reports import record_statuses
+from manager.routing.traffic import ServiceTraffic
 from manager.store import Change, Commit, Event, Store, Transaction, encode_entry
 from tests.support.stage import make_node
 
@@ -61,7 +63,11 @@ class SmallCluster:
 
     def lead(self) -> None:
         """Start a new term with new controllers."""
-        self._runner = ControllerRunner(new_controllers(self.new_id, self.suspects.__contains__))
+        self.traffic: dict[str, ServiceTraffic] = defaultdict(ServiceTraffic)
+        """The sums of each service's requests, which the routers have reported to this leader."""
+        self._runner = ControllerRunner(
+            new_controllers(self.new_id, self.suspects.__contains__, self.traffic.__getitem__)
+        )
         self._events: list[Event] = []
         self._wake_up: int | None = self.now
 

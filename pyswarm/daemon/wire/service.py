@@ -2,10 +2,12 @@
 
 from dataclasses import replace
 
+from core.canary import valid_canary
 from core.clock import SECOND
 from core.defaults import RESTART_DELAY, STOP_GRACE_PERIOD
 from core.errors import InvalidArgument
 from core.model import (
+    CanaryStatus,
     DependencyCondition,
     EndpointSpec,
     FailureAction,
@@ -82,7 +84,7 @@ def show_service_spec(spec: ServiceSpec) -> Json:
 def show_service(service: Service, *, defaults: bool = False) -> Json:
     """If `defaults` is true, show Docker's defaults for omitted settings.
 
-    Docker does not have the fields `Rebalance`, `Error` and `Blocked`. `Error` tells why ports or virtual
+    Docker does not have the fields `Canary`, `Rebalance`, `Error` and `Blocked`. `Error` tells why ports or virtual
     IPs are missing. `Blocked` tells why a new service cannot start before a user changes something.
     """
     spec = _with_defaults(service.spec) if defaults else service.spec
@@ -95,6 +97,7 @@ def show_service(service: Service, *, defaults: bool = False) -> Json:
             UpdateStatus=service.update_status and _show_update_status(service.update_status),
             JobStatus=service.job_status and _show_job(service.job_status),
         ),
+        **omit_none(Canary=service.canary and _show_canary(service.canary, service.spec)),
         **omit_none(Rebalance=service.rebalance and show_rebalance(service.rebalance)),
         **omit_zero(
             Error=service.error,
@@ -122,6 +125,20 @@ def _show_dependency(dependency: ServiceDependency) -> Json:
         "Service": dependency.service,
         "Condition": dependency.condition.name.lower(),
         "Required": dependency.required,
+    }
+
+
+def _show_canary(status: CanaryStatus, spec: ServiceSpec) -> Json:
+    settings = valid_canary(spec.labels)
+    return {
+        "Step": status.step + 1,
+        "Steps": list(settings.steps if settings else ()),
+        "Share": status.share,
+        **omit_zero(StepStartedAt=status.step_started_at and show_time(status.step_started_at)),
+        "Requests": status.requests,
+        "Errors": status.errors,
+        "OldRequests": status.old_requests,
+        "OldErrors": status.old_errors,
     }
 
 

@@ -12,6 +12,7 @@ from core.model import MountType, Service, ServiceSpec
 from core.socket_mounts import service_notes
 from manager.control import TaskCounts, ambiguous_names
 from manager.control.address_warnings import address_warnings
+from manager.control.canaries import check_canary
 from manager.control.fixed_addresses import check_fixed_addresses
 from manager.control.validation import validate_service_spec
 from manager.scheduler.unknown_keys import warnings_on
@@ -150,6 +151,13 @@ async def rebalance(request: web.Request) -> web.Response:
     return json_response(show_rebalance(service.rebalance))
 
 
+async def promote(request: web.Request) -> web.Response:
+    """Promote the canary of a service: its new tasks replace the old ones, without the remaining steps."""
+    service = await rpc(control(request).promote_service(request.match_info["ref"], author(request)))
+    log_change(request, service.spec.name, "promote")
+    return done()
+
+
 async def check(request: web.Request) -> web.Response:
     """Check the specs of several services without creating the services, and return `Warnings` about their names.
 
@@ -168,6 +176,7 @@ async def check(request: web.Request) -> web.Response:
     view, _ = await cluster.read_state()
     for spec in specs:
         check_fixed_addresses(view, spec)
+        check_canary(view, spec, view.service_by_name(spec.name))
     return json_response({"Warnings": ambiguous_names.of_specs(view, specs)})
 
 

@@ -48,7 +48,9 @@ def steps(old: Service, new: Service, network_names: Mapping[str, str]) -> Itera
             yield Step("rolled back", f"{status.message}: {changed}")
         else:
             yield Step("changed", changed)
-    elif status.message and status.state is not (old.update_status or UpdateStatus()).state:
+    elif ((old.canary or new.canary) and status.message != (old.update_status or UpdateStatus()).message) or (
+        status.message and status.state is not (old.update_status or UpdateStatus()).state
+    ):
         yield Step("update", status.message)
     if new.error and new.error != old.error:
         yield Step("waiting", new.error)

@@ -202,6 +202,8 @@ class _Past:
                 return reason
         if node is not None and node.spec.availability is Availability.DRAIN:
             return "the node is drained"
+        if task.is_canary and task.desired_state is not TaskState.REMOVE:
+            return "its canary update has ended"
         if task.spec_version != service.spec_version and task.spec != service.spec.task:
             return "replaced by a task with the new settings"
         if service.rebalance is not None and not service.rebalance.completed_at:

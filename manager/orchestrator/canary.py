@@ -1,0 +1,207 @@
+"""Runs the steps of canary updates: starts new tasks beside the old ones, and promotes them or rolls them back."""
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from math import ceil, sqrt
+
+from core.canary import MIN_REQUESTS, Canary, valid_canary
+from core.clock import SECOND
+from core.ids import IdSource
+from core.model import CanaryStatus, Service, Task, TaskState, UpdateState, UpdateStatus
+from core.model.traffic import RouteCounts
+from core.units import format_duration
+from manager.orchestrator.canary_status import fail, promote
+from manager.orchestrator.rollout import PLACEMENT_LIMIT
+from manager.orchestrator.update_status import CANARY_FAILED, early_end
+from manager.routing.traffic import ServiceTraffic
+from manager.store import Event, Transaction, View
+from manager.tasks import ended_by_itself, is_live, is_running, is_wanted, new_task, replicas_of, was_evicted
+from manager.worklist import Timers, Worklist
+
+MAX_WRITES = 200
+"""A step ends when it has made at least this number of writes."""
+_PERIOD = SECOND
+"""The time (ns) between two checks of the traffic."""
+_STORE_PERIOD = 3 * SECOND
+"""The shortest time (ns) between two writes that change only the counts."""
+_STANDARD_ERRORS = 3
+"""How clearly the old tasks must do better if they exceed `max_errors` too."""
+
+Traffic = Callable[[str], ServiceTraffic]
+"""Returns the sums of a service's requests. They never decrease, but each leader has its own."""
+
+
+class CanarySupervisor:
+    """Implements `manager.orchestrator.Controller`.
+
+    It must run before ReplicatedOrchestrator, which would restart a failed canary.
+    """
+
+    def __init__(self, ids: IdSource, traffic: Traffic) -> None:
+        self._ids = ids
+        self._traffic = traffic
+        self._services: Worklist[str] = Worklist()
+        self._timers: Timers[str] = Timers()
+        self._stored: dict[str, tuple[CanaryStatus, ServiceTraffic]] = {}
+        """Maps the ids of services with a canary to the stored status, and to the sums that its counts include."""
+
+    def start(self, tx: Transaction, now: int) -> int | None:
+        self._services.extend(service.id for service in tx.services() if service.canary)
+        return now
+
+    def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        for event in events:
+            item = event.object
+            if isinstance(item, Service) and item.canary:
+                self._services.add(item.id)
+            elif isinstance(item, Task) and item.service_id in self._stored:
+                self._services.add(item.service_id)
+        self._services.extend(self._timers.take_due(now))
+        # There is no limit on the services of one step, so that no failed canary is restarted before it is seen.
+        limit = tx.mark + MAX_WRITES
+        while self._services:
+            self._process(tx, self._services.pop(), limit, now)
+        return now if tx.mark >= limit else self._timers.next
+
+    def _process(self, tx: Transaction, service_id: str, limit: int, now: int) -> None:
+        service = tx.service(service_id)
+        settings = valid_canary(service.spec.labels) if service is not None else None
+        if service is None or service.canary is None or settings is None:
+            self._stored.pop(service_id, None)
+            return
+        sums = self._traffic(service_id)
+        if service_id not in self._stored or self._stored[service_id][0] != service.canary:
+            self._stored[service_id] = service.canary, sums
+        # Without a share, the routers can only report requests to the canaries of an earlier update.
+        status = _with_traffic(*self._stored[service_id], sums) if service.canary.share else service.canary
+        canaries = [task for task in tx.tasks_of_service(service_id) if task.is_canary and is_wanted(task)]
+        self._timers.set(service_id, now + _PERIOD)
+        if failure := _failed_task(canaries, now) or too_many_errors(status, settings):
+            fail(tx, service, failure, now)
+            return
+        running = sum(is_running(tx, task) for task in canaries)
+        if running and _has_passed(status, settings, now):
+            if status.step + 1 < len(settings.steps):
+                status = replace(status, step=status.step + 1, step_started_at=0)
+            elif not settings.is_manual:
+                promote(tx, service, "the canary was promoted", now)
+                return
+        needed = tasks_for(settings, status.step, replicas_of(service))
+        if (missing := min(needed - len(canaries), limit - tx.mark)) > 0:
+            for slot in _free_slots(tx, service, canaries)[:missing]:
+                tx.create(replace(new_task(service, slot, "", self._ids, now, TaskState.RUNNING), is_canary=True))
+        if tx.mark >= limit:
+            self._timers.set(service_id, now)
+        if not status.step_started_at and 0 < needed <= running:
+            status = CanaryStatus(status.old_version, status.step, settings.steps[status.step], now)
+        if _store(tx, service, status, _message(service, status, settings, now), now):
+            self._stored[service_id] = status, sums
+
+
+def tasks_for(settings: Canary, step: int, replicas: int) -> int:
+    """Return the number of canaries of a step. A step without requests has the tasks of the next step."""
+    share = next((share for share in settings.steps[step:] if share), 100)
+    return ceil(replicas * share / 100)
+
+
+def too_many_errors(status: CanaryStatus, settings: Canary) -> str:
+    """Return why the counts require a rollback, or an empty string.
+
+    If the old tasks exceed the limit too, for example because a database is down, then either side is worse by chance
+    half of the time. So the difference must pass a two-proportion z-test.
+    """
+    if status.requests < MIN_REQUESTS:
+        return ""
+    new, old = status.errors / status.requests, status.old_errors / max(1, status.old_requests)
+    if 100 * status.errors <= settings.max_errors * status.requests:
+        return ""
+    if 100 * status.old_errors > settings.max_errors * status.old_requests:
+        both = (status.errors + status.old_errors) / (status.requests + status.old_requests)
+        if new - old <= _STANDARD_ERRORS * sqrt(both * (1 - both) * (1 / status.requests + 1 / status.old_requests)):
+            return ""
+    compared = f", and {status.old_errors} of {status.old_requests} to the old tasks" if status.old_requests else ""
+    return (
+        f"{CANARY_FAILED}{status.errors} of {status.requests} requests to the new tasks failed "
+        f"({100 * new:.3g}%, max_errors is {settings.max_errors:g}%){compared}"
+    )
+
+
+def _with_traffic(status: CanaryStatus, before: ServiceTraffic, after: ServiceTraffic) -> CanaryStatus:
+    requests, errors = _requests_and_errors(after.canary - before.canary)
+    old_requests, old_errors = _requests_and_errors(after.stable - before.stable)
+    return replace(
+        status,
+        requests=status.requests + requests,
+        errors=status.errors + errors,
+        old_requests=status.old_requests + old_requests,
+        old_errors=status.old_errors + old_errors,
+    )
+
+
+def _requests_and_errors(counts: RouteCounts) -> tuple[int, int]:
+    """A failed connection counts as a failed request, also if another task has then served the request."""
+    return counts.requests + counts.failed_connections, counts.server_errors + counts.failed_connections
+
+
+def _failed_task(canaries: Iterable[Task], now: int) -> str:
+    """Return why a canary that has ended, or has not started in time, requires a rollback; else an empty string."""
+    for task in canaries:
+        if ended_by_itself(task) and not was_evicted(task):
+            return early_end(task)
+        check = task.spec.container.health_check
+        limit = PLACEMENT_LIMIT + (check.start_period if check else 0)
+        if task.status.state < TaskState.RUNNING and now >= (task.meta.created_at or now) + limit:
+            problem = "has found no node" if task.status.state < TaskState.ASSIGNED else "has not become healthy"
+            return f"because task {task.id} {problem} for {format_duration(limit)}: {task.status.err}".rstrip(": ")
+    return ""
+
+
+def _is_over(status: CanaryStatus, settings: Canary, now: int) -> bool:
+    return 0 < status.step_started_at <= now - settings.interval
+
+
+def _has_passed(status: CanaryStatus, settings: Canary, now: int) -> bool:
+    return _is_over(status, settings, now) and (not status.share or status.requests >= MIN_REQUESTS)
+
+
+def _free_slots(view: View, service: Service, canaries: Iterable[Task]) -> list[int]:
+    """Return the slots without a canary. Those whose old task has ended for good come first."""
+    taken = {task.slot for task in canaries}
+    found = [
+        (any(map(is_live, tasks)), int(slot))
+        for slot, tasks in view.slots(service.id).items()
+        if slot not in taken and any(task.desired_state < TaskState.REMOVE for task in tasks)
+    ]
+    return [slot for _, slot in sorted(found)]
+
+
+def _message(service: Service, status: CanaryStatus, settings: Canary, now: int) -> str:
+    """Return what the update does or waits for. The text has no counts, so it changes seldom."""
+    name, share = service.spec.name, settings.steps[status.step]
+    step = f"canary step {status.step + 1} of {len(settings.steps)}"
+    if not replicas_of(service):
+        return f"{step}: waiting, because the service has 0 replicas"
+    if not status.step_started_at:
+        return f"{step}: starting new tasks for {share}% of the requests"
+    text = f"{step}: new tasks get {share}% of the requests"
+    if settings.is_manual and status.step + 1 == len(settings.steps):
+        return f"{text}; waiting for `pyswarm service promote {name}`"
+    if _is_over(status, settings, now) and not _has_passed(status, settings, now):
+        return f"{text}; waiting until they have had {MIN_REQUESTS}, or for `pyswarm service promote {name}`"
+    return f"{text} for {format_duration(settings.interval)}"
+
+
+def _store(tx: Transaction, service: Service, status: CanaryStatus, message: str, now: int) -> bool:
+    """Store the status if it has changed enough. Return whether it was stored.
+
+    Each write makes a concurrent update of the service fail. So counts must have grown by a tenth, which makes the
+    writes of a long step ever rarer.
+    """
+    stored, update = service.canary, service.update_status or UpdateStatus(UpdateState.UPDATING, now)
+    assert stored is not None
+    is_same = (status.step, status.step_started_at, message) == (stored.step, stored.step_started_at, update.message)
+    has_grown = 10 * status.requests > 11 * stored.requests and now >= service.meta.updated_at + _STORE_PERIOD
+    if is_same and not has_grown:
+        return False
+    tx.update(replace(service, canary=status, update_status=replace(update, message=message)))
+    return True

@@ -197,20 +197,21 @@ async def test_a_rate_limit_delays_the_next_attempt_and_keeps_the_order(leader, 
 
 
 async def test_a_hanging_authority_does_not_delay_new_settings(leader):
-    reached, released = asyncio.Event(), asyncio.Event()
+    hanging, released = [], asyncio.Event()
 
     async def hang(request):
-        reached.set()
+        hanging.append(request)
         await released.wait()
         return web.Response(status=503)
 
     async with behind_proxy(leader) as handlers:
         handlers["/"] = hang
         first = asyncio.create_task(leader.failure(SHOP))
-        await reached.wait()
+        await eventually("a request", lambda: hanging)
         await leader.configure(leader.pebble.settings)
         assert "settings have changed" in (await first).message
         await leader.issue(SHOP)
+        assert hanging[0].transport is not None, "the first request has timed out"
         released.set()
 
 

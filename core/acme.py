@@ -35,12 +35,12 @@ def missing_setting(settings: AcmeSettings, name: str) -> str:
     if not has_consent(settings):
         return (
             f"a certificate for {name} needs your consent to {describe_terms(settings)}: run "
-            "`pyswarm router update --acme-accept-terms`, or give the route tls=internal or your own certificate"
+            "`pyswarm router update --acme-accept-terms`, or give the route tls=secret:NAME or tls=off"
         )
     if uses_dns_challenge(settings, name) and not settings.dns_image:
         return (
             f"a certificate for {name} needs a job that sets a DNS record: run "
-            "`pyswarm router update --acme-dns-image IMAGE`, or give the route tls=internal or your own certificate"
+            "`pyswarm router update --acme-dns-image IMAGE`, or give the route tls=secret:NAME or tls=off"
         )
     return ""
 

@@ -35,7 +35,7 @@ _ADVICE = {
     "dns": "Check the name's public DNS records",
     "caa": "Allow this authority in the domain's CAA records",
     "rateLimited": "The next attempt waits for the end of the rate limit",
-    "rejectedIdentifier": "Use another name, or give the route tls=internal",
+    "rejectedIdentifier": "Use another name, or give the route your own certificate",
     "invalidContact": "Correct the address with `pyswarm router update --acme-email`",
     "externalAccountRequired": "Run `pyswarm router update --acme-eab-key-id ID --acme-eab-secret SECRET`",
 }

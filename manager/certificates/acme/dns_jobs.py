@@ -7,6 +7,7 @@ step. So a new leader continues or cleans up, and two orders never change one re
 import asyncio
 import hashlib
 import secrets
+import shlex
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace
@@ -147,7 +148,7 @@ class DnsJobs:
                 except (InvalidArgument, NotFound) as error:
                     raise Failure(Cause.REFUSED, f"cannot create the DNS job: {error.message}") from None
         if problem := await self._outcome(job):
-            advice = "Fix the job, then run `pyswarm router update --acme-retry`"
+            advice = f"Fix the job; `pyswarm cert renew {shlex.quote(name)}` tries again at once"
             raise Failure(Cause.REFUSED, f"the DNS job could not add {record_of(name)}: {problem}. {advice}")
 
     def _is_obsolete(self, job: Service) -> bool:

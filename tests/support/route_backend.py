@@ -2,7 +2,7 @@
 
 It answers each HTTP request with JSON about itself and the request. `/ws` echoes WebSocket messages. The parameters or
 environment variables `status` and `delay` (seconds) change the response. The variable `version` is reported, and
-`grpc` starts a gRPC server, whose methods echo bytes after the task's id.
+`grpc` starts a gRPC server, whose methods echo bytes after the task's id. `PORT` replaces port 80.
 """
 
 import asyncio
@@ -67,7 +67,7 @@ async def main():
     runner = web.AppRunner(app, access_log=None)
     await runner.setup()
     grpc_server = await start_grpc() if "grpc" in os.environ else None
-    await web.TCPSite(runner, port=PORT).start()
+    await web.TCPSite(runner, port=int(os.environ.get("PORT", PORT))).start()
     await (grpc_server.wait_for_termination() if grpc_server else asyncio.Event().wait())
 
 

@@ -31,7 +31,7 @@ from identity.certificates import to_pem
 from identity.keys import key_pem, new_key
 from tests.support.ports import free_port
 from tests.support.routes import Response, curl_command, curl_response
-from worker.router import config, folder
+from worker.router import config
 from worker.router.proxy import Proxy
 
 SETTINGS = RouterSettings(http_port=80, https_port=443, tls=True)
@@ -98,6 +98,10 @@ class HAProxy:
     @property
     def output(self) -> str:
         return (self.folder / "output").read_text()
+
+    @property
+    def reloads(self) -> int:
+        return self.output.count("Reloading HAProxy")
 
     def url(self, path: str = "/") -> str:
         return f"http://127.0.0.1:{self.http}{path}"
@@ -181,7 +185,9 @@ class RouterNode:
         """Start a router task, and wait until it serves the state."""
         path, port = self._root / task_id, free_port(4)
         path.mkdir()
-        folder.prepare(path, (os.getuid(), os.getgid()))
+        if not self.state.version:
+            await self.apply()
+        await self.proxy.prepare(task_id, (os.getuid(), os.getgid()))
         variables = config.environment("127.0.0.1", *range(port, port + 4)) | {"PATH": PATH}
         with (path / "output").open("w") as output:
             process = await asyncio.create_subprocess_exec(
@@ -189,8 +195,6 @@ class RouterNode:
             )
         self._stack.push_async_callback(_kill, process)
         haproxy = HAProxy(process, path, port, port + 1, port + 2)
-        if not self.state.version:
-            await self.apply()
         serving, ended = asyncio.create_task(self.proxy.serving(task_id)), asyncio.create_task(process.wait())
         await asyncio.wait((serving, ended), return_when=asyncio.FIRST_COMPLETED)
         ended.cancel()

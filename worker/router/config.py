@@ -23,7 +23,7 @@ HAND_OVER = "experimental-mode on; set var proc.replaced bool(1)"
 MAX_COMMAND = 15_000
 """A command with its payload must fit into HAProxy's buffer of 16 kB."""
 
-_MIN_SPARE_BACKENDS = 100
+_MIN_SPARE_BACKENDS = 50
 _MIN_REMOVED_SERVERS = 2_000
 _MAX_TRUSTED_HOPS = 3
 _THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{1,128}")

@@ -6,7 +6,7 @@ from pathlib import Path
 from core.model import HealthCheck, Mount, MountType, Privileges, Task
 from core.proxy_protocol import router_proxy_port
 from core.routes import HTTP_PORT, HTTPS_PORT
-from worker.router import config, folder
+from worker.router import config
 
 USER = 65529
 """Also the group. Distributions and systemd assign this id to nobody, so no other process can read HAProxy's memory."""
@@ -16,11 +16,6 @@ _FOLDER = "/run/pyswarm-router"
 _SYSCTLS = {"net.ipv4.tcp_retries2": "4"}
 """A request on an open connection to a lost node then fails after 6 s instead of 15 minutes, and can be retried.
 HAProxy 2.6 accepts no `tcp-ut` for a server that is added at run time."""
-
-
-def prepare_folder(task_folder: Path, root: tuple[int, int]) -> None:
-    """Write HAProxy's first files. `root` are the user id and group id that root in a container has on the host."""
-    folder.prepare(task_folder, (root[0] + USER, root[1] + USER))
 
 
 def with_haproxy(task: Task, task_folder: Path) -> Task:

@@ -8,21 +8,18 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from core.files import create_private_file
-from core.model.routing import RouterState
 from identity.root import create_root
 from worker.router import certificates, config
-from worker.router.layout import layout_of
+from worker.router.layout import Layout
 
 _MAX_RESPONSE = 64 << 20
 
 
-def prepare(folder: Path, owner: tuple[int, int]) -> None:
-    """Write the files with which HAProxy starts, without routes, unless they exist. `owner` is its user and group."""
-    if is_prepared(folder):
-        return
+def prepare(folder: Path, owner: tuple[int, int], layout: Layout) -> None:
+    """Write the files with which HAProxy starts. `owner` is its user and group. It gets its certificates later."""
     _make_folder(folder / config.CONFIG_FOLDER, owner)
     placeholder = b"".join(create_root(time.time_ns())).decode()
-    files = config.files_of(layout_of(RouterState(), {})) | certificates.files_of(())
+    files = config.files_of(layout) | certificates.files_of(())
     write(folder, files | {certificates.PLACEHOLDER: placeholder})
     _make_folder(folder / config.SOCKET_FOLDER, owner)
 

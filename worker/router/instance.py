@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from core.logs import logger
@@ -28,6 +29,9 @@ class Instance:
         self.state: RouterState | None = None
         """What the current worker serves; None before the first update, and if HAProxy does not run."""
         self.errors: tuple[RouteError, ...] = ()
+        self.must_stop = False
+        """Whether the container gets its stop signal. A reload would undo the stop."""
+        self._first_layout: Layout | None = None
         self._rejected: dict[str, str] = {}
         """Why HAProxy has rejected certificates, by path."""
 
@@ -35,23 +39,30 @@ class Instance:
         for process in self.processes:
             process.close()
 
+    async def prepare(self, owner: tuple[int, int], state: RouterState) -> None:
+        """Write the files for HAProxy's start, unless they exist. Raises OSError."""
+        if not folder.is_prepared(self.folder):
+            self._first_layout = layout_of(state, {})
+            await asyncio.to_thread(folder.prepare, self.folder, owner, self._first_layout)
+
     async def update(self, state: RouterState) -> None:
         """Make HAProxy serve `state`, if it runs. Raises OSError, or ValueError for an unexpected response."""
         process = await self._current()
         if process is None or state is self.state:
             return
+        may_reload = not (self.must_stop or process.is_stopping)
         entries = certificates.entries_of(state)
         await self._update_certificates(process, entries)
         layout = layout_of(state, process.layout.backends if process.layout else {})
+        if process.layout and not may_reload:
+            layout = replace(layout, settings=process.layout.settings)
         try:
             is_changed = await process.change(layout)
         except CommandError as error:
             log.warning("HAProxy has refused a change; reloading it", error=str(error))
             is_changed = False
-        if not is_changed:
-            await process.read_info()
-            if not process.is_stopping:  # a reload would undo the router's stop
-                await self._reload(process, layout_of(state, {}), entries)
+        if not is_changed and may_reload:
+            await self._reload(process, layout_of(state, {}), entries)
         rejected = (
             RouteError(entries[path].certificate_id, f"HAProxy rejects the certificate: {reason}")
             for path, reason in self._rejected.items()
@@ -88,7 +99,9 @@ class Instance:
         if known := next((old for old in self.processes if old.pid == process.pid and not old.is_closed), None):
             process.close()
             return known
-        self.state = None
+        if self._first_layout is not None:
+            process.started_with(self._first_layout)
+        self.state = self._first_layout = None
         self.processes.append(process)
         return process
 

@@ -160,11 +160,13 @@ def _servers(service: RoutedService, route: Route, usable: Sequence[RouteServer]
 
 
 def _weighted(servers: Sequence[RouteServer], share: int) -> list[tuple[RouteServer, int]]:
-    """Return the servers that get requests. The canaries have exactly `share` percent of the sum of the weights."""
-    canaries = [server for server in servers if server.is_canary and share]
-    stable = [server for server in servers if not server.is_canary and not (canaries and share == 100)]
-    if not (canaries and stable):
-        return [(server, 1) for server in canaries or stable]
+    """Return the servers that get requests. Beside other servers, the canaries have `share` percent of all weights."""
+    canaries = [server for server in servers if server.is_canary]
+    stable = [server for server in servers if not server.is_canary]
+    if not stable or (canaries and share == 100):
+        return [(server, 1) for server in canaries]
+    if not canaries or share == 0:  # sticky clients would still reach a server of weight 0
+        return [(server, 1) for server in stable]
     groups = ((canaries, share), (stable, 100 - share))
     factor = min(_MAX_WEIGHT * len(group) // percent for group, percent in groups)
     return [

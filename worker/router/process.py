@@ -70,7 +70,7 @@ class Process:
             self.close()  # a late response would be taken for that of the next command
             raise ConnectionError("HAProxy does not respond") from error
         # HAProxy prompts for each line of a payload.
-        return re.sub(r"^\+ ", "", b"\n".join(responses).decode(errors="replace"), flags=re.M).strip()
+        return re.sub(r"^(\+ )+", "", b"\n".join(responses).decode(errors="replace"), flags=re.M).strip()
 
     async def read_info(self) -> int:
         """Update `pid` and `is_stopping`, and return the number of client connections."""

@@ -15,7 +15,7 @@ from worker.task_errors import TaskError
 PERIOD = 1.0
 """Seconds between two readings of the counters."""
 DRAINING_PERIOD = 0.2
-"""The same while a removed server has requests in flight, because its task waits."""
+"""The same while a removed server or a stopping router waits for the end of its requests."""
 _START_POLL = 0.05
 
 log = logger("worker.router")
@@ -34,6 +34,7 @@ class Proxy:
         self._refusing: Mapping[TrafficKey, tuple[str, ...]] = {}
         self._waiting: list[asyncio.Future[RouterAck]] = []
         self._wake = asyncio.Event()
+        self._updating = asyncio.Lock()
 
     async def apply(self, state: RouterState) -> RouterAck:
         """Wait until new requests use `state` or a newer one. After a failure, the ack has the previous version."""
@@ -42,6 +43,20 @@ class Proxy:
                 self._instance(path.name)
         self._state = state
         return await self._next_round()
+
+    async def prepare(self, task_id: str, owner: tuple[int, int]) -> None:
+        """Fill the task's folder before its container is created. `owner` is HAProxy's user. Raises TaskError."""
+        async with self._updating:
+            try:
+                await self._instance(task_id).prepare(owner, self._state or RouterState())
+            except OSError as error:
+                raise TaskError(f"cannot write the router's configuration: {error}") from error
+
+    async def before_stop(self, task_id: str) -> None:
+        """Wait for the end of a reload, and prevent further ones. HAProxy would miss its stop signal."""
+        self._instance(task_id).must_stop = True
+        async with self._updating:
+            self._wake.set()
 
     async def serving(self, task_id: str) -> None:
         """Wait until HAProxy in the task's started container serves the state. Raises TaskError."""
@@ -63,7 +78,8 @@ class Proxy:
                 self._wake.clear()
                 waiting, self._waiting = self._waiting, []
                 if (state := self._state) is not None:
-                    await self._update(state)
+                    async with self._updating:
+                        await self._update(state)
                     if (traffic := await self._read_traffic()).routes:
                         on_traffic(traffic)
                     before, self._ack = self._ack, self._new_ack(state)
@@ -79,7 +95,8 @@ class Proxy:
     def _pause(self) -> float | None:
         if not self._instances:
             return None
-        return DRAINING_PERIOD if self._ack.draining else PERIOD
+        is_awaited = self._ack.draining or any(instance.must_stop for instance in self._instances.values())
+        return DRAINING_PERIOD if is_awaited else PERIOD
 
     def _instance(self, task_id: str) -> Instance:
         return self._instances.setdefault(task_id, Instance(self._tasks_folder / task_id))

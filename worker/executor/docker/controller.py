@@ -6,7 +6,6 @@ import time
 from asyncio import FIRST_COMPLETED
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractContextManager, aclosing, asynccontextmanager, nullcontext, suppress
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -142,6 +141,8 @@ class DockerController:
         if container is not None:
             if container.started and not container.ended.done():
                 await self._pre_stop(container)
+                if is_router(self._task) and self._shared.proxy is not None:
+                    await self._shared.proxy.before_stop(self._task.id)
                 await self._stop(container)
             # Set this only after `_stop`. Otherwise, `Containers` would also stop the container.
             container.stopped = True
@@ -179,11 +180,14 @@ class DockerController:
         self._image = await self._shared.images.pull(spec.image, spec.registry_auth, self._options.platform)
         self._shared.pull_policy.record(spec, time.monotonic_ns())
 
-    async def _wait_for_routes(self, container: Container) -> None:
-        """Wait until a router serves the current routes, or has ended. If it cannot serve them, stop the container."""
+    def _proxy(self) -> Proxy:
         if self._shared.proxy is None:
             raise TaskError("this executor cannot run a router")
-        serving = asyncio.create_task(self._shared.proxy.serving(self._task.id))
+        return self._shared.proxy
+
+    async def _wait_for_routes(self, container: Container) -> None:
+        """Wait until a router serves the current routes, or has ended. If it cannot serve them, stop the container."""
+        serving = asyncio.create_task(self._proxy().serving(self._task.id))
         try:
             await asyncio.wait((serving, container.ended), return_when=FIRST_COMPLETED)
             if serving.done():
@@ -236,8 +240,9 @@ class DockerController:
         shared = self._shared
         try:
             if is_router(self._task):
-                fill = partial(router.prepare_folder, root=await shared.engine.container_root())
-                await shared.files.provide_folder(self._task.id, router.FOLDER_SIZE, router.FOLDER_FILES, fill)
+                uid, gid = await shared.engine.container_root()
+                await shared.files.provide_folder(self._task.id, router.FOLDER_SIZE, router.FOLDER_FILES)
+                await self._proxy().prepare(self._task.id, (uid + router.USER, gid + router.USER))
             async with shared.files.provided(self._task, self._templates.payload, shared.engine.container_root):
                 yield
         except TaskError:

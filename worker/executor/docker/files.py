@@ -87,11 +87,10 @@ class TaskFiles:
             await self.remove(task.id)
             raise
 
-    async def provide_folder(self, task_id: str, size: int, files: int, fill: Callable[[Path], None]) -> None:
-        """Mount a writable tmpfs for a task without secrets and configs, and call `fill` with it. Raises TaskError."""
+    async def provide_folder(self, task_id: str, size: int, files: int) -> None:
+        """Mount a writable tmpfs for a task without secrets and configs, unless it exists. Raises TaskError."""
         try:
             await self._run(_mount_writable, self.mount_point(task_id), size, files)
-            await self._run(fill, self.mount_point(task_id))
         except OSError as error:
             raise TaskError(f"the task's files cannot be mounted: {error}; the daemon must run as root") from error
 

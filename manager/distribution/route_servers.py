@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from core.model import Service, Task
+from core.model import PortConfig, Service, Task
 from core.model.routes import Route
 from core.model.routing import RouteServer
 from core.routes import valid_routes
@@ -11,14 +11,36 @@ from manager.store import View
 from manager.tasks import is_dirty, is_running, is_wanted
 
 
-def server_of(view: View, task: Task, service: Service, routes: Sequence[Route]) -> RouteServer | None:
-    """Return the task as a server of `routes`; None unless it is running, healthy and reachable."""
+class ServiceServers:
+    """The servers of one spec version of a service."""
+
+    def __init__(self, routes: tuple[Route, ...]) -> None:
+        self.routes = routes
+        self.servers: dict[str, RouteServer] = {}
+        """The keys are task ids."""
+        self._ports: dict[tuple[int, tuple[PortConfig, ...]], Mapping[str, int]] = {}
+        """A cache for `_earlier_ports`, which is slow with many routes."""
+
+    def update(self, view: View, service: Service, task_id: str) -> bool:
+        """Add the task if it is running, healthy and reachable, or else remove it. Return whether this is a change."""
+        task, old = view.task(task_id), self.servers.pop(task_id, None)
+        if task is not None and _is_healthy(view, task) and (address := route_address(view, task)):
+            self.servers[task_id] = RouteServer(task_id, address, task.is_canary, self._ports_of(view, task, service))
+        return self.servers.get(task_id) != old
+
+    def _ports_of(self, view: View, task: Task, service: Service) -> Mapping[str, int]:
+        if not is_dirty(view, task, service):
+            return {}
+        key = task.spec_version, task.ports
+        if key not in self._ports:
+            self._ports[key] = _earlier_ports(task, service, self.routes)
+        return self._ports[key]
+
+
+def _is_healthy(view: View, task: Task) -> bool:
+    """An agent removes the container's address from the status of an unhealthy task."""
     container = task.status.container
-    is_healthy = container is not None and container.address != ""
-    if not (is_healthy and is_wanted(task) and is_running(view, task) and (address := route_address(view, task))):
-        return None
-    ports = _earlier_ports(task, service, routes) if is_dirty(view, task, service) else {}
-    return RouteServer(task.id, address, task.is_canary, ports)
+    return container is not None and container.address != "" and is_wanted(task) and is_running(view, task)
 
 
 def _earlier_ports(task: Task, service: Service, routes: Sequence[Route]) -> Mapping[str, int]:

@@ -6,13 +6,12 @@ from dataclasses import dataclass, field
 from core.canary import share_of
 from core.codec import encode
 from core.model import Certificate, Node, NodeState, Router, Service, Task, TaskState
-from core.model.routes import Route
-from core.model.routing import RouteCertificate, RoutedService, RouterSettings, RouteServer
+from core.model.routing import RouteCertificate, RoutedService, RouterSettings
 from core.routes import is_router
 from manager.certificates.choice import certificate_for, name_for
 from manager.distribution.change_log import Log
 from manager.distribution.route_claims import RouteClaims
-from manager.distribution.route_servers import server_of
+from manager.distribution.route_servers import ServiceServers
 from manager.routing.settings import router_of
 from manager.store import Event, EventKind, View
 from proto import dispatcher_pb2 as pb
@@ -28,7 +27,8 @@ class _Outdated:
     specs: set[str] = field(default_factory=set)
     """The ids of services whose routes and servers are all computed again."""
     services: set[str] = field(default_factory=set)
-    tasks: dict[str, Task] = field(default_factory=dict)
+    tasks: dict[str, str] = field(default_factory=dict)
+    """Maps task ids to service ids."""
     hosts: set[str] = field(default_factory=set)
     certificates: set[str] = field(default_factory=set)
     """Names of Certificate objects."""
@@ -43,9 +43,8 @@ class RouterTable:
         """Maps node ids to the ids of the node's unfinished router tasks."""
         self._settings = _settings_of(router_of(view))
         self._claims = RouteClaims()
-        self._routes: dict[str, tuple[Route, ...]] = {}
-        self._servers: dict[str, dict[str, RouteServer]] = {}
-        """Service id -> task id -> server."""
+        self._routed: dict[str, ServiceServers] = {}
+        """The keys are the ids of the services with routes."""
         self._services: Log[RoutedService] = Log()
         self._names: dict[str, str] = {}
         """Maps hosts to the names of their Certificate objects."""
@@ -79,10 +78,10 @@ class RouterTable:
     def changed_services(self, version: int) -> set[str]:
         """Return the ids of the services that a router with this version does not serve as they are now."""
         if version < self._settings_at:
-            return set(self._routes)
+            return set(self._routed)
         hosts = (host for certificate in self._certificates.since(version)[0] for host in certificate.hosts)
         changed = {service.id for service in self._services.since(version)[0]} | self._claims.services_of(hosts)
-        return changed & self._routes.keys()
+        return changed & self._routed.keys()
 
     def messages_since(self, version: int) -> list[pb.DispatcherMessage]:
         """Return the changes after `version`; the whole state if `version` is -1 or too old."""
@@ -117,18 +116,18 @@ class RouterTable:
         if isinstance(item, Task):
             if is_router(item):
                 self._update_router(item, is_deleted, version)
-            elif item.service_id in self._routes:
-                outdated.tasks[item.id] = item
+            elif item.service_id in self._routed:
+                outdated.tasks[item.id] = item.service_id
         elif isinstance(item, Service):
             if is_deleted or not isinstance(old, Service) or old.spec_version != item.spec_version:
                 services, hosts = self._claims.put(item, is_deleted)
-                outdated.specs |= services | ({item.id} & self._routes.keys())
+                outdated.specs |= services | ({item.id} & self._routed.keys())
                 outdated.hosts |= hosts
-            elif item.id in self._routes:
+            elif item.id in self._routed:
                 outdated.services.add(item.id)
         elif isinstance(item, Node):
             if is_deleted or (isinstance(old, Node) and _reach_of(old) != _reach_of(item)):
-                outdated.tasks.update((task.id, task) for task in view.tasks_of_node(item.id))
+                outdated.tasks.update((task.id, task.service_id) for task in view.tasks_of_node(item.id))
         elif isinstance(item, Certificate):
             outdated.certificates.add(item.spec.name)
         elif isinstance(item, Router) and (settings := _settings_of(router_of(view))) != self._settings:
@@ -147,34 +146,26 @@ class RouterTable:
 
     def _update_servers(self, view: View, outdated: _Outdated) -> list[str]:
         """Update the routes and the servers. Return the ids of the tasks that are no longer servers."""
-        before: set[str] = set()
+        withdrawn: set[str] = set()
         for service_id in outdated.specs:
             outdated.services.add(service_id)
-            before.update(self._servers.pop(service_id, ()))
-            self._routes.pop(service_id, None)
+            if old := self._routed.pop(service_id, None):
+                withdrawn.update(old.servers)
             if routes := self._claims.served(service_id):
-                self._routes[service_id], self._servers[service_id] = routes, {}
-                outdated.tasks.update((task.id, task) for task in view.tasks_of_service(service_id))
-        for task_id, service_id in ((task.id, task.service_id) for task in outdated.tasks.values()):
-            service, servers = view.service(service_id), self._servers.get(service_id)
-            if service is None or servers is None:
-                continue
-            task, old = view.task(task_id), servers.pop(task_id, None)
-            new = server_of(view, task, service, self._routes[service_id]) if task is not None else None
-            if new is not None:
-                servers[task_id] = new
-                before.discard(task_id)
-            elif old is not None:
-                before.add(task_id)
-            if new != old:
+                self._routed[service_id] = ServiceServers(routes)
+                outdated.tasks.update((task.id, service_id) for task in view.tasks_of_service(service_id))
+        for task_id, service_id in outdated.tasks.items():
+            service, found = view.service(service_id), self._routed.get(service_id)
+            if service is not None and found is not None and found.update(view, service, task_id):
                 outdated.services.add(service_id)
-        return sorted(before)
+                (withdrawn.discard if task_id in found.servers else withdrawn.add)(task_id)
+        return sorted(withdrawn)
 
     def _update_service(self, service: Service | None, service_id: str, version: int) -> None:
         routed = None
-        if service is not None and service_id in self._routes:
-            servers = tuple(server for _, server in sorted(self._servers[service_id].items()))
-            routed = RoutedService(service_id, service.spec.name, self._routes[service_id], servers, share_of(service))
+        if service is not None and (found := self._routed.get(service_id)):
+            servers = tuple(found.servers[task_id] for task_id in sorted(found.servers))
+            routed = RoutedService(service_id, service.spec.name, found.routes, servers, share_of(service))
         if routed != self._services.get(service_id):
             self._services.put(service_id, routed, version)
             self._changed(version)

@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from core.ids import IdSource
 from manager.allocator import Allocator
 from manager.ca import RootRotator
+from manager.certificates.keeper import CertificateKeeper
 from manager.dispatcher import Orphans
 from manager.images.keeper import ImageKeeper
 from manager.orchestrator import (
@@ -55,4 +56,5 @@ def new_controllers(
         Reaper(),
         VersionReaper(),
         ImageKeeper(),
+        CertificateKeeper(ids),
     )

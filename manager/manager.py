@@ -13,6 +13,7 @@ from core.faults import keep_running
 from core.ids import new_id
 from core.logs import logger
 from core.model import Cluster
+from core.model.certificates import INTERNAL
 from core.ports import JOINING_OFFSET
 from core.progress import describe_log
 from identity.access import AccessInterceptor
@@ -22,6 +23,9 @@ from identity.model import NodeIdentity
 from manager.attachments import AttachmentsServicer
 from manager.backup import BlobData, write_copy
 from manager.ca import Authority, NodeCAService, authorize, bootstrap_server, only_root
+from manager.certificates.internal import InternalIssuer
+from manager.certificates.issuer import Issuer
+from manager.certificates.issuing import IssuingLoop
 from manager.config import Bootstrap, ManagerConfig, timing_for
 from manager.control import Control, RoutedControl, add_control_to_server
 from manager.controllers import new_controllers
@@ -276,6 +280,8 @@ class Manager:
             self._leading = None
 
     async def _lead(self) -> None:
+        clock = WallClock()
+        issuers: dict[str, Issuer] = {INTERNAL: InternalIssuer(self.store, clock)}
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._dispatcher.run())
@@ -283,6 +289,7 @@ class Manager:
                 group.create_task(self._loop.run())
                 group.create_task(self._roles.run())
                 group.create_task(self._levels.run())
+                group.create_task(IssuingLoop(self.store, self._replicator, clock, issuers).run())
                 if self._router_images is not None:
                     group.create_task(self._router_images.run())
         except Exception:

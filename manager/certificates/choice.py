@@ -2,10 +2,15 @@
 
 from dataclasses import dataclass
 
+from core.clock import SECOND
 from core.model import Certificate
 from core.routes import OFF, SECRET
 from manager.certificates.pem import covers, not_covered
 from manager.store import View
+
+_WARNING_TIME = 14 * 24 * 3600 * SECOND
+_LAST_PART = 6
+"""A short-lived certificate causes a warning only in the last sixth of its lifetime. It is renewed before that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,3 +59,9 @@ def certificate_for(view: View, host: str, tls: str) -> Choice:
     if not covers(found.names, host):
         return Choice(None, not_covered(name, found.names, host), is_blocked=True)
     return Choice(found, found.error, found.is_blocked)
+
+
+def expires_soon(certificate: Certificate, now: int) -> bool:
+    """Return whether users must be warned of the expiry of an issued certificate."""
+    lifetime = certificate.not_after - certificate.not_before
+    return certificate.not_after - now < min(_WARNING_TIME, lifetime // _LAST_PART)

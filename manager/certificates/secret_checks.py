@@ -9,7 +9,7 @@ from core.model import Secret, Service
 from core.model.routes import Route
 from core.routes import SECRET, valid_routes
 from manager.certificates.own import Bundle, Mismatch, check_chain, check_half, read_bundle
-from manager.store import View
+from manager.store import View, lookup
 
 _NO_FILES: Mapping[str, bytes] = MappingProxyType({})
 
@@ -38,12 +38,15 @@ def check_own_certificates(view: View, routes: Iterable[Route], now: int) -> Non
         check_chain(tls, bundle_of(view, tls).chain, hosts, now)
 
 
-def check_new_version(view: View, secret: Secret, data: bytes, now: int, is_deployment: bool) -> None:
-    """Raise InvalidArgument unless `data` is valid for the routes that use the secret.
+def check_new_version(view: View, ref: str, data: bytes, now: int, is_deployment: bool) -> None:
+    """Raise InvalidArgument unless new `data` is valid for the routes that use the secret `ref`.
 
     Two secrets cannot change at once, so one of them may stop matching the other. A deployment also changes the routes
     of the secret's stack, and has checked the new ones.
     """
+    secret = lookup(view, Secret, ref)
+    if view.secret_by_name(secret.spec.name) == secret and secret.spec.data == data:
+        return
     name, stack = secret.spec.name.lower(), secret.spec.labels.get(STACK) if is_deployment else None
     uses = uses_of(view, [name])
     kept = _hosts_by_tls(route for service, route in uses if not stack or service.spec.labels.get(STACK) != stack)

@@ -26,6 +26,7 @@ from core.model import (
     NodeSpec,
     Router,
     RouterSpec,
+    Secret,
     SecretOrConfigKind,
     SecretOrConfigSpec,
     SecretSpec,
@@ -40,6 +41,7 @@ from core.model import (
 from core.model.secrets_and_configs import kind_of
 from core.model.traffic import RoutingStatus
 from core.routes import route_fields
+from manager.certificates.secret_checks import check_new_version
 from manager.control import cluster as clusters
 from manager.control import nodes, router, secrets_and_configs, services
 from manager.control.api import NO_ROTATIONS, Filters, K, Rotations, State
@@ -67,7 +69,7 @@ from manager.replicator import Replicator
 from manager.routing.image import lacks_image
 from manager.routing.image_maker import RouterImageMaker
 from manager.routing.settings import router_of, router_service
-from manager.store import STORED, Kind, Store, View, lookup
+from manager.store import STORED, Kind, Store, Transaction, View, lookup
 from manager.store.kinds import without_key
 from manager.store.level import TooNew
 from manager.version_skew import check_kind, too_new_error
@@ -287,11 +289,15 @@ class Control:
     ) -> str:
         made_id = _id_for(request_id)
         validate_data(kind, data)
+
+        def add(tx: Transaction) -> tuple[str, bool]:
+            if kind is Secret:
+                check_new_version(tx, ref, data, self._clock.now(), is_deployment=keep_services)
+            return secrets_and_configs.add_version(tx, kind, ref, data, made_id, keep_services, by)
+
         services_left = True
         while services_left:
-            version_id, services_left = await self._replicator.update(
-                lambda tx: secrets_and_configs.add_version(tx, kind, ref, data, made_id, keep_services, by)
-            )
+            version_id, services_left = await self._replicator.update(add)
         return version_id
 
     async def remove_secret_or_config(self, kind: SecretOrConfigKind, ref: str) -> None:

@@ -9,6 +9,7 @@ from core.ids import IdSource
 from core.model import Protocol, Secret, SecretSpec, Service, ServiceSpec
 from core.model.routes import Route
 from core.routes import MAX_CLUSTER_ROUTES, SINCE, route_fields, routes_of, valid_routes, with_routes
+from manager.certificates.secret_checks import check_own_certificates, uses_of
 from manager.control.router import check_router_can_run
 from manager.routing.ownership import new_routes, route_conflict
 from manager.routing.ports import check_new_ports
@@ -70,8 +71,11 @@ def check_stack_routes(
     for name in removed:
         if service := tx.service_by_name(name):
             tx.delete(Service, service.id)
+    rotated = []
     for item in secrets:
         secret = tx.secret_by_name(item.name)
+        if secret and secret.spec.data != item.data:
+            rotated.append(item.name)
         if secret:
             tx.update(replace(secret, spec=item))
         else:
@@ -89,6 +93,7 @@ def check_stack_routes(
         tx.create(Service(ids(), spec=spec))
         changes.append(SpecChange(spec, former))
     check_routes(tx, changes, now)
+    check_own_certificates(tx, [route for _, route in uses_of(tx, rotated)], now)
 
 
 def _check_reachable(spec: ServiceSpec) -> None:
@@ -111,3 +116,4 @@ def _check_cluster(view: View, added: Sequence[Route], now: int) -> None:
             f"a cluster can have at most {MAX_CLUSTER_ROUTES} routes and redirects, not {total}: remove some, or use "
             "a wildcard such as *.example.com"
         )
+    check_own_certificates(view, added, now)

@@ -21,6 +21,7 @@ from core.model import (
 )
 from core.model.secrets_and_configs import R, key_of, kind_of, noun_of, referring_to, with_data, with_labels
 from core.words import pluralize
+from manager.certificates.secret_checks import uses_of
 from manager.control import objects
 from manager.control.references import refers, users_of, versions_of
 from manager.control.services import with_spec
@@ -114,6 +115,8 @@ def remove(tx: Transaction, kind: SecretOrConfigKind, ref: str) -> None:
     ]
     if users:
         raise InvalidArgument(_in_use(item, users))
+    for service, route in uses_of(tx, [item.spec.name]) if kind is Secret else ():
+        raise InvalidArgument(f"{_in_use(item, [service])}, as the certificate of {route.host}")
     for target in tx.all(BackupTarget) if kind is Secret else ():
         if target.spec.secret.lower() == item.spec.name.lower():
             raise InvalidArgument(f"secret '{item.spec.name}' is in use by the backup target {target.spec.name}")

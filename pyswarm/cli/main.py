@@ -34,6 +34,7 @@ COMMANDS: Lazy = {
     "volume": ("pyswarm.cli.volume", "volume", "Manage the volumes of services"),
     "image": ("pyswarm.cli.image", "image", "Manage the images that the cluster stores"),
     "path": ("pyswarm.cli.volume.paths", "path", "Manage the paths on the nodes that services mount"),
+    "cert": ("pyswarm.cli.cert", "cert", "Manage the certificates of routes"),
     "secret": ("pyswarm.cli.secrets_configs", "secret", "Manage secrets"),
     "config": ("pyswarm.cli.secrets_configs", "config", "Manage configs"),
     "service": ("pyswarm.cli.service", "service", "Manage services"),

@@ -6,6 +6,7 @@ from cryptography.hazmat.primitives import hashes
 
 from core.model import Certificate
 from core.model.certificates import OWN
+from manager.certificates.choice import expires_soon
 from manager.certificates.pem import leaf_of
 from pyswarm.daemon.wire.json_types import Json, omit_zero, show_meta, show_time
 
@@ -46,4 +47,6 @@ def state_of(certificate: Certificate, now: int) -> str:
         return "expired"
     if certificate.error:
         return "renewal failed"
-    return "renewing" if certificate.spec.issuer != OWN and certificate.renew_at <= now else "valid"
+    if certificate.spec.issuer != OWN and certificate.renew_at <= now:
+        return "renewing"
+    return "expires soon" if expires_soon(certificate, now) else "valid"

@@ -8,6 +8,7 @@ from typing import Any
 from core.errors import PyswarmError
 from core.routes import ROUTER_NAME
 from pyswarm.client.errors import unless_not_found
+from pyswarm.client.router import read_router, update_router
 from pyswarm.tools.dev import OWN_FOLDER, Host
 from tests.support.engine_api import EngineApi
 from tests.support.lab import ENGINE_SOCKET, Cluster, ignoring_errors, new_hosts
@@ -87,6 +88,8 @@ def _clean(cluster: Cluster, new: State) -> None:
     swarm = api.get("/swarm")
     if _settings(swarm) != new["settings"]:
         api.post("/swarm/update", new["settings"], {"version": swarm["Version"]["Index"]})
+    if read_router(api)["Spec"] != new["router"]:
+        update_router(api, new["router"])
     engines = [EngineApi(host.path(ENGINE_SOCKET)) for host in cluster.hosts]
     for engine in engines:
         for container in engine.containers(all=False):
@@ -116,6 +119,7 @@ def _state(cluster: Cluster) -> State:
     return {
         **{kind: sorted(_name(found) for found in api.get(f"/{kind}")) for kind in _OBJECTS},
         "settings": _settings(api.get("/swarm")),
+        "router": read_router(api)["Spec"],
         "nodes": {name: _node_state(node) for name, node in cluster.nodes().items()},
         "node count": len(api.get("/nodes")),
         "containers": _containers(cluster),

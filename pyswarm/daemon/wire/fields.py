@@ -123,14 +123,14 @@ class Fields:
             if not is_zero(self._take(key)):
                 raise InvalidArgument(f"{self.name(key)} is not supported by pyswarm yet")
 
-    def refuse_others(self, but: Iterable[str] = ()) -> None:
+    def refuse_others(self, but: Iterable[str] = (), *, even_zero: bool = False) -> None:
         """Raise InvalidArgument if a key is set that was not read and is not in `but`.
 
-        Use this only for calls that Docker's API does not have.
+        Use this only for calls that Docker's API does not have. With `even_zero`, false, 0 and empty values count too.
         """
         allowed = {key.lower() for key in but}
         for key, value in self._values.values():
-            if key.lower() not in allowed and not is_zero(value):
+            if key.lower() not in allowed and (value is not None if even_zero else not is_zero(value)):
                 raise InvalidArgument(f"{self.name(key)} is not a key of this request: check its spelling")
 
     def items(self, key: str) -> list[object]:

@@ -1,0 +1,39 @@
+"""`router inspect`."""
+
+from collections.abc import Iterator
+
+import click
+
+from core.routes import ROUTER_NAME
+from core.words import pluralize
+from pyswarm.cli.output.printing import inspect_each
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.router import read_router
+
+
+@command("inspect", "Display the router's settings, its image, and why it cannot run.")
+@inspect_format_option
+@pretty_option
+@click.pass_obj
+def inspect(client: Client, template: str, pretty: bool) -> None:
+    router = read_router(client)
+    inspect_each(["router"], lambda _: router, template, _lines, pretty)
+
+
+def _lines(router: Json) -> Iterator[str]:
+    spec, count = router["Spec"], router["Replicas"]
+    service = f"{ROUTER_NAME}, {count} {pluralize(count, 'replica')}" if count else "none"
+    yield f"Service:\t{service if count or router['Problem'] else 'none, because no service has a route'}"
+    yield f"HTTP port:\t{spec['HTTPPort']}"
+    yield f"HTTPS port:\t{spec['HTTPSPort'] if spec['TLS'] else 'none, because TLS is off'}"
+    yield f"Trusted proxies: {', '.join(spec['TrustedProxies']) or 'none'}"
+    yield f"Replicas:\t{'one on each node' if spec['Global'] else spec['Replicas'] or 'two more than managers'}"
+    yield f"Image:\t\t{spec['Image'] or _default_image(router['DefaultImage'])}"
+    if router["Problem"]:
+        yield f"Problem:\t{router['Problem']}"
+
+
+def _default_image(image: Json) -> str:
+    return f"{image['Reference']} (HAProxy {image['HAProxy']})" if image else "made from the leader's HAProxy"

@@ -1,0 +1,95 @@
+"""`router update`."""
+
+from typing import Any
+
+import click
+
+from core.errors import InvalidArgument
+from core.routes import ROUTER_NAME
+from pyswarm.cli.output.printing import print_text, print_warnings
+from pyswarm.cli.output.progress import Console
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.parsing.options import IntRange, Parsed, parse_count
+from pyswarm.cli.service.flags import detach_option, quiet_progress_option
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.deployment.service_waiting import wait_until_converged
+from pyswarm.client.errors import OperationFailed, unless_not_found
+from pyswarm.client.router import read_router, update_router
+
+_PORT = IntRange(1, 65535)
+_AUTO, _NONE = "auto", "none"
+_KEYS = {"http_port": "HTTPPort", "https_port": "HTTPSPort", "tls": "TLS", "image": "Image"}
+
+
+def _parse_replicas(text: str) -> int:
+    if text != _AUTO and not (text.isascii() and text.isdigit() and int(text)):
+        raise InvalidArgument(f"write a number above 0, or {_AUTO}")
+    return 0 if text == _AUTO else parse_count(text)
+
+
+@command("update", "Change the router's settings. Its tasks are replaced one at a time, if the change needs that.")
+@click.option("--http-port", type=_PORT, metavar="PORT", help="Published port for HTTP (default 80).")
+@click.option("--https-port", type=_PORT, metavar="PORT", help="Published port for HTTPS (default 443).")
+@click.option("--tls/--no-tls", default=None, help="Serve HTTPS, or only HTTP for a proxy in front that handles TLS.")
+@click.option(
+    "--trusted-proxy",
+    "proxies",
+    multiple=True,
+    metavar="CIDR",
+    help=f"Accept X-Forwarded headers from these addresses; repeatable. Replaces the list, and '{_NONE}' empties it.",
+)
+@click.option("--image", help="An image with HAProxy 2.6 or later, like haproxy:3.2.")
+@click.option("--default-image", is_flag=True, help="Make the image again from the leader's installed HAProxy.")
+@click.option(
+    "--replicas",
+    type=Parsed(f"uint|{_AUTO}", _parse_replicas),
+    help=f"Number of tasks, at most one on each node (default {_AUTO}: two more than managers).",
+)
+@click.option("--global", "is_global", is_flag=True, help="Run a task on each node.")
+@click.option("--force", is_flag=True, help="Replace the tasks even if no setting has changed.")
+@detach_option
+@quiet_progress_option
+@click.pass_obj
+def update(client: Client, /, detach: bool, quiet: bool, **given: Any) -> None:
+    before = read_router(client)
+    changes = _changes(given)
+    if not changes:
+        raise click.UsageError("name at least one setting to change")
+    service = _service_of(client, before)
+    router = update_router(client, changes)
+    print_warnings(filter(None, (router["Problem"],)))
+    current = _service_of(client, router)
+    if detach or current is None or (service is not None and service["Spec"] == current["Spec"]):
+        print_text("Router updated.")
+        return
+    try:
+        wait_until_converged(client, service, ROUTER_NAME, Console(quiet))
+    except OperationFailed as error:
+        if router["Spec"]["Image"] == before["Spec"]["Image"]:
+            raise
+        # Otherwise, each task that the cluster starts from now on would fail too.
+        update_router(client, {key: before["Spec"][key] for key in changes.keys() & before["Spec"].keys()})
+        raise OperationFailed(f"{error.message}\nThe router's former settings are restored.") from None
+
+
+def _changes(given: dict[str, Any]) -> Json:
+    """Return the request's body for the flags."""
+    if given["image"] is not None and given["default_image"]:
+        raise click.UsageError("--image and --default-image cannot be combined")
+    if given["replicas"] is not None and given["is_global"]:
+        raise click.UsageError("--replicas and --global cannot be combined")
+    changes = {key: given[flag] for flag, key in _KEYS.items() if given[flag] is not None}
+    if given["proxies"]:
+        listed = [item.strip() for text in given["proxies"] for item in text.split(",")]
+        changes["TrustedProxies"] = [] if listed == [_NONE] else listed
+    if given["default_image"]:
+        changes |= {"Image": "", "RenewImage": True}
+    if given["replicas"] is not None or given["is_global"]:
+        changes |= {"Replicas": given["replicas"] or 0, "Global": given["is_global"]}
+    if given["force"]:
+        changes["Restart"] = True
+    return changes
+
+
+def _service_of(client: Client, router: Json) -> Json:
+    return unless_not_found(client.get, path_to("/services", router["ServiceID"])) if router["ServiceID"] else None

@@ -1,0 +1,78 @@
+"""The router. Its JSON contains no key."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, TypeVar
+
+from core.model import AcmeSettings, RouterSpec
+from manager.orchestrator.router_keeper import problem_of
+from manager.routing.image import build_of, default_image
+from manager.routing.settings import router_of, router_service
+from manager.store import View
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.json_types import Json, show_meta
+
+S = TypeVar("S", RouterSpec, AcmeSettings)
+
+_SETTINGS = {
+    "HTTPPort": "http_port",
+    "HTTPSPort": "https_port",
+    "TLS": "tls",
+    "TrustedProxies": "trusted_proxies",
+    "Image": "image",
+    "Replicas": "replicas",
+    "Global": "is_global",
+}
+_ACME = {
+    "Directory": "directory",
+    "Email": "email",
+    "AcceptedDirectory": "accepted_directory",
+    "CA": "ca",
+    "EABKeyID": "eab_key_id",
+    "EABSecret": "eab_secret",
+    "SkipDNSCheck": "skip_dns_check",
+    "DNSImage": "dns_image",
+    "DNSCommand": "dns_command",
+    "DNSSecrets": "dns_secrets",
+    "DNSEnv": "dns_env",
+    "DNSNames": "dns_names",
+    "Resolvers": "resolvers",
+    "PublicAddresses": "public_addresses",
+    "Retries": "retries",
+}
+_READERS: Mapping[type, Any] = {bool: Fields.flag, int: Fields.integer, str: Fields.text, tuple: Fields.texts}
+
+
+def changed_settings(spec: RouterSpec, fields: Fields) -> RouterSpec:
+    """Return `spec` with the settings in `fields`. Absent settings stay. Raises InvalidArgument for an unknown key."""
+    if (acme := fields.child("ACME")) is not None:
+        spec = replace(spec, acme=_changed(spec.acme, _ACME, acme))
+    return _changed(spec, _SETTINGS, fields)
+
+
+def show_router(view: View) -> Json:
+    router, service, image = router_of(view), router_service(view), default_image(view)
+    account = router.acme_account
+    return {
+        **show_meta(router.id, router.meta),
+        "Spec": {**_shown(router.spec, _SETTINGS), "ACME": _shown(router.spec.acme, _ACME)},
+        "ServiceID": service.id if service is not None else "",
+        "Replicas": service.spec.replicas if service is not None else 0,
+        "DefaultImage": image and {"Reference": router.default_image, "HAProxy": build_of(image).version},
+        "ACMEAccount": account
+        and {"Directory": account.directory, "URL": account.url, "Email": account.email, "TermsURL": account.terms_url},
+        "Problem": problem_of(view),
+    }
+
+
+def _changed(settings: S, names: Mapping[str, str], fields: Fields) -> S:
+    values = {
+        name: _READERS[type(getattr(settings, name))](fields, key) for key, name in names.items() if fields.has(key)
+    }
+    fields.refuse_others(even_zero=True)
+    return replace(settings, **values)
+
+
+def _shown(settings: object, names: Mapping[str, str]) -> Json:
+    values = {key: getattr(settings, name) for key, name in names.items()}
+    return {key: list(value) if isinstance(value, tuple) else value for key, value in values.items()}

@@ -14,8 +14,8 @@ from manager.tasks import is_dirty, is_running, is_wanted
 class ServiceServers:
     """The servers of one spec version of a service."""
 
-    def __init__(self, routes: tuple[Route, ...]) -> None:
-        self.routes = routes
+    def __init__(self, routes: Sequence[Route]) -> None:
+        self.routes = tuple(routes)
         self.servers: dict[str, RouteServer] = {}
         """The keys are task ids."""
         self._ports: dict[tuple[int, tuple[PortConfig, ...]], Mapping[str, int]] = {}
@@ -35,6 +35,13 @@ class ServiceServers:
         if key not in self._ports:
             self._ports[key] = _earlier_ports(task, service, self.routes)
         return self._ports[key]
+
+
+def server_of(view: View, task: Task, service: Service, routes: Sequence[Route]) -> RouteServer | None:
+    """Return the task as a server of `routes`; None if it gets no requests."""
+    found = ServiceServers(routes)
+    found.update(view, service, task.id)
+    return found.servers.get(task.id)
 
 
 def _is_healthy(view: View, task: Task) -> bool:

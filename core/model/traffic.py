@@ -49,3 +49,6 @@ class RoutingStatus:
     """Only the routes with recent requests or with tasks that refuse connections."""
     pending: tuple[str, ...] = ()
     """The ids of the services whose current routes the routers have not confirmed yet."""
+
+
+NO_REPORTS = RoutingStatus()

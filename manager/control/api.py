@@ -27,7 +27,7 @@ from core.model import (
     UpdateOrder,
     VolumeCommand,
 )
-from core.model.traffic import RoutingStatus
+from core.model.traffic import NO_REPORTS, RoutingStatus
 from manager.control.counts import TaskCounts
 from manager.control.findings import Finding
 from manager.store import Kind, View
@@ -261,8 +261,8 @@ class ControlApi(LeaderApi, Protocol):
 
     async def get_service(self, ref: str) -> Service: ...
 
-    async def service_findings(self, ref: str) -> list[Finding]:
-        """Return what is wrong with the service, as far as the store shows it."""
+    async def service_findings(self, ref: str, routing: RoutingStatus = NO_REPORTS) -> list[Finding]:
+        """Return what is wrong with the service, as far as the store and the result of `routing_status` show it."""
         ...
 
     async def task_findings(self, ref: str) -> list[Finding]: ...

@@ -39,7 +39,7 @@ from core.model import (
     VolumeCommand,
 )
 from core.model.secrets_and_configs import kind_of
-from core.model.traffic import RoutingStatus
+from core.model.traffic import NO_REPORTS, RoutingStatus
 from core.routes import route_fields
 from manager.certificates.secret_checks import check_new_version
 from manager.control import cluster as clusters
@@ -48,7 +48,7 @@ from manager.control.api import NO_ROTATIONS, Filters, K, Rotations, State
 from manager.control.canaries import promote_service
 from manager.control.counts import KnownCounts, TaskCounts
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
-from manager.control.findings import Finding, of_service, of_task
+from manager.control.findings import Finding, RouteCheck, in_order, of_service, of_task
 from manager.control.kinds import CONTROLLED, select, writes_of
 from manager.control.lookup import find_newest_task, find_node, find_service
 from manager.control.names import name_for
@@ -109,7 +109,7 @@ class Control:
         logs: Logs,
         is_suspect: Callable[[str], bool],
         invite: Invite,
-        routing: Callable[[Sequence[str]], RoutingStatus] = lambda service_ids: RoutingStatus(),
+        routing: Callable[[Sequence[str]], RoutingStatus] = lambda service_ids: NO_REPORTS,
         router_images: RouterImageMaker | None = None,
     ) -> None:
         self._store = store
@@ -256,9 +256,10 @@ class Control:
         await self._read_barrier()
         return self._routing(service_ids)
 
-    async def service_findings(self, ref: str) -> list[Finding]:
+    async def service_findings(self, ref: str, routing: RoutingStatus = NO_REPORTS) -> list[Finding]:
         await self._read_barrier()
-        return of_service(self._store, find_service(self._store, ref), self._clock.now())
+        view, service, now = self._store, find_service(self._store, ref), self._clock.now()
+        return in_order([*of_service(view, service, now), *RouteCheck(view, routing, now).of_service(service)])
 
     async def task_findings(self, ref: str) -> list[Finding]:
         await self._read_barrier()

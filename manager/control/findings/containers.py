@@ -30,6 +30,8 @@ def with_facts(finding: Finding, facts: ContainerFacts) -> list[Finding]:
     """Return the findings that replace `finding`, given the facts about the container of its task."""
     task = finding.task
     assert task is not None, "facts are requested only for findings with a task"
+    if finding.port:
+        return [_with_route_port(finding, facts)]
     if finding.kind is Kind.RUNNING:
         return [finding, *_not_listening(task, facts), *_health_of_running(task, facts)]
     if finding.kind is Kind.STARTING:
@@ -88,24 +90,44 @@ def _not_listening(task: Task, facts: ContainerFacts) -> Iterator[Finding]:
             severity = Severity.ERROR
         else:
             severity = Severity.WARNING if is_unreachable or local else Severity.NOTE
-        message, remedy = _on_loopback(port, local[0]) if local else _on_other_ports(port, facts.sockets)
+        message, remedy = _why_closed(_published(port), port, facts.sockets, "target port")
         yield Finding(Kind.NOT_LISTENING, severity, message, remedy, task, is_undecided)
 
 
-def _on_loopback(port: PortConfig, socket: ListeningSocket) -> tuple[str, str]:
-    return (
-        f"{_published(port)} leads to port {port.target_port}, on which the task listens only at {socket.address}",
-        "let the program listen on 0.0.0.0",
+def _with_route_port(finding: Finding, facts: ContainerFacts) -> Finding:
+    """Return why the port of the finding's route is closed, or the finding if the port is open.
+
+    The routers may not have noticed yet that a new task has opened or lacks the port.
+    """
+    if not facts.has_sockets:
+        return finding
+    port, is_new = PortConfig(target_port=finding.port), facts.run_time < _START_TIME * SECOND
+    if not all(map(_is_loopback, _on_port(port, facts.sockets))):
+        if finding.kind is Kind.ROUTE:
+            return finding
+        remedy = "the task listens on this port: check that the nodes reach each other, with `pyswarm check`"
+        return replace(
+            finding, severity=Severity.PROGRESS if is_new else finding.severity, remedy=remedy, is_undecided=is_new
+        )
+    message, remedy = _why_closed(finding.url, port, facts.sockets, "route's port")
+    is_certain = bool(facts.sockets) and (bool(facts.health_test) or not is_new)
+    severity = Severity.ERROR if is_certain and finding.severity is not Severity.WARNING else Severity.WARNING
+    return replace(
+        finding, kind=Kind.NOT_LISTENING, severity=severity, message=message, remedy=remedy, is_undecided=is_new
     )
 
 
-def _on_other_ports(port: PortConfig, sockets: Sequence[ListeningSocket]) -> tuple[str, str]:
-    message = f"{_published(port)} leads to port {port.target_port}, on which nothing in the task listens"
+def _why_closed(source: str, port: PortConfig, sockets: Sequence[ListeningSocket], setting: str) -> tuple[str, str]:
+    """Return a message and a remedy. `source` leads to the port, and `setting` is the name of the port's number."""
+    leads = f"{source} leads to port {port.target_port}"
+    if local := _on_port(port, sockets):
+        return f"{leads}, on which the task listens only at {local[0].address}", "let the program listen on 0.0.0.0"
+    message = f"{leads}, on which nothing in the task listens"
     others = sorted({socket.port for socket in sockets if socket.protocol == port.protocol})
     if not others:
         return message, "check that the program has started, and opens this port"
     listed = shortened(", ".join(map(str, others)), _MAX_LINE)
-    return f"{message}; it listens on {listed}", "correct the target port, or let the program listen on it"
+    return f"{message}; it listens on {listed}", f"correct the {setting}, or let the program listen on it"
 
 
 def _published(port: PortConfig) -> str:

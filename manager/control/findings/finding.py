@@ -6,6 +6,7 @@ from enum import IntEnum, StrEnum
 
 from core.clock import SECOND
 from core.model import Task
+from core.model.routes import Route
 from core.units import format_duration
 
 _USUAL_WAIT = 10 * SECOND
@@ -49,6 +50,11 @@ class Kind(StrEnum):
     IMAGE = "image"
     VOLUME = "volume"
     VOLUME_TRANSFER = "volume-transfer"
+    ROUTE = "route"
+    ROUTE_LABELS = "route-labels"
+    ROUTER = "router"
+    CERTIFICATE = "certificate"
+    NO_SERVERS = "no-servers"
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +69,11 @@ class Finding:
     """Whether the tasks may just need more time. Commands that wait do not end while there is such a finding."""
     details: tuple[str, ...] = ()
     """Lines from the task's node, such as the task's output. They can contain secrets: never store or log them."""
+    route: Route | None = None
+    url: str = ""
+    """The route's URL."""
+    port: int = 0
+    """The port in `task` to which the route leads."""
 
 
 def in_order(findings: Iterable[Finding]) -> list[Finding]:

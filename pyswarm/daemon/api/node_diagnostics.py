@@ -4,11 +4,11 @@ Output can contain secrets. So it goes only into the response, as logs do.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace
 
-from core.errors import PyswarmError, Unavailable
+from core.errors import PyswarmError
 from core.model import LogOptions, Task
 from manager.control import ControlApi
 from manager.control.findings import Finding, Kind, Severity, in_order
@@ -23,23 +23,24 @@ _TIMEOUT = 3.0
 
 async def with_diagnostics(findings: Sequence[Finding], control: ControlApi, streams: Streams) -> list[Finding]:
     """Return the completed findings. If a node does not answer, its findings stay as they are."""
-    parts = await asyncio.gather(*(_completed(finding, control, streams) for finding in findings))
+    tasks = {task.id: task for finding in findings if (task := finding.task) and task.id and task.node_id}
+    facts = dict(zip(tasks, await asyncio.gather(*(_facts(streams, task) for task in tasks.values())), strict=True))
+    parts = await asyncio.gather(*(_completed(finding, control, facts) for finding in findings))
     return in_order(finding for part in parts for finding in part)
 
 
-async def _completed(finding: Finding, control: ControlApi, streams: Streams) -> list[Finding]:
+async def _completed(finding: Finding, control: ControlApi, facts: Mapping[str, ContainerFacts | str]) -> list[Finding]:
     task = finding.task
-    if task is None or not (task.id and task.node_id):
+    if task is None or task.id not in facts:
         return [finding]
     if is_dead(task) and task.status.container is not None:
         finding = replace(finding, details=quoted("last output of the task", await _output(control, task)))
-    try:
-        return with_facts(finding, await _facts(streams, task))
-    except PyswarmError as error:
-        if finding.kind is not Kind.RUNNING:
-            return [finding]
-        message = f"its health check and its ports were not inspected: {error.message}"
-        return [finding, Finding(Kind.NOT_INSPECTED, Severity.NOTE, message)]
+    if isinstance(found := facts[task.id], ContainerFacts):
+        return with_facts(finding, found)
+    if finding.kind is not Kind.RUNNING:
+        return [finding]
+    message = f"its health check and its ports were not inspected: {found}"
+    return [finding, Finding(Kind.NOT_INSPECTED, Severity.NOTE, message)]
 
 
 async def _output(control: ControlApi, task: Task) -> str:
@@ -52,10 +53,13 @@ async def _output(control: ControlApi, task: Task) -> str:
     return data.decode(errors="replace")
 
 
-async def _facts(streams: Streams, task: Task) -> ContainerFacts:
+async def _facts(streams: Streams, task: Task) -> ContainerFacts | str:
+    """Return the facts about the task's container, or the reason why they cannot be read."""
     request = StreamRequest(facts=FactsRequest(task_id=task.id))
     try:
         async with asyncio.timeout(_TIMEOUT), streams.open(task.node_id, request) as stream:
             return (await stream.receive()).facts
     except TimeoutError:
-        raise Unavailable(f"the task's node has not answered within {_TIMEOUT:g} s") from None
+        return f"the task's node has not answered within {_TIMEOUT:g} s"
+    except PyswarmError as error:
+        return error.message

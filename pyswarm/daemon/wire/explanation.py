@@ -34,6 +34,8 @@ def _show_finding(finding: Finding) -> Json:
         **omit_zero(
             Remedy=finding.remedy,
             TaskID=finding.task.id if finding.task is not None else "",
+            Route=finding.route.key if finding.route is not None else "",
+            URL=finding.url,
             Undecided=finding.is_undecided,
             Details=list(finding.details),
         ),

@@ -1,0 +1,47 @@
+"""Findings about the certificate of a route's host name."""
+
+from collections.abc import Iterator
+
+from core.clock import SECOND
+from core.model.certificates import OWN
+from manager.certificates.choice import Choice
+from manager.control.findings.finding import Finding, Kind, Severity
+
+_HOUR = 3600 * SECOND
+_DAY = 24 * _HOUR
+_WARNING_TIME = 14 * _DAY
+_LAST_PART = 6
+"""A short-lived certificate causes a warning only in the last sixth of its lifetime. It is renewed before that."""
+_LIST = "to see all certificates: pyswarm cert ls"
+
+
+def of_certificate(choice: Choice, host: str, is_redirect: bool, now: int) -> Iterator[Finding]:
+    """Yield what is wrong with the certificate. A route answers without the certificate of a name that redirects."""
+    certificate, fatal = choice.certificate, Severity.WARNING if is_redirect else Severity.ERROR
+    if certificate is None:
+        message = choice.problem if f"for {host}" in choice.problem else f"no certificate for {host}: {choice.problem}"
+        if choice.is_blocked:
+            yield Finding(Kind.CERTIFICATE, fatal, message, _LIST)
+        else:
+            yield Finding(Kind.CERTIFICATE, Severity.PROGRESS, message, is_undecided=True)
+        return
+    left = certificate.not_after - now
+    remedy = choice.problem or _LIST
+    if certificate.spec.issuer == OWN and not choice.problem:
+        remedy = f"store a new one in {certificate.spec.name}, with `pyswarm secret update`"
+    if left <= 0:
+        yield Finding(Kind.CERTIFICATE, fatal, f"the certificate for {host} expired {_roughly(-left)} ago", remedy)
+    elif left < min(_WARNING_TIME, (certificate.not_after - certificate.not_before) // _LAST_PART):
+        message = f"the certificate for {host} expires in {_roughly(left)}"
+        yield Finding(Kind.CERTIFICATE, Severity.WARNING, message, remedy)
+    elif choice.problem:
+        message = f"the certificate for {host} is valid for {_roughly(left)}, but cannot be renewed"
+        yield Finding(Kind.CERTIFICATE, Severity.WARNING if choice.is_blocked else Severity.NOTE, message, remedy)
+
+
+def _roughly(duration: int) -> str:
+    """Return a duration (ns) in whole days, hours or minutes."""
+    for unit, size in (("days", _DAY), ("hours", _HOUR), ("minutes", 60 * SECOND)):
+        if duration >= 2 * size:
+            return f"{duration // size} {unit}"
+    return "less than 2 minutes"

@@ -7,11 +7,13 @@ from typing import Any
 from prometheus_client.metrics_core import Metric
 
 from core.model import Resources
+from core.model.traffic import NO_REPORTS
 from manager.store import Store
 from pyswarm.daemon.metrics import volumes
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from pyswarm.daemon.metrics.containers import SampleCollector
 from pyswarm.daemon.metrics.images import image_metrics
+from pyswarm.daemon.metrics.routes import RouteCollector, TrafficCollector
 from pyswarm.daemon.metrics.server import NodeCollector
 from scripts.reference.markdown import code, escaped, table
 from worker.usage.sample import Machine, Sample
@@ -34,7 +36,13 @@ def blocks() -> Iterator[str]:
     yield _table(of_manager)
     yield "## The leader"
     yield "Only the leader serves these metrics, so a sum counts nothing twice. Let Prometheus scrape all managers."
-    yield _table(LeaderCollector(Store(), ()).collect())
+    yield _table([*LeaderCollector(Store(), ()).collect(), *RouteCollector(Store(), NO_REPORTS, 0).collect()])
+    yield "## Requests of routes"
+    yield (
+        "Each manager counts the requests that the routers report while it leads. Sum the rates of all managers, as in "
+        "`sum by (route) (rate(swarm_route_requests_total[5m]))`. Requests are not counted while there is no leader."
+    )
+    yield _table(TrafficCollector(Store(), ()).collect())
     yield "## Volumes"
     yield "Every manager serves these metrics. Those of backups and standby copies need a schedule."
     yield _table([*map(volumes.family, volumes.HELP), volumes.path_metric(Store())])

@@ -1,10 +1,12 @@
-"""`pyswarm stats`: a live table of what services, tasks and nodes use."""
+"""`pyswarm stats`: a live table of what services, tasks and nodes use, and of the traffic of routes."""
 
 import json
 import os
 import shutil
 import sys
+import time
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 
 import click
 
@@ -15,7 +17,9 @@ from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.formatting import natural_sort_key, short_id
+from pyswarm.client.texts.traffic import error_text, latency_text
 
 _USAGE = {
     "CPUPerc": "CPU %",
@@ -39,6 +43,18 @@ _NODES = Listing(
     },
     {},
 )
+_ROUTES = Listing(
+    {
+        "Route": "ROUTE",
+        "Service": "SERVICE",
+        "Requests": "REQUESTS/MIN",
+        "ClientErrors": "4XX",
+        "ServerErrors": "5XX",
+        "Latency": "MEAN LATENCY",
+    },
+    {},
+)
+_ROUTES_PATH = "/pyswarm/stats/routes"
 _NO_VALUE = "-"
 _HOME, _CLEAR_LINE, _CLEAR_REST = "\x1b[H", "\x1b[K", "\x1b[J"
 
@@ -46,26 +62,21 @@ _HOME, _CLEAR_LINE, _CLEAR_REST = "\x1b[H", "\x1b[K", "\x1b[J"
 @command("stats", "Show the resource use of services, live. With names of services or tasks (web.3), show the tasks.")
 @click.argument("targets", metavar="[SERVICE|SERVICE.SLOT...]", nargs=-1, shell_complete=complete_services)
 @click.option("--nodes", is_flag=True, help="Show the CPUs and memory in use and reserved on each node.")
+@click.option("--routes", is_flag=True, help="Show each route's requests, errors and latency in the last minute.")
 @click.option("--no-stream", is_flag=True, help="Show one result and exit.")
 @click.option("--format", "template", default="", help="'table', 'table TEMPLATE', 'json' or a Go template.")
 @click.pass_obj
-def stats(client: Client, targets: tuple[str, ...], nodes: bool, no_stream: bool, template: str) -> None:
-    if nodes and targets:
-        raise click.UsageError("--nodes shows whole nodes: leave out the names of services")
-    listing = _NODES if nodes else _TASKS if targets else _SERVICES
-    services = [target for target in targets if "." not in target]
-    tasks = {client.get(path_to("/pyswarm/port-forward", target))[0]["Name"] for target in targets if "." in target}
-    partly_shown = {_service_of(task) for task in tasks}.difference(services)
-    query = {"tasks": bool(targets), "filters": {"service": [*services, *partly_shown]}, "stream": not no_stream}
-    redraws = not no_stream and not template and sys.stdout.isatty()
+def stats(client: Client, targets: tuple[str, ...], nodes: bool, routes: bool, no_stream: bool, template: str) -> None:
+    if nodes and (targets or routes):
+        raise click.UsageError(f"--nodes shows whole nodes: leave out {'the names of services' if targets else '--routes'}")
+    is_for_reader = not template and sys.stdout.isatty()
+    if routes:
+        tables = _route_tables(client, targets, template, not no_stream)
+    else:
+        tables = _usage_tables(client, targets, nodes, template, not no_stream, is_for_reader and not nodes)
     try:
-        for found in _results(client.stream("/pyswarm/stats", query)):
-            names = [task["Name"] for task in found["Tasks"]]
-            left_out = {name for name in names if _service_of(name) in partly_shown}.difference(tasks)
-            found["Tasks"] = [task for task in found["Tasks"] if task["Name"] not in left_out]
-            text = listing.render(_rows(found, listing), template)
-            missing = [_missing(node) for node in found["Missing"]]
-            if redraws:
+        for text, missing in tables:
+            if is_for_reader and not no_stream:
                 click.echo(_screen([*text.splitlines(), *missing], shutil.get_terminal_size()), nl=False)
                 continue
             click.echo(text, nl=False)
@@ -73,6 +84,54 @@ def stats(client: Client, targets: tuple[str, ...], nodes: bool, no_stream: bool
                 click.echo(line, err=True)
     except KeyboardInterrupt:
         return
+
+
+def _usage_tables(
+    client: Client, targets: Sequence[str], nodes: bool, template: str, stream: bool, with_routes: bool
+) -> Iterator[tuple[str, list[str]]]:
+    """Yield each table, with lines about the nodes that it lacks. `with_routes` adds a table of routes, if any."""
+    listing = _NODES if nodes else _TASKS if targets else _SERVICES
+    services = [target for target in targets if "." not in target]
+    tasks = {client.get(path_to("/pyswarm/port-forward", target))[0]["Name"] for target in targets if "." in target}
+    partly_shown = {_service_of(task) for task in tasks}.difference(services)
+    chosen = {"filters": {"service": [*services, *partly_shown]}}
+    for found in _results(client.stream("/pyswarm/stats", {"tasks": bool(targets), **chosen, "stream": stream})):
+        names = [task["Name"] for task in found["Tasks"]]
+        left_out = {name for name in names if _service_of(name) in partly_shown}.difference(tasks)
+        found["Tasks"] = [task for task in found["Tasks"] if task["Name"] not in left_out]
+        text = listing.render(_rows(found, listing), template)
+        with suppress(ApiError):  # the usage needs no leader, and earlier versions have no routes
+            if with_routes and (traffic := client.get(_ROUTES_PATH, chosen)):
+                text += "\n" + _ROUTES.render(_route_rows(traffic), "")
+        yield text, [_missing(node) for node in found["Missing"]]
+
+
+def _route_tables(client: Client, services: Sequence[str], template: str, stream: bool) -> Iterator[tuple[str, list[str]]]:
+    """Yield a table each second. A stream continues while the cluster has no leader."""
+    query = {"filters": {"service": list(services)}}
+    yield _ROUTES.render(_route_rows(client.get(_ROUTES_PATH, query)), template), []
+    while stream:
+        time.sleep(1)
+        try:
+            yield _ROUTES.render(_route_rows(client.get(_ROUTES_PATH, query)), template), []
+        except ApiError as error:
+            if error.status == NOT_FOUND:
+                raise
+            yield "", [printable(error.message)]
+
+
+def _route_rows(traffic: Json) -> list[Row]:
+    return [
+        Row(
+            Route=item["Route"],
+            Service=item["ServiceName"],
+            Requests=item["Requests"],
+            ClientErrors=error_text(item, "ClientErrors"),
+            ServerErrors=error_text(item, "ServerErrors"),
+            Latency=latency_text(item) or _NO_VALUE,
+        )
+        for item in sorted(traffic, key=lambda item: natural_sort_key(item["Route"]))
+    ]
 
 
 def _service_of(task_name: str) -> str:

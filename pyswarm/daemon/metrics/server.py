@@ -98,24 +98,34 @@ class MetricsServer:
 
     async def _respond(self, request: web.Request) -> web.Response:
         body = generate_latest(self._registry)
-        if (manager := self._node.manager) is not None and manager.is_leader:
-            body += await _from_leader(manager)
+        if (manager := self._node.manager) is not None:
+            body += await _of_traffic(manager)
+            body += await _from_leader(manager) if manager.is_leader else b""
         if (meter := self._node.meter) is not None:
             body += await asyncio.to_thread(generate_latest, SampleCollector(await meter.sample(), time.time()))
         return web.Response(body=body, headers={"Content-Type": "text/plain; version=0.0.4"})
 
 
+async def _of_traffic(manager: Manager) -> bytes:
+    from pyswarm.daemon.metrics.routes import TrafficCollector
+
+    return await asyncio.to_thread(generate_latest, TrafficCollector(manager.store, manager.traffic.route_totals()))
+
+
 async def _from_leader(manager: Manager) -> bytes:
     """Return the metrics of each service and node, or nothing if a quorum does not confirm that they are current."""
     from pyswarm.daemon.metrics.cluster import LeaderCollector
+    from pyswarm.daemon.metrics.routes import RouteCollector
 
     try:
         async with asyncio.timeout(_QUORUM_SECONDS):
             services = await manager.control.list_services({})
+            routing = await manager.control.routing_status([])
     except (PyswarmError, TimeoutError) as error:
         log.info("the metrics of services and nodes are left out", reason=str(error) or "no quorum has answered")
         return b""
-    return await asyncio.to_thread(generate_latest, LeaderCollector(manager.store, services))
+    collectors = LeaderCollector(manager.store, services), RouteCollector(manager.store, routing, time.time_ns())
+    return b"".join([await asyncio.to_thread(generate_latest, collector) for collector in collectors])
 
 
 def _handler(server: web.Server) -> asyncio.Protocol:

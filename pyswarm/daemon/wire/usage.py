@@ -1,7 +1,10 @@
-"""The resource usage of nodes, services and tasks in JSON. Docker's API does not have this for a cluster."""
+"""The resource usage of nodes, services and tasks, and the traffic of routes, in JSON. Docker's API lacks both."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
+from core.model import Service
+from core.model.traffic import RouteCounts, RoutingStatus
+from core.routes import valid_routes
 from proto.usage_pb2 import NodeUsage, ServiceUsage, TaskUsage, Usage, UsageReport
 from pyswarm.daemon.wire.json_types import Json, show_time
 from worker.usage.report import total
@@ -69,4 +72,28 @@ def _show_node(node_id: str, hostname: str, node: NodeUsage) -> Json:
         "Memory": node.memory,
         "MemoryTotal": node.total_memory,
         "MemoryReserved": node.reserved_memory,
+    }
+
+
+def show_route_traffic(services: Iterable[Service], routing: RoutingStatus) -> Json:
+    recent = {(item.service_id, item.route_key): item.recent for item in routing.routes}
+    return [
+        {
+            "Route": route.key,
+            "ServiceID": service.id,
+            "ServiceName": service.spec.name,
+            **_show_counts(recent.get((service.id, route.key), RouteCounts())),
+        }
+        for service in services
+        for route in valid_routes(service.spec.labels)
+    ]
+
+
+def _show_counts(counts: RouteCounts) -> Json:
+    return {
+        "Requests": counts.requests,
+        "ClientErrors": counts.client_errors,
+        "ServerErrors": counts.server_errors,
+        "FailedConnections": counts.failed_connections,
+        "Latency": round(counts.seconds / counts.requests, 6) if counts.requests else 0,
     }

@@ -162,3 +162,22 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "a build of the image {{ $labels.image }} has no copy on a node that is up; see `pyswarm image ls`"
+
+      - alert: SwarmRouteDown
+        expr: >-
+          max by (route, service_name, stack) (max_over_time(swarm_route_up[2m])) == 0
+          unless on (service_name) (service:swarm_replicas:desired == 0)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.route }} does not answer; `pyswarm service explain {{ $labels.service_name }}` shows why"
+
+      - alert: SwarmRouteErrors
+        # The second condition leaves out routes with fewer than about 30 requests in five minutes.
+        expr: >-
+          sum by (route, service_name, stack) (rate(swarm_route_server_errors_total[5m]))
+          / (sum by (route, service_name, stack) (rate(swarm_route_requests_total[5m])) > 0.1) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the responses of {{ $labels.route }} are errors; see `pyswarm service logs {{ $labels.service_name }}`"

@@ -37,6 +37,15 @@ def _of_services(metric: str, labels: str = "") -> str:
     return f"sum by ({_SERVICE}) (rate({metric}{{{_CHOSEN}{labels}}}{_RATE}))"
 
 
+def _of_routes(name: str) -> str:
+    return f'sum by (route) (rate(swarm_route_{name}_total{{service_name=~"$service"}}{_RATE}))'
+
+
+def _per_request(title: str, unit: str, name: str) -> Panel:
+    query = f"topk(20, {_of_routes(name)} / ({_of_routes('requests')} > 0))"
+    return Panel(title, unit, [(query, "{{route}}")], width=8)
+
+
 PANELS: Sequence[Panel] = (
     _number("Nodes up", f"sum({_NODES})"),
     _number("Nodes down", f"sum(1 - {_NODES})"),
@@ -53,6 +62,9 @@ PANELS: Sequence[Panel] = (
     ),
     Panel("Running tasks, by service", "none", [(f"topk(20, {_replicas('running')})", "{{service_name}}")], width=8),
     Panel("Nodes that are down", "none", [(f"topk(20, 1 - {_NODES})", "{{node_name}}")], width=8, maximum=1),
+    Panel("Requests, by route", "reqps", [(f"topk(20, {_of_routes('requests')})", "{{route}}")], width=8),
+    _per_request("Responses with 5xx, by route", "percentunit", "server_errors"),
+    _per_request("Mean response time, by route", "s", "response_seconds"),
     Panel("CPUs by service", "none", [(_of_services("container_cpu_usage_seconds_total"), f"{{{{{_SERVICE}}}}}")]),
     Panel(
         "Memory by service",

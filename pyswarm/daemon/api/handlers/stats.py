@@ -1,4 +1,4 @@
-"""The resources that the cluster's nodes, services and tasks use at the moment."""
+"""The resources that the cluster's nodes, services and tasks use at the moment, and the traffic of routes."""
 
 import re
 from contextlib import aclosing
@@ -8,9 +8,11 @@ from aiohttp import web
 from core.errors import InvalidArgument
 from core.logs import logger
 from pyswarm.common.http import JSON, as_json, json_response
+from pyswarm.daemon.api.route_status import routing_of
 from pyswarm.daemon.api.usage import ClusterUsage
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control, filters, flag
+from pyswarm.daemon.wire.usage import show_route_traffic
 
 _LONGEST = 60
 _SECONDS = re.compile(r"\d{1,2}", re.ASCII)
@@ -49,3 +51,17 @@ def _interval(request: web.Request) -> int:
     if not _SECONDS.fullmatch(text) or not 1 <= int(text) <= _LONGEST:
         raise InvalidArgument(f"invalid interval {text!r}: give a number of seconds from 1 to {_LONGEST}")
     return int(text)
+
+
+async def route_stats(request: web.Request) -> web.Response:
+    """List the `Requests`, `ClientErrors` (4xx), `ServerErrors` (5xx) and `FailedConnections` of each route in the last
+    minute, and their mean `Latency` in seconds. A new leader begins with 0.
+
+    `filters` selects routes by `service`.
+    """
+    cluster, chosen = control(request), filters(request)
+    if unknown := [key for key in chosen if key != "service"]:
+        raise InvalidArgument(f"invalid filter '{unknown[0]}'; valid filters: service")
+    named = [await rpc(cluster.get_service(ref)) for ref in chosen.get("service", ())]
+    services = {item.id: item for item in named or (await rpc(cluster.read_state())).view.services()}.values()
+    return json_response(show_route_traffic(services, await rpc(routing_of(cluster, services))))

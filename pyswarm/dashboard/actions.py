@@ -11,6 +11,7 @@ from core.volumes import Policy, Sharing, settings_of
 from core.words import pluralize, shortened
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.buttons import digest, fingerprint
+from pyswarm.dashboard.views.canary import errors_text
 from pyswarm.dashboard.views.problems import explanation_of
 from pyswarm.dashboard.views.reasons import with_commands
 from pyswarm.dashboard.views.settings import difference
@@ -118,6 +119,13 @@ def _roll_back(cluster: Cluster, service: Json, value: str) -> Plan:
     return Plan(("service", "rollback", service["Spec"]["Name"]), effect, flags=flags)
 
 
+def _promote(cluster: Cluster, service: Json, value: str) -> Plan:
+    if not service.get("Canary"):
+        raise FailedPrecondition("the service has no canary any more")
+    effect = f"Skips the remaining steps: new tasks replace all old ones. {errors_text(service['Canary'])}"
+    return Plan(("service", "promote", service["Spec"]["Name"]), effect, flags=_DETACH)
+
+
 def _rebalance(cluster: Cluster, service: Json, value: str) -> Plan:
     effect = "Moves tasks from full nodes to emptier ones, one at a time."
     return Plan(("service", "rebalance", service["Spec"]["Name"]), effect, flags=_DETACH)
@@ -190,6 +198,7 @@ _PLANS: Mapping[tuple[str, str], Callable[[Cluster, Json, str], Plan]] = {
     ("services", "image"): _change_image,
     ("services", "restart"): _restart,
     ("services", "rollback"): _roll_back,
+    ("services", "promote"): _promote,
     ("services", "rebalance"): _rebalance,
     ("services", "remove"): _remove,
     ("nodes", "drain"): _drain,

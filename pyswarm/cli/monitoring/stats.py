@@ -68,7 +68,9 @@ _HOME, _CLEAR_LINE, _CLEAR_REST = "\x1b[H", "\x1b[K", "\x1b[J"
 @click.pass_obj
 def stats(client: Client, targets: tuple[str, ...], nodes: bool, routes: bool, no_stream: bool, template: str) -> None:
     if nodes and (targets or routes):
-        raise click.UsageError(f"--nodes shows whole nodes: leave out {'the names of services' if targets else '--routes'}")
+        raise click.UsageError(
+            f"--nodes shows whole nodes: leave out {'the names of services' if targets else '--routes'}"
+        )
     is_for_reader = not template and sys.stdout.isatty()
     if routes:
         tables = _route_tables(client, targets, template, not no_stream)
@@ -106,7 +108,9 @@ def _usage_tables(
         yield text, [_missing(node) for node in found["Missing"]]
 
 
-def _route_tables(client: Client, services: Sequence[str], template: str, stream: bool) -> Iterator[tuple[str, list[str]]]:
+def _route_tables(
+    client: Client, services: Sequence[str], template: str, stream: bool
+) -> Iterator[tuple[str, list[str]]]:
     """Yield a table each second. A stream continues while the cluster has no leader."""
     query = {"filters": {"service": list(services)}}
     yield _ROUTES.render(_route_rows(client.get(_ROUTES_PATH, query)), template), []

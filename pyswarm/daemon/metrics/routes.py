@@ -30,7 +30,9 @@ class TrafficCollector(Collector):
 
     def __init__(self, view: View, totals: Iterable[tuple[str, str, RouteCounts]]) -> None:
         self._rows = [
-            (_labels(service, key), counts) for service_id, key, counts in totals if (service := view.service(service_id))
+            (_labels(service, key), counts)
+            for service_id, key, counts in totals
+            if (service := view.service(service_id))
         ]
 
     def collect(self) -> Iterator[Metric]:

@@ -10,6 +10,7 @@ const AREAS = [
   ["services", "Services", "/"],
   ["nodes", "Nodes", "/nodes"],
   ["stacks", "Stacks", "/stacks"],
+  ["routes", "Routes", "/routes"],
   ["networks", "Networks", "/networks"],
   ["volumes", "Volumes", "/volumes"],
   ["images", "Images", "/images"],

@@ -4,6 +4,7 @@ import hashlib
 import json
 from collections.abc import Sequence
 
+from core.routes import ROUTER_NAME
 from pyswarm.dashboard.cluster import Json
 from pyswarm.dashboard.views.tasks import node_name
 
@@ -30,12 +31,16 @@ def service_buttons(service: Json) -> Json:
         {"name": "scale", "text": "Scale", "field": {"label": "Tasks", "value": str(replicas), "kind": "number"}},
         {"name": "image", "text": "Change image", "field": {"label": "Image", "value": image, "kind": "text"}},
         {"name": "restart", "text": "Restart"},
+        {"name": "promote", "text": "Promote"},
         {"name": "rollback", "text": "Roll back"},
         {"name": "rebalance", "text": "Rebalance"},
         {"name": "remove", "text": "Remove"},
     ]
     left_out = set() if "Replicated" in mode else {"scale", "rebalance"}
     left_out |= set() if service.get("PreviousSpec") else {"rollback"}
+    left_out |= set() if service.get("Canary") else {"promote"}
+    if service["Spec"]["Name"] == ROUTER_NAME:
+        buttons = buttons[:1]  # only `pyswarm router update` changes the router
     shown = [button for button in buttons if button["name"] not in left_out]
     return _with_target("services", service["Spec"]["Name"], service, shown)
 

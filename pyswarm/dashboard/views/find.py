@@ -6,6 +6,7 @@ from pyswarm.client.formatting import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.nodes import nodes_table
 from pyswarm.dashboard.views.parts import Context
+from pyswarm.dashboard.views.routes import routes_by_service
 from pyswarm.dashboard.views.services import image_of, services_table
 from pyswarm.dashboard.views.task_table import show_state, tasks_table
 from pyswarm.dashboard.views.tasks import Slot, is_wanted, name_of, node_name
@@ -16,7 +17,8 @@ def find_page(context: Context) -> Json:
     """Return the objects whose names, states or other texts contain all words of the query `q`."""
     cluster, text = context.cluster, context.page.query.get("q", "")
     words = text.lower().split()
-    services = [item for item in cluster.services.values() if _has(words, (item["Spec"]["Name"], image_of(item)))]
+    routes = routes_by_service(cluster)
+    services = [item for item in cluster.services.values() if _has(words, _of_service(item, routes))]
     names = {node_id: node_name(cluster.nodes, node_id) for node_id in cluster.nodes}
     nodes = [node for node in cluster.nodes.values() if _has(words, _of_node(node, names))]
     nodes.sort(key=lambda node: natural_sort_key(names[node["ID"]]))
@@ -35,6 +37,10 @@ def find_page(context: Context) -> Json:
 def _has(words: Iterable[str], texts: Iterable[str]) -> bool:
     whole = " ".join(texts).lower()
     return all(word in whole for word in words)
+
+
+def _of_service(service: Json, routes: dict[str, list[Json]]) -> tuple[str, ...]:
+    return service["Spec"]["Name"], image_of(service), *(route["Key"] for route in routes.get(service["ID"], ()))
 
 
 def _of_node(node: Json, names: dict[str, str]) -> tuple[str, ...]:

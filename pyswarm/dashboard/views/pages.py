@@ -11,6 +11,7 @@ from pyswarm.dashboard.views.networks import network_page, networks_page
 from pyswarm.dashboard.views.nodes import node_page, nodes_page
 from pyswarm.dashboard.views.parts import Context, Page, cell, link
 from pyswarm.dashboard.views.problems import problem_reads
+from pyswarm.dashboard.views.routes import route_reads, routes_page
 from pyswarm.dashboard.views.service import find_service, service_page, service_reads
 from pyswarm.dashboard.views.services import pinned_image
 from pyswarm.dashboard.views.stacks import stack_page, stack_reads, stacks_page
@@ -21,6 +22,7 @@ from pyswarm.dashboard.views.volumes import volume_page, volumes_page
 _LISTS: Mapping[str, Callable[[Context], Json]] = {
     "nodes": nodes_page,
     "stacks": stacks_page,
+    "routes": routes_page,
     "networks": networks_page,
     "volumes": volumes_page,
     "images": images_page,
@@ -36,6 +38,8 @@ _OBJECTS: Mapping[str, Callable[[Context], Json]] = {
 }
 """The pages of single objects. The second part of their path is the object's name or ID."""
 _READS = {"service": service_reads, "task": task_reads, "stack": stack_reads}
+_WITH_ROUTES = {"": False, "find": False, "routes": True, "service": True, "stack": True}
+"""The pages that show routes, and whether they also show the traffic."""
 
 _USAGE = ("cpu", "memory")
 _USAGE_SECONDS = 2
@@ -56,7 +60,9 @@ def read_page(address: str) -> Page:
 def reads_for(page: Page, cluster: Cluster, now: float) -> list[str]:
     """Return the paths of API calls whose responses the page needs, besides the state that all pages share."""
     own = _READS.get(page.path[0]) if page.path else home_reads
-    return [*(own(cluster, page) if own else []), *problem_reads(cluster, page, now)]
+    kind = page.path[0] if page.path else ""
+    routes = route_reads(cluster.services.values(), _WITH_ROUTES[kind]) if kind in _WITH_ROUTES else []
+    return [*(own(cluster, page) if own else []), *routes, *problem_reads(cluster, page, now)]
 
 
 def image_to_look_up(page: Page, cluster: Cluster) -> str:

@@ -12,6 +12,7 @@ from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.images import name_of
 from pyswarm.dashboard.views.parts import Page, Tone, cell, link
 from pyswarm.dashboard.views.reasons import split_reason, with_commands
+from pyswarm.dashboard.views.routes import route_reads, routes_by_service
 from pyswarm.dashboard.views.tasks import (
     FAILED,
     counts_of,
@@ -84,7 +85,8 @@ def problem_reads(cluster: Cluster, page: Page, now: float) -> list[str]:
     elif kind:
         return []
     suspects = dict.fromkeys(item["ID"] for item in services if _is_suspect(cluster, item, now))
-    services.sort(key=lambda item: not _may_hide_problem(cluster, item))
+    routes = _route_problems(cluster)
+    services.sort(key=lambda item: (item["ID"] not in routes, not _may_hide_problem(cluster, item)))
     others = [item["ID"] for item in services if item["ID"] not in suspects]
     return [*map(explanation_of, list(suspects)[:_EXPLAINED]), *map(_findings_of, others[:_CHECKED])]
 
@@ -149,13 +151,15 @@ def _of_nodes(cluster: Cluster) -> Iterator[Problem]:
 
 
 def _of_services(cluster: Cluster, now: float) -> Iterator[Problem]:
+    routes = _route_problems(cluster)
     for service in sorted(cluster.services.values(), key=lambda item: natural_sort_key(item["Spec"]["Name"])):
         name, since = service["Spec"]["Name"], _problem_since(cluster, service, now)
         paths = (explanation_of(service["ID"]), _findings_of(service["ID"]))
         response = cluster.responses.get(paths[0] if _is_suspect(cluster, service, now) else paths[1])
         problems = problems_in(findings_of(response)) if response else []
         if response is None or "Findings" not in response:
-            lines = _unexplained(cluster, service, since)
+            problems = routes.get(service["ID"], [])[:1]
+            lines = [*_unexplained(cluster, service, since), *(item["Message"] for item in problems)]
         else:
             lines = [line for item in problems for line in _lines(item, response)]
         if lines := without_repeats(cluster, service, [*lines, *volume_problems(cluster, service)]):
@@ -171,6 +175,15 @@ def _of_services(cluster: Cluster, now: float) -> Iterator[Problem]:
                 details=[line for item in problems for line in item.get("Details", ())],
                 service_id=service["ID"],
             )
+
+
+def _route_problems(cluster: Cluster) -> dict[str, list[Json]]:
+    """Return the errors and warnings in the list of routes, by the ID of their service."""
+    return {
+        service_id: problems
+        for service_id, routes in routes_by_service(cluster).items()
+        if (problems := problems_in(finding for route in routes for finding in route["Findings"]))
+    }
 
 
 def _lines(finding: Json, explanation: Json) -> list[str]:
@@ -203,6 +216,7 @@ def _may_hide_problem(cluster: Cluster, service: Json) -> bool:
     tasks = cluster.tasks_of.get(service["ID"], {}).values()
     return (
         bool((service.get("Endpoint") or {}).get("Ports"))
+        or bool(route_reads([service], with_traffic=False))
         or (service.get("UpdateStatus") or {}).get("State") == "rollback_completed"
         or not tasks
         or any(task["Status"]["State"] in (*FAILED, "complete") for task in tasks)

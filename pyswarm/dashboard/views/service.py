@@ -6,6 +6,7 @@ from core.labels import STACK
 from pyswarm.client.formatting import seconds_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.buttons import service_buttons
+from pyswarm.dashboard.views.canary import canary_parts
 from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
 from pyswarm.dashboard.views.home import show_problems
@@ -14,6 +15,7 @@ from pyswarm.dashboard.views.placement import placement_table
 from pyswarm.dashboard.views.ports import service_ports
 from pyswarm.dashboard.views.problems import explanation_of, problems_of_services
 from pyswarm.dashboard.views.reasons import with_commands
+from pyswarm.dashboard.views.routes import route_links, routes_by_service, routes_tables
 from pyswarm.dashboard.views.services import image_of, pinned_image, row_of, show_count
 from pyswarm.dashboard.views.settings import settings_table
 from pyswarm.dashboard.views.task_table import tasks_table
@@ -68,6 +70,7 @@ def _facts(cluster: Cluster, service: Json) -> list[Json]:
     return facts(
         Running=show_count(row),
         Image=image_of(service),
+        Routes=route_links(routes_by_service(cluster).get(service["ID"], ())),
         Ports=service_ports(cluster, service),
         Stack=cell(stack, to=link("stack", stack)) if stack else "",
         Update=row.update,
@@ -81,8 +84,10 @@ def _tasks(context: Context, service: Json) -> list[Json]:
     return [
         *show_problems(context, problems_of_services(context.cluster, [service], context.now)),
         *_newer_image(context.cluster, service),
+        *canary_parts(service),
         *plots(context.usage.services.get(service["ID"]), service["ID"]),
         tasks_table(context, shown, title="", empty="The service has no tasks."),
+        *routes_tables(context, [service]),
         *volumes_tables(context, volumes_of(context.cluster, [service])),
     ]
 

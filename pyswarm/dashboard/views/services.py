@@ -6,9 +6,11 @@ from dataclasses import dataclass
 from pyswarm.client.formatting import natural_sort_key, seconds_of, short_image_name
 from pyswarm.client.texts.services import mode_and_replicas
 from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.dashboard.views.canary import step_text
 from pyswarm.dashboard.views.figures import usage_columns
 from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, link, table
 from pyswarm.dashboard.views.ports import service_ports
+from pyswarm.dashboard.views.routes import route_links, routes_by_service
 from pyswarm.dashboard.views.tasks import Counts, counts_of, is_running
 
 _UPDATES: dict[str, tuple[str, Tone]] = {
@@ -46,11 +48,13 @@ def services_table(context: Context, services: Iterable[Json], title: str = "Ser
     """Return a table of services, those with missing tasks first."""
     rows = [row_of(context.cluster, service) for service in services]
     rows.sort(key=lambda row: (not row.missing, natural_sort_key(row.name)))
+    routes = routes_by_service(context.cluster)
     columns: list[Column[Row]] = [
         Column("Service", lambda row: cell(row.name, to=link("service", row.name)), lambda r: natural_sort_key(r.name)),
         Column("Running", show_count, lambda row: row.counts.running - row.counts.desired),
         *usage_columns(context.usage.services, lambda row: row.id),
         Column("Image", lambda row: image_of(row.service), lambda r: image_of(r.service), is_minor=True, is_long=True),
+        Column("Routes", lambda row: route_links(routes.get(row.id, ())), is_minor=True, is_long=True),
         Column("Ports", lambda row: service_ports(context.cluster, row.service), is_minor=True),
         Column("Update", lambda row: row.update, lambda row: row.update["text"], is_minor=True),
     ]
@@ -62,7 +66,9 @@ def row_of(cluster: Cluster, service: Json) -> Row:
     status = service.get("UpdateStatus") or {}
     text, tone = _UPDATES.get(status.get("State", ""), ("", ""))
     counts = counts_of(cluster, service)
-    if status.get("State") in _IN_PROGRESS:
+    if service.get("Canary"):
+        text = step_text(service["Canary"])
+    elif status.get("State") in _IN_PROGRESS:
         begin = seconds_of(status.get("StartedAt", ""))
         new = sum(is_running(cluster, task) and seconds_of(task["CreatedAt"]) >= begin for task in tasks)
         text = f"{text}, {new}/{counts.desired} new"

@@ -10,6 +10,7 @@ from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.home import show_problems
 from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, cell, facts, link, missing, table, tabs
 from pyswarm.dashboard.views.problems import problems_of_services
+from pyswarm.dashboard.views.routes import routes_tables
 from pyswarm.dashboard.views.services import row_of, services_table
 from pyswarm.dashboard.views.tasks import log_part
 from pyswarm.dashboard.views.volume_problems import volume_reads
@@ -64,6 +65,7 @@ def _services(context: Context, services: list[Json]) -> list[Json]:
     return [
         *show_problems(context, problems_of_services(context.cluster, services, context.now)),
         services_table(context, services, title=""),
+        *routes_tables(context, services),
         *volumes_tables(context, volumes_of(context.cluster, services)),
     ]
 

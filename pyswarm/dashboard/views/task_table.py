@@ -59,7 +59,7 @@ def tasks_table(context: Context, slots: Sequence[Slot], title: str = "Tasks", e
 def show_state(cluster: Cluster, task: Json) -> Json:
     if is_on_down_node(cluster, task):
         return cell("node is down", tone="bad" if is_wanted(task) else "idle")
-    return cell(task["Status"]["State"], tone=tone_of(task))
+    return cell(task["Status"]["State"] + (" (canary)" if task.get("Canary") else ""), tone=tone_of(task))
 
 
 def error_of(task: Json) -> str:

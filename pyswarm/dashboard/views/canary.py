@@ -1,0 +1,21 @@
+"""The step of a canary update."""
+
+from pyswarm.dashboard.cluster import Json
+
+
+def step_text(canary: Json) -> str:
+    return f"canary, step {canary['Step']} of {len(canary['Steps'])}: {canary['Share']} %"
+
+
+def errors_text(canary: Json) -> str:
+    """Return how the new and the old tasks have responded in the present step."""
+    new, old = (f"{canary[f'{kind}Errors']:,} of {canary[f'{kind}Requests']:,}" for kind in ("", "Old"))
+    return f"In this step, {new} requests to new tasks have failed, and {old} to old tasks."
+
+
+def canary_parts(service: Json) -> list[Json]:
+    """Return a text about the service's canary, if it has one."""
+    if not (canary := service.get("Canary")):
+        return []
+    message = (service.get("UpdateStatus") or {}).get("Message", "")
+    return [{"kind": "text", "text": f"{message[:1].upper()}{message[1:]}. {errors_text(canary)}"}]

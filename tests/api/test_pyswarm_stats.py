@@ -11,6 +11,9 @@ import pytest
 
 from core.errors import FailedPrecondition
 from core.model import NodeState, NodeStatus
+from core.model.routes import Route
+from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
+from core.routes import route_labels
 from proto.streams_pb2 import StreamFrame, StreamRequest
 from proto.usage_pb2 import NodeUsage, ServiceUsage, TaskUsage, Usage, UsageReport
 from pyswarm.cli.monitoring.stats import _screen
@@ -162,3 +165,32 @@ def test_lines_that_do_not_fit_on_the_terminal_are_counted():
 def test_each_line_takes_one_row_of_the_terminal():
     shown = _screen(["SERVICE   TASKS", "web"], os.terminal_size((10, 5)))
     assert shown == "\x1b[H\x1b[KSERVICE   \n\x1b[Kweb\n\x1b[J"
+
+
+@pytest.fixture
+async def routed(cluster, streams):
+    """Give `web` two routes. The first one has had 200 requests."""
+    (web,) = cluster.services.values()
+    labels = route_labels([Route("shop.test", port=80), Route("shop.test", "/api", 80)])
+    await cluster.write(lambda tx: tx.update(replace(web, spec=replace(web.spec, labels=labels))))
+    status = RoutingStatus((RouteStatus(web.id, "shop.test/", RouteCounts(200, 1, 50, 0, 5.0)),))
+    cluster.control._routing = lambda service_ids: status
+
+
+async def test_routes_have_a_table_with_requests_errors_and_latency(pyswarm, cluster, routed):
+    lines = (await pyswarm("stats", "--no-stream", "--routes")).lines
+    assert [" ".join(line.split()) for line in lines] == [
+        "ROUTE SERVICE REQUESTS/MIN 4XX 5XX MEAN LATENCY",
+        "shop.test/ web 200 1 (0.5%) 50 (25.0%) 25 ms",
+        "shop.test/api web 0 0 0 -",
+    ]
+    await cluster.run("db")
+    assert (await pyswarm("stats", "--no-stream", "--routes", "--format", "{{.Route}}", "db")).lines == []
+    assert "not found" in (await pyswarm.run("stats", "--routes", "nothing")).stderr
+
+
+async def test_routes_follow_the_services_only_on_a_terminal(pyswarm, routed):
+    assert len((await pyswarm("stats", "--no-stream")).lines) == 2
+    async with pyswarm.on_a_terminal("stats") as terminal:
+        await terminal.shows("50 (25.0%)")
+        assert "MEM USAGE" in terminal.text

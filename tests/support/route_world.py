@@ -11,13 +11,13 @@ from core.model import (
     CertificateSpec,
     ContainerSpec,
     ContainerStatus,
+    Endpoint,
     Network,
+    NetworkAddress,
     NetworkSpec,
     Service,
-    ServiceSpec,
     StoreObject,
     Task,
-    TaskAddress,
     TaskSpec,
     TaskState,
     TaskStatus,
@@ -40,14 +40,16 @@ class RouteWorld(ControlWorld):
             node = await put(self, name, network_features=("overlay",))
             await self.edit(type(node), node.id, description=replace(node.description, level=LEVEL))
         task = TaskSpec(ContainerSpec(image="haproxy"), runtime=ROUTER_RUNTIME)
-        router = Service("router", spec=make_spec(ROUTER_NAME, task=task, ports=[ingress(443, 8443)], replicas=1))
+        ports = (ingress(443, 8443),)
+        spec = make_spec(ROUTER_NAME, task=task, ports=ports, replicas=1)
+        router = Service("router", spec=spec, endpoint=Endpoint(ports=ports))
         await self.add(Network("ingress", spec=NetworkSpec(name="ingress", ingress=True)), router)
         await self.add_service("web", SHOP)
         await self.add_certificate(SHOP.host)
         for task_id, service_id, slot in (("r1", "router", 1), ("t1", "web", 1), ("t2", "web", 2)):
             await self.add_task(task_id, self.store.service(service_id), "id-w1", slot=slot)
             status = TaskStatus(state=TaskState.RUNNING, container=ContainerStatus("c", address="172.18.0.2"))
-            await self.edit(Task, task_id, status=status, addresses=(TaskAddress("ingress", "10.0.0.9/16"),))
+            await self.edit(Task, task_id, status=status, addresses=(NetworkAddress("ingress", "10.0.0.9/16"),))
 
     async def add(self, *items: StoreObject) -> None:
         await self.write(lambda tx: [tx.create(item) for item in items])
@@ -59,10 +61,8 @@ class RouteWorld(ControlWorld):
         self.clock.advance(SECOND)
         await self.add(Service(name, spec=make_spec(name, labels=route_labels(routes), replicas=2)))
 
-    async def edit_web(self, **fields: Any) -> ServiceSpec:
-        spec = replace(self.store.service("web").spec, **fields)
-        await self.edit(Service, "web", spec=spec)
-        return spec
+    async def edit_web(self, **fields: Any) -> None:
+        await self.edit(Service, "web", spec=replace(self.store.service("web").spec, **fields))
 
     async def add_certificate(self, host: str, **fields: Any) -> None:
         """Add a certificate that is valid for 90 more days, or replace its `fields`."""

@@ -75,7 +75,7 @@ def _show_node(node_id: str, hostname: str, node: NodeUsage) -> Json:
     }
 
 
-def show_route_traffic(services: Iterable[Service], routing: RoutingStatus) -> Json:
+def show_route_traffic(services: Iterable[Service], routing: RoutingStatus) -> list[Json]:
     recent = {(item.service_id, item.route_key): item.recent for item in routing.routes}
     return [
         {

@@ -41,7 +41,22 @@ def of_service(name, metric, before, after):
     return of_leaders(f"service_{metric}", f'service_name="{name}",stack="blog",mode="replicated"', before, after)
 
 
+def of_route(service, up, requests, errors):
+    """Return the series of a route with these requests and errors each minute. The errors begin in minute 11."""
+    labels = f'route="{service}.test/",service_name="{service}",stack="blog"'
+    return {
+        **of_leaders("route_up", labels, 1, up),
+        f'swarm_route_requests_total{{{labels},instance="m1"}}': f"0+{requests}x29 stale",
+        f'swarm_route_requests_total{{{labels},instance="m2"}}': f"0x29 0+{requests}x40",
+        f'swarm_route_server_errors_total{{{labels},instance="m1"}}': f"0x10 {errors}+{errors}x18 stale",
+        f'swarm_route_server_errors_total{{{labels},instance="m2"}}': f"0x29 0+{errors}x40",
+    }
+
+
 SERIES = {
+    **of_route("blog_mysql", up=0, requests=1, errors=1),
+    **of_route("blog_web", up=1, requests=100, errors=25),
+    **of_route("blog_finished", up=0, requests=100, errors=1),
     **of_leaders("node_up", 'node_id="id1",node_name="w1"', 1, 0),
     **of_leaders("node_up", 'node_id="id2",node_name="w2"', 1, 1),
     **of_service("blog_mysql", "replicas_desired", 1, 1),
@@ -113,6 +128,14 @@ LASTING = {
     },
     "SwarmImageUnavailable": {
         "a build of the image lost has no copy on a node that is up; see `pyswarm image ls`": {"image": "lost"}
+    },
+    "SwarmRouteDown": {
+        "blog_mysql.test/ does not answer; `pyswarm service explain blog_mysql` shows why": WEB
+        | {"service_name": "blog_mysql", "route": "blog_mysql.test/"}
+    },
+    "SwarmRouteErrors": {
+        "25% of the responses of blog_web.test/ are errors; see `pyswarm service logs blog_web`": WEB
+        | {"route": "blog_web.test/"}
     },
     "SwarmNodeMemory": {"node w2 uses 92% of its memory": W2},
     "SwarmTaskThrottled": {"full on w2 often waits because of its CPU limit": W2 | {"name": "full"}},
@@ -191,6 +214,26 @@ def test_panels_count_services_and_nodes_once_while_the_leader_changes(tmp_path)
         if panel["title"] in expected
     ]
     assert len(cases) == len(expected)
+    check(tmp_path, series, promql_expr_test=cases)
+
+
+def test_panels_of_routes_add_up_the_counters_of_all_leaders(tmp_path):
+    expected = {"Requests, by route": 100 / 60, "Responses with 5xx, by route": 0.25, "Mean response time, by route": 2}
+    series = of_route("web", up=1, requests=100, errors=25)
+    series |= {k.replace("requests", "response_seconds"): v for k, v in of_route("web", 1, 200, 25).items()}
+    cases = [
+        {
+            "expr": f"round({panel['targets'][0]['expr']}, 0.01)".replace("$service", ".+").replace(
+                "$__rate_interval", "5m"
+            ),
+            "eval_time": f"{minute}m",
+            "exp_samples": [{"labels": '{route="web.test/"}', "value": round(expected[panel["title"]], 2)}],
+        }
+        for panel in json.loads(printed("grafana"))["panels"]
+        if panel["title"] in expected
+        for minute in (25, 40)
+    ]
+    assert len(cases) == 2 * len(expected)
     check(tmp_path, series, promql_expr_test=cases)
 
 

@@ -12,11 +12,14 @@ import pytest
 from core.clock import SECOND
 from core.errors import FailedPrecondition, Unavailable
 from core.model import ContainerStatus, TaskState, TaskStatus
+from core.model.routing import RouterTraffic, RouteTraffic
+from manager.routing.traffic import TrafficTable
 from pyswarm.daemon.metrics.server import MetricsServer
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.fake_node import FakeNode
 from tests.support.kernel_files import CONTAINER, PID, write_v2
 from tests.support.ports import free_port
+from tests.support.route_world import SHOP, RouteWorld
 from tests.support.tasks import make_task
 from worker.usage.meter import Meter
 from worker.usage.reader import CounterReader
@@ -77,6 +80,7 @@ async def test_each_manager_exports_totals_and_only_a_confirmed_leader_those_of_
     cluster = node.cluster
     await cluster.run("web", 2)
     manager = SimpleNamespace(is_leader=False, store=cluster.store, control=cluster.control)
+    manager.traffic = TrafficTable(cluster.store)
     totals = {
         INFO: 1,
         "swarm_agent_connected": 0,
@@ -104,6 +108,27 @@ async def test_each_manager_exports_totals_and_only_a_confirmed_leader_those_of_
 
     cluster.error = Unavailable("no quorum")
     assert await shown(observed(manager=manager, connected=False)) == totals
+
+
+async def test_former_leader_keeps_the_counters_of_routes_and_only_the_leader_says_whether_they_answer() -> None:
+    world = RouteWorld()
+    await world.start()
+    await world.add_certificate(SHOP.host, not_after=2**62)
+    manager = SimpleNamespace(is_leader=True, store=world.store, control=world.control)
+    manager.traffic = TrafficTable(world.store)
+
+    async def of_route() -> dict[str, float]:
+        labels, found = '{route="shop.test/",service_name="web",stack=""}', await shown(observed(manager=manager))
+        return {name.removesuffix(labels).removeprefix("swarm_route_"): found[name] for name in found if labels in name}
+
+    names = ("requests", "client_errors", "server_errors", "failed_connections", "response_seconds")
+    assert await of_route() == {f"{name}_total": 0 for name in names} | {"up": 1}
+    manager.traffic.add("id-w1", RouterTraffic((RouteTraffic("web", SHOP.key, False, 10, 1, 2, 3, SECOND // 2),)), 0)
+    counters = {f"{name}_total": value for name, value in zip(names, (10, 1, 2, 3, 5), strict=True)}
+    await world.add_certificate(SHOP.host, chain=b"")
+    assert await of_route() == counters | {"up": 0}
+    manager.is_leader = False
+    assert await of_route() == counters
 
 
 def container_of(task_id: str, state: TaskState, started_at: int = 0) -> Any:

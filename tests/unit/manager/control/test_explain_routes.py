@@ -46,7 +46,9 @@ def facts(*sockets: tuple[str, int], seconds: int = 60, has_check: bool = False)
 
 async def set_state(world: RouteWorld, state: TaskState, *task_ids: str, err: str = "") -> None:
     for task_id in task_ids:
-        await world.edit(Task, task_id, status=TaskStatus(world.clock.now(), state, err=err))
+        task = replace(world.store.task(task_id), status=TaskStatus(world.clock.now(), state, err=err))
+        await world.write(lambda tx, task=task: tx.delete(Task, task.id))  # a state cannot go back
+        await world.add(task)
 
 
 async def test_working_route_answers(world: RouteWorld) -> None:
@@ -112,7 +114,11 @@ async def test_expiry_is_announced(world: RouteWorld, lifetime: int, age: float,
 
 async def test_failing_renewal_is_a_warning_with_its_cause(world: RouteWorld) -> None:
     await world.add_certificate(SHOP.host, error="no A record", is_blocked=True)
-    assert verdict(found(world)) == (WARNING, "the certificate for shop.test is valid for 90 days, but cannot be renewed", True)
+    assert verdict(found(world)) == (
+        WARNING,
+        "the certificate for shop.test is valid for 90 days, but cannot be renewed",
+        True,
+    )
     assert found(world)[0].remedy == "no A record"
 
 
@@ -186,7 +192,11 @@ async def test_missing_image_of_the_router_is_awaited_until_it_has_failed(world:
 async def test_taken_port_is_an_error_only_if_no_node_serves_it(world: RouteWorld) -> None:
     errors = (PortError(published_port=443, message="port 443 is in use"),)
     await world.edit(Node, "id-w2", port_errors=errors)
-    assert verdict(found(world)) == (WARNING, "1 of 2 nodes cannot serve the router's ports: w2: port 443 is in use", True)
+    assert verdict(found(world)) == (
+        WARNING,
+        "1 of 2 nodes cannot serve the router's ports: w2: port 443 is in use",
+        True,
+    )
     await world.edit(Node, "id-w1", port_errors=errors)
     assert verdict(found(world))[::2] == (ERROR, False)
 
@@ -212,4 +222,8 @@ async def test_labels_that_an_earlier_version_has_stored_are_explained(world: Ro
 
 async def test_routes_have_no_effect_before_all_managers_are_updated(world: RouteWorld) -> None:
     await world.add(Cluster("cluster", level=4))
-    assert verdict(found(world)) == (WARNING, "the routes of web have no effect, because a manager runs an earlier version", False)
+    assert verdict(found(world)) == (
+        WARNING,
+        "the routes of web have no effect, because a manager runs an earlier version",
+        False,
+    )

@@ -21,6 +21,8 @@ _MAX_COUNT = 2**32
 class ServiceTraffic(NamedTuple):
     stable: RouteCounts = RouteCounts()
     canary: RouteCounts = RouteCounts()
+    refusing: frozenset[str] = frozenset()
+    """The ids of the tasks that refuse a router's connections now."""
 
 
 @dataclass(slots=True)
@@ -72,7 +74,7 @@ class TrafficTable:
             row = service.routes.get(report.route_key) if service is not None else None
             if service is None or row is None:
                 continue
-            counts, (stable, canary) = _counts_of(report), service.totals
+            counts, (stable, canary, _) = _counts_of(report), service.totals
             row.count(counts, now)
             service.totals = (
                 ServiceTraffic(stable, canary + counts) if report.is_canary else ServiceTraffic(stable + counts, canary)
@@ -85,7 +87,11 @@ class TrafficTable:
     def totals(self, service_id: str) -> ServiceTraffic:
         """Return the sums over all routes of a service. They never decrease while the service exists."""
         service = self._services.get(service_id)
-        return service.totals if service is not None else ServiceTraffic()
+        if service is None:
+            return ServiceTraffic()
+        return service.totals._replace(
+            refusing=frozenset().union(*(self._refusing(service_id, row) for row in service.routes.values()))
+        )
 
     def route_totals(self) -> Iterator[tuple[str, str, RouteCounts]]:
         """Yield the service id, the key and the sums of each route, also if it has had no requests."""
@@ -104,10 +110,13 @@ class TrafficTable:
 
     def _routes(self, service_id: str, now: int) -> Iterator[RouteStatus]:
         for key, row in self._services[service_id].routes.items():
-            reported = (task for (node, _), ids in row.refusing.items() if self._runs_router(node) for task in ids)
-            recent, refusing = row.recent(now), self._live_tasks(service_id, reported)
+            recent, refusing = row.recent(now), self._refusing(service_id, row)
             if refusing or recent != RouteCounts():
                 yield RouteStatus(service_id, key, recent, tuple(sorted(refusing)))
+
+    def _refusing(self, service_id: str, row: _RouteRow) -> frozenset[str]:
+        reported = (task for (node, _), ids in row.refusing.items() if self._runs_router(node) for task in ids)
+        return self._live_tasks(service_id, reported)
 
     def _runs_router(self, node_id: str) -> bool:
         return any(is_router(task) and not is_dead(task) for task in self._store.tasks_of_node(node_id))

@@ -39,6 +39,7 @@ _LATE_MODULES = (
     "pyswarm.daemon.node.bootstrap",
     "pyswarm.daemon.node.recovery",
     "pyswarm.daemon.metrics.images",
+    "pyswarm.daemon.metrics.routes",
     "pyswarm.daemon.metrics.volumes",
 )
 

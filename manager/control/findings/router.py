@@ -9,9 +9,8 @@ from core.words import pluralize
 from manager.control.findings.finding import Finding, Kind, Severity
 from manager.control.findings.service import of_service
 from manager.control.services import ingress_bindings
-from manager.orchestrator.router_keeper import name_conflict
-from manager.routing.ports import port_conflict
-from manager.routing.settings import router_of, router_service
+from manager.orchestrator.router_keeper import MAKING_IMAGE, problem_of
+from manager.routing.settings import router_service
 from manager.store import View
 from manager.tasks import is_running, is_wanted
 from manager.volumes.homes import hostname_of
@@ -22,13 +21,12 @@ _MOVE = "pyswarm router update --http-port PORT --https-port PORT"
 def of_router(view: View, now: int) -> Iterator[Finding]:
     """Yield why no router runs, or why nodes cannot forward requests to the routers."""
     service = router_service(view)
-    if service is None:
-        router = router_of(view)
-        reason = name_conflict(view) or port_conflict(view, router.spec) or router.image_error
-        yield _failed(reason) if reason else _starting("the leader is making the router's image")
-        return
-    yield from _unserved_ports(view, service)
-    if any(is_wanted(task) and is_running(view, task) for task in view.tasks_of_service(service.id)):
+    if service is not None:
+        yield from _unserved_ports(view, service)
+        if any(is_wanted(task) and is_running(view, task) for task in view.tasks_of_service(service.id)):
+            return
+    if (reason := problem_of(view)) or service is None:
+        yield _starting(reason) if reason in ("", MAKING_IMAGE) else _failed(reason)
         return
     causes = [item for item in of_service(view, service, now) if item.kind is not Kind.PORT]
     if causes and causes[0].severity is Severity.ERROR:

@@ -15,7 +15,7 @@ from manager.control.findings.placement import lost_nodes, unplaced
 from manager.control.findings.tasks import assigned
 from manager.orchestrator.update_status import HALTED, ROLLING, failure_of, state_of
 from manager.store import View
-from manager.tasks import host_of, is_dirty, is_live, is_running, replicas_of
+from manager.tasks import host_of, is_dirty, is_live, is_running, replicas_of, service_for, without_canary
 from manager.volumes import problems
 
 _ROLLBACK_WARNING = 3600 * SECOND
@@ -25,15 +25,16 @@ _ROLLBACK_WARNING = 3600 * SECOND
 def of_service(view: View, service: Service, now: int) -> list[Finding]:
     """Return the findings about the service, the most severe first."""
     live = [task for task in view.tasks_of_service(service.id) if is_live(task)]
+    stable = without_canary(service)
     found = [
         *_update(view, service, now),
         *unplaced(view, service, live, now),
         *lost_nodes(view, service, live),
         *missing_copies(view, service, live),
         *_failing_dependencies(view, service, now),
-        *failures(view, service, now),
-        *not_restarted(view, service, now),
-        *assigned(view, [task for task in live if not is_dirty(view, task, service)], now),
+        *failures(view, stable, now),
+        *not_restarted(view, stable, now),
+        *assigned(view, [task for task in live if not is_dirty(view, task, service_for(service, task))], now),
         *on_nodes(view, service, live),
         *(Finding(Kind.NAME, Severity.WARNING, text) for text in ambiguous_names.of_service(view, service)),
         *(Finding(Kind.VOLUME, Severity.WARNING, text) for text in problems.of_service(view, service, now)),
@@ -52,7 +53,11 @@ def _update(view: View, service: Service, now: int) -> Iterator[Finding]:
         return
     task_id, cause = failure_of(status)
     task = view.task(task_id)
-    if state in ROLLING:
+    if service.canary is not None and "; waiting" in status.message:
+        yield Finding(
+            Kind.UPDATE, Severity.WARNING, status.message, f"to keep the old tasks: pyswarm service rollback {name}"
+        )
+    elif state in ROLLING:
         yield Finding(Kind.UPDATE, Severity.PROGRESS, status.message)
     elif state in HALTED:
         noun = "update" if state is UpdateState.PAUSED else "rollback"
@@ -61,12 +66,12 @@ def _update(view: View, service: Service, now: int) -> Iterator[Finding]:
             ways += f", or return to the previous spec: pyswarm service rollback {name}"
         message = f"the {noun} is paused, because {_failure(view, task, cause)}" if task_id else status.message
         yield Finding(Kind.UPDATE, Severity.ERROR, message, ways)
-    elif state is UpdateState.ROLLBACK_COMPLETED and task_id:
-        age = now - status.completed_at
+    elif state is UpdateState.ROLLBACK_COMPLETED and (task_id or cause):
+        age, reason = now - status.completed_at, _failure(view, task, cause) if task_id else cause
         yield Finding(
             Kind.ROLLED_BACK,
             Severity.WARNING if age < _ROLLBACK_WARNING else Severity.NOTE,
-            f"the last update was rolled back {whole_seconds(age)} ago, because {_failure(view, task, cause)}",
+            f"the last update was rolled back {whole_seconds(age)} ago, because {reason}",
             f"{name} runs with its previous spec; to see what the update changed: pyswarm service history {name}",
             task,
         )

@@ -50,7 +50,7 @@ async def test_reports_of_all_routers_are_summed_and_latency_is_weighted(world: 
     world.report("a", requests=9, server_errors=1, latency=10 * SECOND)
     world.report("b", requests=1, client_errors=1, latency=100 * SECOND)
     world.report("b", is_canary=True, requests=2, failed_connections=3)
-    assert world.table.totals("web") == (RouteCounts(10, 1, 1, 0, 190), RouteCounts(2, 0, 0, 3, 0))
+    assert world.table.totals("web") == ServiceTraffic(RouteCounts(10, 1, 1, 0, 190), RouteCounts(2, 0, 0, 3, 0))
     assert world.status().recent == RouteCounts(12, 1, 1, 3, 190)
 
 
@@ -90,6 +90,7 @@ async def test_a_refusal_lasts_until_it_is_out_of_date(world: World, change: str
     world.report("b", requests=1)
     await world.label(SHOP | API)
     assert world.status(600).refusing == ("t1",)
+    assert world.table.totals("web").refusing == {"t1"}
     if change == "next report":
         world.report("a", requests=1)
     elif change == "other port":

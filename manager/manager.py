@@ -13,7 +13,7 @@ from core.faults import keep_running
 from core.ids import new_id
 from core.logs import logger
 from core.model import Cluster
-from core.model.certificates import INTERNAL
+from core.model.certificates import ACME, INTERNAL
 from core.ports import JOINING_OFFSET
 from core.progress import describe_log
 from identity.access import AccessInterceptor
@@ -23,6 +23,7 @@ from identity.model import NodeIdentity
 from manager.attachments import AttachmentsServicer
 from manager.backup import BlobData, write_copy
 from manager.ca import Authority, NodeCAService, authorize, bootstrap_server, only_root
+from manager.certificates.acme.issuer import AcmeIssuer
 from manager.certificates.internal import InternalIssuer
 from manager.certificates.issuer import Issuer
 from manager.certificates.issuing import IssuingLoop
@@ -281,7 +282,8 @@ class Manager:
 
     async def _lead(self) -> None:
         clock = WallClock()
-        issuers: dict[str, Issuer] = {INTERNAL: InternalIssuer(self.store, clock)}
+        acme = AcmeIssuer(self.store, self._replicator, clock, self._local_control, self._dispatcher.pending_routes)
+        issuers: dict[str, Issuer] = {ACME: acme, INTERNAL: InternalIssuer(self.store, clock)}
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._dispatcher.run())
@@ -290,6 +292,7 @@ class Manager:
                 group.create_task(self._roles.run())
                 group.create_task(self._levels.run())
                 group.create_task(IssuingLoop(self.store, self._replicator, clock, issuers).run())
+                group.create_task(acme.run())
                 if self._router_images is not None:
                     group.create_task(self._router_images.run())
         except Exception:

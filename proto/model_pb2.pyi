@@ -4397,7 +4397,6 @@ class AcmeSettings(_message.Message):
     DNS_NAMES_FIELD_NUMBER: _builtins.int
     RESOLVERS_FIELD_NUMBER: _builtins.int
     PUBLIC_ADDRESSES_FIELD_NUMBER: _builtins.int
-    RETRIES_FIELD_NUMBER: _builtins.int
     directory: _builtins.str
     email: _builtins.str
     accepted_directory: _builtins.str
@@ -4406,7 +4405,6 @@ class AcmeSettings(_message.Message):
     eab_secret: _builtins.str
     skip_dns_check: _builtins.bool
     dns_image: _builtins.str
-    retries: _builtins.int
     @_builtins.property
     def dns_command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -4436,11 +4434,10 @@ class AcmeSettings(_message.Message):
         dns_names: _abc.Iterable[_builtins.str] | None = ...,
         resolvers: _abc.Iterable[_builtins.str] | None = ...,
         public_addresses: _abc.Iterable[_builtins.str] | None = ...,
-        retries: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_directory", b"accepted_directory", "ca", b"ca", "directory", b"directory", "dns_command", b"dns_command", "dns_env", b"dns_env", "dns_image", b"dns_image", "dns_names", b"dns_names", "dns_secrets", b"dns_secrets", "eab_key_id", b"eab_key_id", "eab_secret", b"eab_secret", "email", b"email", "public_addresses", b"public_addresses", "resolvers", b"resolvers", "retries", b"retries", "skip_dns_check", b"skip_dns_check"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_directory", b"accepted_directory", "ca", b"ca", "directory", b"directory", "dns_command", b"dns_command", "dns_env", b"dns_env", "dns_image", b"dns_image", "dns_names", b"dns_names", "dns_secrets", b"dns_secrets", "eab_key_id", b"eab_key_id", "eab_secret", b"eab_secret", "email", b"email", "public_addresses", b"public_addresses", "resolvers", b"resolvers", "skip_dns_check", b"skip_dns_check"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -28,8 +28,6 @@ class AcmeSettings:
     """The DNS servers for the checks before an order; empty for those of the leader's host."""
     public_addresses: tuple[str, ...] = ()
     """Addresses that lead to the cluster, although the leader cannot reach them."""
-    retries: int = 0
-    """A changed number ends the backoff of failed orders, as any other change does."""
 
 
 @dataclass(frozen=True, slots=True)

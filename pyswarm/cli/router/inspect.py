@@ -9,6 +9,7 @@ from core.words import pluralize
 from pyswarm.cli.output.printing import inspect_each
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
+from pyswarm.cli.router.acme import acme_lines
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.router import read_router
 
@@ -31,6 +32,7 @@ def _lines(router: Json) -> Iterator[str]:
     yield f"Trusted proxies: {', '.join(spec['TrustedProxies']) or 'none'}"
     yield f"Replicas:\t{'one on each node' if spec['Global'] else spec['Replicas'] or 'two more than managers'}"
     yield f"Image:\t\t{spec['Image'] or _default_image(router['DefaultImage'])}"
+    yield from acme_lines(router)
     if router["Problem"]:
         yield f"Problem:\t{router['Problem']}"
 

@@ -10,6 +10,7 @@ from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import IntRange, Parsed, parse_count
+from pyswarm.cli.router.acme import acme_changes, acme_options, print_consent
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.service_waiting import wait_until_converged
@@ -47,16 +48,21 @@ def _parse_replicas(text: str) -> int:
 )
 @click.option("--global", "is_global", is_flag=True, help="Run a task on each node.")
 @click.option("--force", is_flag=True, help="Replace the tasks even if no setting has changed.")
+@acme_options
 @detach_option
 @quiet_progress_option
 @click.pass_obj
 def update(client: Client, /, detach: bool, quiet: bool, **given: Any) -> None:
     before = read_router(client)
     changes = _changes(given)
+    if acme := acme_changes(given, before["Spec"]["ACME"]):
+        changes["ACME"] = acme
     if not changes:
         raise click.UsageError("name at least one setting to change")
     service = _service_of(client, before)
     router = update_router(client, changes)
+    if "AcceptedDirectory" in acme:
+        print_consent(router["Spec"]["ACME"])
     print_warnings(filter(None, (router["Problem"],)))
     current = _service_of(client, router)
     if detach or current is None or (service is not None and service["Spec"] == current["Spec"]):

@@ -38,7 +38,6 @@ _ACME = {
     "DNSNames": "dns_names",
     "Resolvers": "resolvers",
     "PublicAddresses": "public_addresses",
-    "Retries": "retries",
 }
 _READERS: Mapping[type, Any] = {bool: Fields.flag, int: Fields.integer, str: Fields.text, tuple: Fields.texts}
 

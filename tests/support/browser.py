@@ -15,13 +15,13 @@ _FLAGS = ["--no-sandbox", "--in-process-gpu", "--disable-gpu", "--disable-softwa
 
 
 @asynccontextmanager
-async def start_browser() -> AsyncIterator[Browser]:
+async def start_browser(*flags: str, environment: dict[str, str] | None = None) -> AsyncIterator[Browser]:
     """Start the system's Chromium. Skip the test if Chromium is not installed."""
     program = next(filter(None, map(shutil.which, _PROGRAMS)), None)
     if program is None:
         pytest.skip("Chromium is not installed; on Debian, scripts/setup --dev installs it")
     async with async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=program, args=_FLAGS)
+        browser = await playwright.chromium.launch(executable_path=program, args=[*_FLAGS, *flags], env=environment)
         try:
             yield browser
         finally:

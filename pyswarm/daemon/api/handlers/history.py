@@ -6,7 +6,7 @@ from aiohttp import web
 
 from core.clock import SECOND
 from core.errors import NotFound
-from core.model import HostPath, Network, Node, Service, Task, Volume
+from core.model import Certificate, HostPath, Network, Node, Service, Task, Volume
 from manager.control.api import ControlApi
 from manager.watch import Selector
 from pyswarm.common.http import json_response
@@ -38,7 +38,7 @@ async def _history(cluster: ControlApi, ref: str, since: int, now: int) -> Json:
     selectors = [
         Selector(kinds=frozenset({Service}), id=service_id),
         Selector(kinds=frozenset({Task}), service_id=service_id),
-        Selector(kinds=frozenset({Node, Volume, HostPath})),
+        Selector(kinds=frozenset({Node, Volume, HostPath, Certificate})),
     ]
     changes, _ = await rpc(cluster.changes_since(selectors, since))
     tasks = await rpc(cluster.list_tasks({"service": [service_id]})) if service is not None else []

@@ -6,6 +6,7 @@ from typing import NamedTuple
 from core.clock import SECOND
 from core.model import (
     Availability,
+    Certificate,
     DataLeft,
     HostPath,
     MountType,
@@ -17,10 +18,12 @@ from core.model import (
     TaskStatus,
     Volume,
 )
+from manager.certificates.keeper import names_needed_by
 from manager.store import Event, EventKind
 from manager.store.kinds import paths_in
 from manager.tasks import is_wanted
 from manager.watch import NEVER, Changes
+from pyswarm.daemon.api.history.certificate_changes import certificate_steps
 from pyswarm.daemon.api.history.entries import ENDS, STARTED, STOPPED, Entry, Occurrence, Place, grouped
 from pyswarm.daemon.api.history.service_changes import Step, created, removed, steps
 from pyswarm.daemon.api.history.volume_changes import failed_runs, folder_steps, left_step, stop_reason, volume_steps
@@ -45,8 +48,8 @@ class Stored(NamedTuple):
 def history(service_id: str, changes: Sequence[Changes], stored: Stored, since: int) -> list[Entry]:
     """Return what happened since the time `since` (ns).
 
-    `changes` are the latest changes of the service, its tasks, and all nodes, volumes and paths. For tasks and
-    volumes that are not in `changes`, use the times in `stored`.
+    `changes` are the latest changes of the service, its tasks, and all nodes, volumes, paths and certificates. For
+    tasks and volumes that are not in `changes`, use the times in `stored`.
     """
     past = _Past(service_id, changes, stored)
     for at, task, step in sorted(_of_stored(changes, stored, since), key=lambda item: item[0]):
@@ -77,6 +80,7 @@ class _Past:
         """The names of the volumes that a task of the service has used."""
         self._volumes: dict[str, Volume] = {}
         """The volumes that have changed, by name."""
+        self._needs: tuple[Service | None, set[str]] = (None, set())
         self._stopped_at = _stop_times(changes)
         for event in reversed([event for entry in changes for event in entry.events]):
             self._undo(event)
@@ -139,6 +143,9 @@ class _Past:
                 self._put_path(path.id, path)
             case HostPath() as path:
                 self._put_path(path.id, None)
+            case Certificate() as certificate if certificate.spec.name in self._certificates():
+                for step in certificate_steps(event.old if isinstance(event.old, Certificate) else None, certificate):
+                    self.add(at, step)
             case Volume() as volume if self._uses(volume.spec.name):
                 old = event.old if isinstance(event.old, Volume) else None
                 for step in volume_steps(old, None if event.kind is EventKind.DELETE else volume, self._hosts):
@@ -146,6 +153,12 @@ class _Past:
                 for step in failed_runs(old or volume, volume):
                     self.occurrences.append(Occurrence(at, step, Place("", volume.spec.name, volume.spec.name)))
                 self._volumes[volume.spec.name] = volume
+
+    def _certificates(self) -> set[str]:
+        """Return the names of the certificates that the service's routes need at this point."""
+        if self._needs[0] is not self._service:
+            self._needs = self._service, names_needed_by(self._service) if self._service else set()
+        return self._needs[1]
 
     def _uses(self, name: str) -> bool:
         """Return whether the service exists and uses the volume `name`."""

@@ -1,0 +1,144 @@
+"""Own certificates and `.test` names, verified by curl and by Chromium. No client ignores errors of certificates."""
+
+import json
+import os
+import ssl
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
+from playwright.async_api import Error
+
+from tests.support.browser import start_browser, visit
+from tests.support.lab import Cluster, ignoring_errors, new_hosts
+from tests.support.own_certificates import Files, OwnAuthority
+from tests.support.routes import compose_backend, curl, wait_for_status
+from tests.support.waiting import wait_for
+
+AUTHORITY = OwnAuthority()
+OWN_HOST = "shop.example.com"
+FIRST = AUTHORITY.issue(OWN_HOST, key=rsa.generate_private_key(65537, 2048))
+SECOND = AUTHORITY.issue(OWN_HOST)
+INTERNAL_URLS = ("https://shop.test/", "https://any.apps.internal/")
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with new_hosts(1, 1) as made:
+        made.form()
+        yield made
+
+
+def deploy(cluster: Cluster, folder: Path, files: Files, check: bool = True) -> str:
+    """Deploy the stack `shop`, with the two files as certbot leaves them."""
+    routes = [{"host": OWN_HOST, "tls": "secret:chain+key"}, {"host": "shop.test"}, {"host": "*.apps.internal"}]
+    web = compose_backend(*(route | {"port": 80} for route in routes))
+    secrets = {"chain": {"file": "fullchain.pem"}, "key": {"file": "privkey.pem"}}
+    (folder / "compose.yml").write_text(json.dumps({"services": {"web": web}, "secrets": secrets}))
+    (folder / "fullchain.pem").write_bytes(files.chain)
+    (folder / "privkey.pem").write_bytes(files.key)
+    flags = ("--resolve-image=never", "-c", str(folder / "compose.yml"))
+    return cluster.pyswarm("m1", "stack", "deploy", *flags, "shop", check=check)
+
+
+@pytest.fixture(scope="module")
+def folder(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Deploy the stack, and return its folder, with the roots in `internal.pem` and `own.pem`."""
+    folder = tmp_path_factory.mktemp("shop")
+    (folder / "internal.pem").write_text(cluster.pyswarm("m1", "cert", "root"))
+    (folder / "own.pem").write_bytes(AUTHORITY.root)
+    deploy(cluster, folder, FIRST)
+    wait_for_all(cluster, folder)
+    return folder
+
+
+def wait_for_all(cluster: Cluster, folder: Path) -> None:
+    for host in cluster.hosts:
+        wait_for_status(host, f"https://{OWN_HOST}/", ca=folder / "own.pem")
+        for url in INTERNAL_URLS:
+            wait_for_status(host, url, ca=folder / "internal.pem")
+
+
+def leaf_for(cluster: Cluster, name: str) -> bytes:
+    """Return the certificate that clients get, in PEM."""
+    command = ["openssl", "s_client", "-connect", f"{cluster.host('w1').address}:443", "-servername", name]
+    output = subprocess.run(command, input="", capture_output=True, text=True, check=True).stdout
+    return output[output.index(ssl.PEM_HEADER) : output.index(ssl.PEM_FOOTER) + len(ssl.PEM_FOOTER) + 1].encode()
+
+
+def test_16_each_name_verifies_only_with_its_root(cluster: Cluster, folder: Path) -> None:
+    node = cluster.host("w1")
+    assert curl(node, f"https://{OWN_HOST}/", ca=folder / "own.pem").json["service"] == "shop_web"
+    assert "issuer" in curl(node, f"https://{OWN_HOST}/", ca=folder / "internal.pem").error
+    assert "issuer" in curl(node, INTERNAL_URLS[0], ca=folder / "own.pem").error
+    assert cluster.pyswarm("m1", "cert", "root") == (folder / "internal.pem").read_text()
+
+
+@pytest.mark.programs("certutil")
+async def test_16_browser_accepts_the_names_once_it_trusts_the_roots(
+    cluster: Cluster, folder: Path, tmp_path: Path
+) -> None:
+    flags = ("--no-proxy-server", f"--host-resolver-rules=MAP * {cluster.host('w1').address}")
+    environment = {"PATH": os.environ["PATH"], "HOME": str(tmp_path)}
+    async with start_browser(*flags, environment=environment) as browser, visit(browser) as opened:
+        with pytest.raises(Error, match="ERR_CERT_AUTHORITY_INVALID"):
+            await opened.page.goto(INTERNAL_URLS[0])
+    trust(tmp_path, folder / "internal.pem", folder / "own.pem")
+    async with start_browser(*flags, environment=environment) as browser, visit(browser) as opened:
+        for url in (*INTERNAL_URLS, f"https://{OWN_HOST}/"):
+            response = await opened.page.goto(url.replace("https:", "http:"))
+            assert (response.url, (await response.json())["service"]) == (url, "shop_web")
+
+
+def trust(home: Path, *roots: Path) -> None:
+    """Add roots to the store of the user's Chromium, as docs/routes.md describes it."""
+    store = home / ".pki/nssdb"
+    store.mkdir(parents=True, exist_ok=True)
+    for root in roots:
+        subprocess.run(["certutil", "-d", f"sql:{store}", "-A", "-t", "C,,", "-n", root.stem, "-i", root], check=True)
+
+
+def test_16_wrong_key_changes_nothing_and_new_certificates_restart_nothing(cluster: Cluster, folder: Path) -> None:
+    def state() -> object:
+        return cluster.api("m1").get("/secrets"), cluster.api("m1").get("/services/shop_web")["Version"]
+
+    def tasks() -> set[str]:
+        return {task["ID"] for name in ("shop_web", "pyswarm-router") for task in cluster.running(name)}
+
+    before, running, internal = state(), tasks(), leaf_for(cluster, "shop.test")
+    assert "does not match the certificate" in deploy(cluster, folder, SECOND._replace(key=FIRST.key), check=False)
+    assert (state(), leaf_for(cluster, OWN_HOST)) == (before, FIRST.leaf)
+    deploy(cluster, folder, SECOND)
+    wait_for("the own certificate is replaced", lambda: leaf_for(cluster, OWN_HOST) == SECOND.leaf)
+    cluster.pyswarm("m1", "cert", "renew", "shop.test")
+    wait_for("the internal certificate is replaced", lambda: leaf_for(cluster, "shop.test") != internal)
+    wait_for_all(cluster, folder)
+    assert tasks() == running
+
+
+def test_16_no_private_key_is_in_a_log_or_in_a_file_that_users_can_read(cluster: Cluster, folder: Path) -> None:
+    assert "PRIVATE KEY" not in cluster.pyswarm("m1", "service", "logs", "pyswarm-router")
+    find = ("grep", "-rlsE", "-D", "skip", "BEGIN [A-Z ]*PRIVATE KEY", "/var/lib/pyswarm", "/run", "/var/log")
+    as_nobody = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")
+    for host in cluster.hosts:
+        assert host.run(*find, check=False).stdout, "root finds the node's own key"
+        assert not host.run(*as_nobody, *find, check=False).stdout
+        logs = [*host.disk.glob("*.log"), *host.path("/var/log").glob("pyswarm*")]
+        assert any(b"this manager leads" in log.read_bytes() for log in logs) == (host.name == "m1")
+        assert [log for log in logs if b"PRIVATE KEY" in log.read_bytes()] == []
+
+
+def test_16_backup_restores_certificates_and_keys(cluster: Cluster, folder: Path) -> None:
+    flags, passphrase = ("--passphrase-file", "-", str(folder / "backup")), b"a long enough passphrase\n"
+    leaf = leaf_for(cluster, "shop.test")
+    cluster.pyswarm("m1", "backup", *flags, input=passphrase)
+    assert b"PRIVATE KEY" not in (folder / "backup").read_bytes()
+    cluster.pyswarm("m1", "leave", "--force")
+    cluster.pyswarm("m1", "restore", "--advertise-addr", "eth0", *flags, input=passphrase)
+    wait_for_all(cluster, folder)
+    assert leaf_for(cluster, "shop.test") == leaf
+    cluster.pyswarm("m1", "cert", "renew", "shop.test")
+    wait_for("the restored root signs", ignoring_errors(lambda: leaf_for(cluster, "shop.test") != leaf))
+    wait_for_all(cluster, folder)

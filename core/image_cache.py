@@ -1,8 +1,9 @@
 """Names and labels of the cluster's copies of images from registries."""
 
 import hashlib
+from collections.abc import Mapping
 
-from core.images import is_cluster_image
+from core.images import HAPROXY_VERSION, is_cluster_image
 
 ON, OFF = "on", "off"
 """The values of `ClusterSpec.image_cache`."""
@@ -20,6 +21,11 @@ def origin_of(image: str) -> str:
         return ""
     path, slash, last = name.rpartition("/")
     return f"{path}{slash}{last.partition(':')[0]}@{digest}"
+
+
+def is_replaceable(labels: Mapping[str, str]) -> bool:
+    """Return whether the leader replaces an image with these labels by itself if all copies are lost."""
+    return ORIGIN in labels or HAPROXY_VERSION in labels
 
 
 def cache_name(origin: str) -> str:

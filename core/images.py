@@ -17,6 +17,8 @@ SINCE = 5
 DEFAULT_TAG = "latest"
 PROJECT_PATH = "pyswarm.project-path"
 """The label of images that hold files of a project, not a container's file system."""
+HAPROXY_VERSION = "pyswarm.haproxy.version"
+"""The label of the images that a leader makes for the router."""
 KEY_BYTES = 32
 MAX_BLOB = 10 << 30
 MAX_MANIFEST = 4 << 20

@@ -5,7 +5,7 @@ from heapq import nsmallest
 from itertools import islice
 
 from core.clock import SECOND
-from core.image_cache import ORIGIN
+from core.image_cache import is_replaceable
 from core.images import SINCE
 from core.model import Availability, Image, ImageHolder, ImageSpec, Node, NodeState, Role
 from manager.images.cache import is_private
@@ -48,9 +48,9 @@ def copying(view: View, image: Image) -> list[ImageHolder]:
 
 
 def has_last_copy(view: View, image: Image, node_id: str) -> bool:
-    """Return whether only this node has the image. Nodes that are down count, and so does a cached image's registry."""
+    """Return whether only this node has the image. Nodes that are down count, and so does a source to replace it."""
     complete = [holder.node_id for holder in image.holders if holder.is_complete and view.node(holder.node_id)]
-    return complete == [node_id] and ORIGIN not in image.spec.labels
+    return complete == [node_id] and not is_replaceable(image.spec.labels)
 
 
 def copy_time(spec: ImageSpec) -> int:

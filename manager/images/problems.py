@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from enum import StrEnum
 
+from core.images import HAPROXY_VERSION
 from core.model import Image, ImageHolder
 from core.words import pluralize
 from manager.images.holders import copies_of, copying, is_up, wanted_copies
@@ -44,6 +45,8 @@ def problem_of(view: View, image: Image) -> str:
 def remedy_for(view: View, image: Image) -> str:
     if copies_of(view, image):
         return "start the nodes that are down, free their disks, or add a node; the leader then adds the copies"
+    if HAPROXY_VERSION in image.spec.labels:
+        return "the leader makes it again; `pyswarm router inspect --pretty` shows why it cannot"
     return "start a node that has the image, or push it again with `pyswarm stack deploy` or `pyswarm image push`"
 
 

@@ -3,7 +3,7 @@
 import re
 from typing import NamedTuple
 
-from core.images import reference_of
+from core.images import HAPROXY_VERSION, reference_of
 from core.model import Image, ImageSpec
 from manager.images.catalog import add_image, tag_image
 from manager.images.holders import copies_of, copying
@@ -11,7 +11,6 @@ from manager.routing.settings import change_router, router_of
 from manager.store import Transaction, View
 
 IMAGE_NAME = "pyswarm/router"
-_VERSION = "pyswarm.haproxy.version"
 _CHANGED_AT = "pyswarm.haproxy.changed-at"
 
 
@@ -39,7 +38,7 @@ def build_of(image: Image) -> Build:
     time = labels.get(_CHANGED_AT, "")
     return Build(
         platforms[0].architecture if platforms else "",
-        labels.get(_VERSION, ""),
+        labels.get(HAPROXY_VERSION, ""),
         int(time) if re.fullmatch("[0-9]{1,18}", time) else 0,
     )
 
@@ -68,6 +67,6 @@ def set_default_image(
     tx: Transaction, new_id: str, key: bytes, spec: ImageSpec, build: Build, node_id: str, now: int
 ) -> None:
     """Make the image whose blobs are on this node the default. Raises the errors of `add_image`."""
-    labels = {_VERSION: build.version, _CHANGED_AT: str(build.changed_at)}
+    labels = {HAPROXY_VERSION: build.version, _CHANGED_AT: str(build.changed_at)}
     tag_image(tx, add_image(tx, new_id, key, spec, node_id, now), "latest", labels, now)
     change_router(tx, default_image=reference_of(spec), image_error="")

@@ -45,6 +45,7 @@ _CALLS = (
         "network",
         "node",
         "path",
+        "router",
         "secret",
         "service",
         "stack",

@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 
 from core.files import sync_folder
-from core.image_cache import ORIGIN
+from core.image_cache import is_replaceable
 from core.images import SINCE, engine_name
 from core.words import pluralize, shortened
 from pyswarm.cli.cluster.options import advertise_option, listen_option
@@ -43,7 +43,7 @@ _passphrase_option = click.option(
 def backup(client: Client, file: Path, passphrase_file: str, force: bool, with_images: bool) -> None:
     _check_free(file, force)
     headers = _headers(_passphrase(passphrase_file, twice=True))
-    left_out = [] if with_images else _images(client)
+    left_out = [] if with_images else _own_images(client)
     chunks = client.stream("/pyswarm/backup", {"images": True} if with_images else None, headers)
     try:
         size = _write_file(Path(os.path.realpath(file)), chunks, force)
@@ -89,7 +89,7 @@ def restore(client: Client, file: Path, passphrase_file: str, advertise_addr: st
     click.echo(f"Swarm restored: current node ({node_id}) is now its only manager.")
     click.echo("Join tokens from before the restore are no longer valid.\n")
     print_how_to_join(client)
-    own = (image for image in _images(client) if ORIGIN not in image["Labels"])  # the leader pulls the others again
+    own = _own_images(client)
     if lost := [engine_name(image["Reference"]) for image in own if not image["Holders"] and image["UsedBy"]]:
         click.echo(
             f"The backup lacks the data of these images: {shortened(', '.join(lost), _LONGEST_LIST)}. Their services "
@@ -98,8 +98,10 @@ def restore(client: Client, file: Path, passphrase_file: str, advertise_addr: st
         )
 
 
-def _images(client: Client) -> list[Json]:
-    return list(client.get("/pyswarm/images")) if client.feature_level() >= SINCE else []
+def _own_images(client: Client) -> list[Json]:
+    """Return the images that only users can replace."""
+    images = client.get("/pyswarm/images") if client.feature_level() >= SINCE else ()
+    return [image for image in images if not is_replaceable(image["Labels"])]
 
 
 def _write_file(file: Path, chunks: Iterable[bytes], force: bool) -> int:

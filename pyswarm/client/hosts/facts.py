@@ -28,6 +28,7 @@ _NEEDED = (
     "ca-certificates",
     "rsync",
     "restic",
+    "haproxy",
 )
 _BY_HAND = "install the Docker Engine and pyswarm by hand (see docs/installation.md), and run this command again"
 

@@ -21,6 +21,7 @@ _CLOCK_WARNING, _CLOCK_ERROR = 5 * SECOND, 3600 * SECOND
 PROGRAMS = {
     "rsync": "moves of volumes, standby copies, and backups in the modes pause and stop",
     "restic": "backups and restores of volumes",
+    "haproxy": "on a manager, routes",
 }
 """Optional programs, with the features that need them."""
 
@@ -167,7 +168,7 @@ def space_findings(free: Mapping[str, int]) -> Iterator[Finding]:
 def program_findings(missing: Collection[str]) -> Iterator[Finding]:
     """Warn about each of PROGRAMS that is missing."""
     problems = [f"{name} is missing; {PROGRAMS[name]} need it: run `apt install {name}`" for name in missing]
-    fine = "rsync and restic are installed, for moves and backups of volumes"
+    fine = "rsync, restic and haproxy are installed, for volumes and routes"
     yield from judged("programs", problems, fine, Status.WARNING)
 
 

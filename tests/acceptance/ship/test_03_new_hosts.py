@@ -57,7 +57,7 @@ class Machines:
         (debs / "partial").mkdir(parents=True)
         options = (f"-oDir::State::status={disk}/var/lib/dpkg/status", f"-oDir::Cache::archives={debs}")
         download = ("-oDir::Cache::pkgcache=", "-oDebug::NoLocking=1", "-qqyd", "--no-install-recommends")
-        packages = ("docker.io", "apparmor", "python3-venv", "restic")
+        packages = ("docker.io", "apparmor", "python3-venv", "restic", "haproxy")
         subprocess.run(["apt-get", "install", *options, *download, *packages], check=True)
         (debs / "Packages").write_text("\n".join(map(_index_entry, debs.glob("*.deb"))))
         shutil.rmtree(disk / "etc/apt/sources.list.d")

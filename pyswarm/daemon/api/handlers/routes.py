@@ -2,6 +2,7 @@
 
 from aiohttp import web
 
+from core.routes import route_fields
 from manager.control.validation import validate_service_spec
 from pyswarm.common.http import read_body
 from pyswarm.daemon.http.request import control
@@ -24,4 +25,6 @@ async def check(request: web.Request) -> web.Response:
     for spec in specs:
         validate_service_spec(spec)
     await cluster.check_stack_routes(specs, removed, secrets)
+    if any(route_fields(spec.labels) for spec in specs):
+        await cluster.check_router_image()
     return done(204)

@@ -34,6 +34,8 @@ _LOAD_DELAY = 60.0
 """In seconds."""
 _LATE_MODULES = (
     "manager.manager",
+    "manager.certificates.acme.authority",
+    "manager.certificates.acme.lookups",
     "pyswarm.daemon.api.routes",
     "pyswarm.daemon.metrics.cluster",
     "pyswarm.daemon.node.bootstrap",

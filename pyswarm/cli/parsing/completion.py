@@ -77,5 +77,6 @@ BY_TYPE = {
     "secret": complete_secrets,
     "config": complete_configs,
     "network": complete_service_networks,
+    "host[/path]": complete_names("/pyswarm/routes", lambda route: [route["Host"], route["Key"]]),
 }
 """Maps the name of a flag's type to the function that completes the flag's values."""

@@ -11,6 +11,7 @@ from pyswarm.cli.volume.notes import print_problems_of
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.deploy import deploy_stack
 from pyswarm.client.deployment.desired import desired_stack
+from pyswarm.client.deployment.routes import has_routes
 from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.lookups import objects_of
 
@@ -30,6 +31,8 @@ def deploy(client: Client, /, stack: str, **given: Any) -> None:
     if given["detach"] and options.wait:
         raise click.UsageError("--timeout and --rollback-on-failure cannot be used with --detach")
     desired = desired_stack(client, read_stack(given, stack), stack, options, console)
+    if given["detach"] is None and has_routes(desired.services):
+        options = options._replace(wait=True)
     if not options.wait and given["detach"] is None:
         click.echo(_IN_BACKGROUND, err=True)
     deploy_stack(client, desired, options, console)

@@ -8,7 +8,7 @@ from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.progress.report import VERIFY, WARNING, Line, Report
-from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification
+from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification, url_lines
 from pyswarm.client.retry import INTERVAL, with_retries
 from pyswarm.client.texts.findings import VOLUME, attention, findings_of, labelled
 
@@ -68,7 +68,7 @@ def wait_until_done(
                 return _conclude(reference, report, verification, reporter)
             time.sleep(INTERVAL)
     except KeyboardInterrupt:
-        if wait is None or not wait.converged or verification.problems:
+        if wait is None or not wait.converged or verification.problems or verification.awaited_route:
             reporter.status("Operation continuing in background.")
             reporter.status(f"Use `pyswarm service ps {reference}` to check progress.")
 
@@ -86,6 +86,8 @@ def _conclude(reference: str, report: Report, verification: Verification, report
         raise OperationFailed(report.error)
     if verification.problems:
         reporter.status(f"{VERIFY}: Service {reference} is up to date, {attention(verification.problems)}")
+    for line in url_lines(verification.urls):
+        reporter.status(line)
 
 
 def _warnings(service: Json) -> list[Line]:

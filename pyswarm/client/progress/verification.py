@@ -15,6 +15,9 @@ FAILURE_TIMEOUT = 300.0
 """Seconds after which a command stops waiting for a service whose tasks keep failing."""
 _PERIOD = 2.0
 """Seconds between two requests for the findings."""
+_ROUTE_PERIOD = 0.4
+"""The same while only routes are awaited."""
+_MAX_URLS = 10
 _UNRELATED = ("rolled-back", "name", "host", "daemon")
 """The kinds of warnings that do not show whether the present tasks work."""
 NOT_AS_SPECIFIED = "the service does not run as specified"
@@ -49,6 +52,17 @@ class Verification:
         return [*self.problems, *unused]
 
     @property
+    def awaited_route(self) -> str:
+        """What a route waits for; empty if no route waits."""
+        waiting = (item for item in self.findings if "Route" in item and item.get("Undecided"))
+        return next((f"{item['URL']}: {item['Message']}" for item in waiting), "")
+
+    @property
+    def urls(self) -> list[str]:
+        """The URLs of the routes that answer."""
+        return [item["URL"] for item in self.findings if (item["Kind"], item["Severity"]) == ("route", NOTE)]
+
+    @property
     def is_undecided(self) -> bool:
         return any(item.get("Undecided") for item in self.findings)
 
@@ -59,17 +73,18 @@ class Verification:
         """
         self._refresh(report.done or bool(report.error), now)
         errors = [item for item in self.problems if item["Severity"] == ERROR]
-        if not any(item["Kind"] == "failures" for item in errors):
+        if not any(item["Kind"] == "failures" or (report.done and "Route" in item) for item in errors):
             self._failing_since = None
         elif self._failing_since is None:
             self._failing_since = now
         elif now - self._failing_since >= self.failure_timeout and not report.error:
             return Report([line for line in report.lines if line.label != VERIFY], error=NOT_AS_SPECIFIED)
-        if not (report.done and self.problems):
+        if not (report.done and (self.problems or self.awaited_route)):
             return report
         lines = [line for line in report.lines if line.label != VERIFY]
         if self.is_undecided:
-            return Report([*lines, Line(VERIFY, "Waiting to verify that the service works...")])
+            what = f"for {self.awaited_route}" if self.awaited_route else "to verify that the service works..."
+            return Report([*lines, Line(VERIFY, f"Waiting {what}")])
         return Report(lines, error=NOT_AS_SPECIFIED) if errors else replace(report, lines=lines)
 
     def shown(self, is_up: bool, prefix: str = "") -> list[Line]:
@@ -93,6 +108,13 @@ class Verification:
 
     def _refresh(self, has_ended: bool, now: float) -> None:
         is_final = has_ended and not self.is_undecided
-        if has_ended != self._had_ended or (not is_final and now - self._read_at >= _PERIOD):
+        period = _ROUTE_PERIOD if has_ended and self.awaited_route and not self.problems else _PERIOD
+        if has_ended != self._had_ended or (not is_final and now - self._read_at >= period):
             self.findings, self._read_at = self.read(), now
         self._had_ended = has_ended
+
+
+def url_lines(urls: Sequence[str]) -> list[str]:
+    """Return the lines with which a command ends if routes answer."""
+    more = [f"and at {len(urls) - _MAX_URLS} more: pyswarm route ls"] if len(urls) > _MAX_URLS else []
+    return [*(f"Available at {url}" for url in urls[:_MAX_URLS]), *more]

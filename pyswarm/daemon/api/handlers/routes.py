@@ -1,15 +1,81 @@
 """The routes of services."""
 
+import asyncio
+
 from aiohttp import web
 
-from core.routes import route_fields
+from core.labels import STACK
+from core.model import Service
+from core.model.routes import Route
+from core.routes import tls_of, valid_routes
+from manager.certificates.choice import certificate_for
+from manager.control.filters import route_filter
+from manager.control.findings import Finding
+from manager.control.findings.routes import RouteCheck, answers, url_of
+from manager.distribution.route_servers import server_of
+from manager.routing.settings import router_of
+from manager.store import View
+from pyswarm.daemon.api.route_status import routing_of
+from pyswarm.daemon.wire.explanation import show_findings
+from pyswarm.daemon.wire.json_types import Json, omit_zero, show_time
 from manager.control.validation import validate_service_spec
 from pyswarm.common.http import read_body
-from pyswarm.daemon.http.request import control
-from pyswarm.daemon.http.response import done
+from pyswarm.daemon.http.request import control, filters
+from pyswarm.daemon.http.response import done, list_response
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.secrets_and_configs import read_secret_spec
 from pyswarm.daemon.wire.service import read_service_spec
+
+_SERVICES_PER_STEP = 100
+
+
+async def list_routes(request: web.Request) -> web.StreamResponse:
+    """Return the routes of all services. The filters are `host`, `service` and `stack`.
+
+    Each has its settings, its `Key` of host and path, its `URL`, its service, and the number of `Servers`, which are
+    the healthy tasks. `Certificate` has the `Issuer` and `NotAfter` of the certificate that is served, if any.
+    `Answers` is whether the route works, and `Findings` say why not.
+    """
+    cluster, matches = control(request), route_filter(filters(request))
+    view, now = await cluster.read_state()
+    services = [service for service in view.services() if valid_routes(service.spec.labels)]
+    routing, shown = await routing_of(cluster, services), []
+    for start in range(0, len(services), _SERVICES_PER_STEP):
+        await asyncio.sleep(0)
+        check = RouteCheck(view, routing, now)
+        for service in services[start : start + _SERVICES_PER_STEP]:
+            routes, tasks = valid_routes(service.spec.labels), view.tasks_of_service(service.id)
+            servers = [server for task in tasks if (server := server_of(view, task, service, routes))]
+            shown += [
+                _show(view, service, route, findings) | {"Servers": sum(bool(item.port_for(route)) for item in servers)}
+                for route, findings in check.of_routes(service)
+                if matches(service, route)
+            ]
+    return await list_response(request, shown, lambda item: item)
+
+
+def _show(view: View, service: Service, route: Route, findings: list[Finding]) -> Json:
+    has_tls = router_of(view).spec.tls
+    certificate = certificate_for(view, route.host, tls_of(route, route.host)).certificate if has_tls else None
+    served = certificate and {"Issuer": certificate.spec.issuer, "NotAfter": show_time(certificate.not_after)}
+    return {
+        "Key": route.key,
+        "URL": url_of(view, route),
+        "Host": route.host,
+        "Path": route.path,
+        "Port": route.port,
+        "TLS": route.tls,
+        "Protocol": route.protocol,
+        "Sticky": route.sticky,
+        "Redirects": route.redirects,
+        "Allow": route.allow,
+        "ServiceID": service.id,
+        "ServiceName": service.spec.name,
+        "Stack": service.spec.labels.get(STACK, ""),
+        **omit_zero(Certificate=served),
+        "Answers": answers(findings),
+        **show_findings(findings),
+    }
 
 
 async def check(request: web.Request) -> web.Response:
@@ -25,6 +91,6 @@ async def check(request: web.Request) -> web.Response:
     for spec in specs:
         validate_service_spec(spec)
     await cluster.check_stack_routes(specs, removed, secrets)
-    if any(route_fields(spec.labels) for spec in specs):
+    if any(valid_routes(spec.labels) for spec in specs):
         await cluster.check_router_image()
     return done(204)

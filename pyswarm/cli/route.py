@@ -1,0 +1,70 @@
+"""`pyswarm route`: the routes of all services."""
+
+import time
+
+import click
+
+from pyswarm.cli.output.printing import Listing, print_listing, print_warnings
+from pyswarm.cli.output.template import Row
+from pyswarm.cli.parsing.commands import Group, command
+from pyswarm.cli.parsing.options import filter_option, filters_of, format_option
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.errors import OperationFailed, unless_not_found
+from pyswarm.client.formatting import duration_in_words, natural_sort_key, seconds_of
+from pyswarm.client.texts.findings import PROGRESS, problems_in
+
+_HEADINGS = {name: name.upper() for name in ("URL", "Service", "Port", "Tasks", "Certificate", "State")}
+_OTHERS = {name: name.upper() for name in ("Key", "Host", "Path", "Stack", "TLS", "Protocol", "Redirects", "Allow")}
+_LISTING = Listing(
+    _HEADINGS | _OTHERS,
+    raw={name.lower(): name for name in _HEADINGS},
+    table="\t".join(f"{{{{.{name}}}}}" for name in _HEADINGS),
+    quiet="{{.URL}}",
+)
+
+route = Group(
+    "route",
+    {"ls": (__name__, "list_routes", "List routes")},
+    help="Show the routes of services. `service create --route`, `service update` and `x-routes` set them.",
+)
+
+
+@command("ls", "List the routes of all services. TASKS counts the healthy tasks. Filters: host, service and stack.")
+@filter_option
+@format_option
+@click.option("-q", "--quiet", is_flag=True, help="Only display URLs.")
+@click.pass_obj
+def list_routes(client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool) -> None:
+    found = unless_not_found(client.get, "/pyswarm/routes", {"filters": filters_of(filters)})
+    if found is None:
+        raise OperationFailed(f"the daemon at {client.host} has no routes: update pyswarm, and restart the daemon")
+    found.sort(key=lambda item: natural_sort_key(item["Key"]))
+    now = time.time()
+    print_listing(_LISTING, [_row(item, now) for item in found], template, quiet)
+    if not quiet:
+        problems = (problem for item in found for problem in problems_in(item["Findings"]))
+        print_warnings("; ".join(filter(None, (item["Message"], item.get("Remedy")))) for item in problems)
+
+
+def _row(item: Json, now: float) -> Row:
+    return Row(
+        **{name: item[name] for name in ("URL", "Key", "Host", "Path", "Stack", "Port", "TLS", "Protocol")},
+        **{name: ",".join(item[name]) for name in ("Redirects", "Allow")},
+        Service=item["ServiceName"],
+        Tasks=item["Servers"],
+        Certificate=_certificate(item.get("Certificate"), now),
+        State=_state(item),
+    )
+
+
+def _certificate(certificate: Json, now: float) -> str:
+    if certificate is None:
+        return "-"
+    left = seconds_of(certificate["NotAfter"]) - now
+    return f"{certificate['Issuer']}, " + (f"{duration_in_words(left).lower()} left" if left > 0 else "expired")
+
+
+def _state(item: Json) -> str:
+    if item["Answers"]:
+        return "ready"
+    return "starting" if item["Findings"][0]["Severity"] == PROGRESS else "down"

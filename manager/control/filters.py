@@ -6,7 +6,9 @@ from typing import Generic, NamedTuple, TypeVar
 
 from core.errors import InvalidArgument, NotFound
 from core.ids import is_id
+from core.labels import STACK
 from core.model import Config, Network, Node, Role, Secret, Service, ServiceMode, StoreObject, Task, TaskState, Volume
+from core.model.routes import Route
 from manager.control import networks
 from manager.control.api import Filters
 from manager.control.lookup import find_node, find_service
@@ -65,6 +67,17 @@ def filter_services(view: View, filters: Filters) -> Selection[Service]:
         "runtime": lambda service, values: any(value in _RUNTIMES for value in values),
     }
     return filter_objects(view, Service, filters, tests)
+
+
+def route_filter(filters: Filters) -> Callable[[Service, Route], bool]:
+    """Return the function that tests a service's route. `host` and `service` match the beginnings of names."""
+    tests: Mapping[str, _Test[tuple[Service, Route]]] = {
+        "host": lambda item, values: any(host.startswith(tuple(map(str.lower, values))) for host in item[1].hosts),
+        "service": lambda item, values: item[0].id in values or item[0].spec.name.startswith(tuple(values)),
+        "stack": lambda item, values: item[0].spec.labels.get(STACK, "") in values,
+    }
+    matches = _matcher(filters, tests)
+    return lambda service, route: matches is None or matches((service, route))
 
 
 def secret_or_config_filter(kind: type[D]) -> Callable[[View, Filters], Selection[D]]:

@@ -4,7 +4,7 @@ from typing import Any
 
 from pyswarm.cli.output.progress import PlainLines
 from pyswarm.client.progress.report import VERIFY, Line, Report
-from pyswarm.client.progress.verification import Verification
+from pyswarm.client.progress.verification import Verification, url_lines
 
 CONVERGED = Report([Line(VERIFY, "Service web converged")], done=True)
 
@@ -56,3 +56,36 @@ def test_log_gets_the_current_count_when_a_failure_is_shown_again():
         return [line.logged for line in verification.shown(is_up=False)]
 
     assert [logged(2), logged(3), logged(), logged(33)] == [["2 tasks failed"]] * 2 + [[], ["33 tasks failed"]]
+
+
+def of_route(kind: str, severity: str, message: str, **fields: Any) -> dict[str, Any]:
+    return {
+        "Kind": kind,
+        "Severity": severity,
+        "Message": message,
+        "Route": "a.test/",
+        "URL": "https://a.test/",
+    } | fields
+
+
+def test_service_converges_only_when_its_route_answers():
+    found = [of_route("router", "progress", "no router runs yet", Undecided=True)]
+    verification = Verification(lambda: list(found), failure_timeout=300)
+    assert verification.checked(CONVERGED, 0) == Report(
+        [Line(VERIFY, "Waiting for https://a.test/: no router runs yet")]
+    )
+    assert verification.urls == []
+    found[:] = [of_route("route", "note", "https://a.test/ leads to port 80 of 1 task")]
+    assert verification.checked(CONVERGED, 0.5) == CONVERGED
+    assert url_lines(verification.urls) == ["Available at https://a.test/"]
+
+
+def test_error_of_a_route_ends_the_wait_at_once_unless_it_may_go_away():
+    error = of_route("certificate", "error", "a.test has no address")
+    assert Verification(lambda: [error]).checked(CONVERGED, 0).error
+    verification = Verification(lambda: [error | {"Undecided": True}], failure_timeout=300)
+    assert [bool(verification.checked(CONVERGED, now).error) for now in (0, 299, 300)] == [False, False, True]
+
+
+def test_long_list_of_urls_is_cut():
+    assert url_lines([f"https://{number}.test/" for number in range(12)])[10:] == ["and at 2 more: pyswarm route ls"]

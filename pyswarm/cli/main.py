@@ -39,6 +39,7 @@ COMMANDS: Lazy = {
     "config": ("pyswarm.cli.secrets_configs", "config", "Manage configs"),
     "service": ("pyswarm.cli.service", "service", "Manage services"),
     "route": ("pyswarm.cli.route", "route", "Show the routes of services"),
+    "router": ("pyswarm.cli.router", "router", "Manage the router, which serves the routes of services"),
     "exec": ("pyswarm.cli.task.exec", "execute", "Run a command in a task's container on any node"),
     "stack": ("pyswarm.cli.stack", "stack", "Manage stacks"),
     "task": ("pyswarm.cli.service.explain", "task", "Show why tasks are pending"),

@@ -53,7 +53,7 @@ async def test_flags_add_replace_and_remove_routes(pyswarm: PyswarmCli, cluster:
     removed = await pyswarm(*update, "--route-rm=a.test", "--route-rm=c.test")
     assert removed.stderr == "--route-rm c.test removed nothing: the service does not have it\n"
     assert routes_in(cluster) == {"web": ["b.test/ 80 auto"]}
-    history = (await pyswarm("service", "history", "web")).stdout
+    history = (await pyswarm("service", "history", "--since=0", "web")).stdout
     assert 'Route a.test/: "port=82,sticky=true" -> (none)' in history
     assert "pyswarm.route" not in history
 
@@ -125,3 +125,22 @@ async def test_plan_shows_routes_and_whether_they_restart_tasks(stacks: Stacks) 
         '    Route a.test/: "port=1" -> (none)',
         '    Route b.test/: "port=1" -> "port=2"',
     ]
+
+
+async def test_route_ls_lists_and_filters_routes(stacks: Stacks, pyswarm: PyswarmCli) -> None:
+    await stacks.deploy("shop", web=["a.test:1/api", {"host": "b.test", "port": 2, "tls": "off", "redirect": "www"}])
+    await stacks.deploy("blog", web=["c.test:3"])
+    listed = await pyswarm("route", "ls", "--format={{.URL}} {{.Service}} {{.Port}} {{.Tasks}} {{.Redirects}}")
+    assert listed.lines == [
+        "https://a.test/api shop_web 1 0",
+        "http://b.test/ shop_web 2 0 www.b.test",
+        "https://c.test/ blog_web 3 0",
+    ]
+    assert "ready" not in (await pyswarm("route", "ls")).stdout, "these tasks have no addresses"
+    for wanted, url in (
+        ("stack=blog", "https://c.test/"),
+        ("service=b", "https://c.test/"),
+        ("host=WWW", "http://b.test/"),
+    ):
+        assert (await pyswarm("route", "ls", "-q", f"--filter={wanted}")).lines == [url]
+    assert "valid filters: host, service, stack" in (await pyswarm.run("route", "ls", "--filter=a=b")).stderr

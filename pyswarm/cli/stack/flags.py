@@ -111,7 +111,10 @@ _OPTIONS = (
     ),
     click.option("--with-registry-auth", is_flag=True, help="Send registry authentication details to the nodes."),
     click.option(
-        "-d/ ", "--detach/--no-detach", default=None, help="Exit immediately instead of waiting for the services (default: wait only if the stack has routes)."
+        "-d/ ",
+        "--detach/--no-detach",
+        default=None,
+        help="Exit immediately instead of waiting for the services (default: wait only if the stack has routes).",
     ),
     wait_options,
     click.option(

@@ -129,6 +129,7 @@ ROUTES: tuple[Route, ...] = (
     ("DELETE", "/pyswarm/builds/pieces", builds.prune),
     ("POST", "/pyswarm/builds/pieces/missing", builds.missing),
     ("PUT", "/pyswarm/builds/pieces/{digest}", builds.upload),
+    ("GET", "/pyswarm/routes", routes.list_routes),
     ("POST", "/pyswarm/routes/check", routes.check),
     ("GET", "/pyswarm/router", router.inspect),
     ("POST", "/pyswarm/router/update", router.update),

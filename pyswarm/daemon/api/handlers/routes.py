@@ -12,17 +12,17 @@ from manager.certificates.choice import certificate_for
 from manager.control.filters import route_filter
 from manager.control.findings import Finding
 from manager.control.findings.routes import RouteCheck, answers, url_of
+from manager.control.validation import validate_service_spec
 from manager.distribution.route_servers import server_of
 from manager.routing.settings import router_of
 from manager.store import View
-from pyswarm.daemon.api.route_status import routing_of
-from pyswarm.daemon.wire.explanation import show_findings
-from pyswarm.daemon.wire.json_types import Json, omit_zero, show_time
-from manager.control.validation import validate_service_spec
 from pyswarm.common.http import read_body
+from pyswarm.daemon.api.route_status import routing_of
 from pyswarm.daemon.http.request import control, filters
 from pyswarm.daemon.http.response import done, list_response
+from pyswarm.daemon.wire.explanation import show_findings
 from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.json_types import Json, omit_zero, show_time
 from pyswarm.daemon.wire.secrets_and_configs import read_secret_spec
 from pyswarm.daemon.wire.service import read_service_spec
 

@@ -1,18 +1,19 @@
 """The labels `pyswarm.canary.*`, which make a service's updates canary or blue-green updates."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
+from typing import Any
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.model import Service
 from core.units import parse_duration
+from core.words import shortened
 
 PREFIX = "pyswarm.canary."
-KEYS = ("steps", "interval", "max_errors", "promote")
 MIN_REQUESTS = 100
 """The number of requests that new tasks must get in each step before they count as good."""
 
@@ -36,21 +37,20 @@ def share_of(service: Service) -> int:
 
 def canary_of(labels: Mapping[str, str]) -> Canary | None:
     """Return the settings in a service's labels, or None if it has none. Raise InvalidArgument for wrong labels."""
-    values = {key.removeprefix(PREFIX): value.strip() for key, value in labels.items() if key.startswith(PREFIX)}
+    texts = {label.removeprefix(PREFIX): text for label, text in labels.items() if label.startswith(PREFIX)}
+    values = {key: parse_setting(key, text) for key, text in texts.items()}
     if not values:
         return None
-    if unknown := sorted(values.keys() - KEYS):
-        raise InvalidArgument(f"unknown canary setting {unknown[0]!r}: use {', '.join(KEYS)}")
     if "steps" not in values:
         raise InvalidArgument("a canary needs steps: give the new tasks' shares in percent, such as 10,50")
-    if values.get("promote", "auto") not in ("auto", "manual"):
-        raise InvalidArgument(f"invalid canary promote {values['promote']!r}: use auto or manual")
-    return Canary(
-        _steps(values["steps"]),
-        _interval(values.get("interval", "1m")),
-        _max_errors(values.get("max_errors", "1%")),
-        values.get("promote") == "manual",
-    )
+    return Canary(is_manual=values.pop("promote", False), **values)
+
+
+def parse_setting(key: str, text: str) -> Any:
+    """Return the value of one setting. Raise InvalidArgument."""
+    if key not in _PARSERS:
+        raise InvalidArgument(f"unknown canary setting {_quoted(key)}: use {', '.join(KEYS)}")
+    return _PARSERS[key](text.strip())
 
 
 def valid_canary(labels: Mapping[str, str]) -> Canary | None:
@@ -65,16 +65,16 @@ def _steps(text: str) -> tuple[int, ...]:
     steps = tuple(int(match[1]) for match in matches if match)
     if len(steps) < len(matches) or steps[-1] > 100 or any(one >= other for one, other in pairwise(steps)):
         raise InvalidArgument(
-            f"invalid canary steps {text!r}: give whole percentages from 0 to 100 in ascending order, such as 10,50"
+            f"invalid canary steps {_quoted(text)}: give whole percentages from 0 to 100 in ascending order, like 10,50"
         )
     return steps
 
 
 def _interval(text: str) -> int:
-    with suppress(InvalidArgument):
+    with suppress(InvalidArgument, ValueError):  # int() refuses thousands of digits
         if (interval := parse_duration(text)) >= SECOND:
             return interval
-    raise InvalidArgument(f"invalid canary interval {text!r}: give a duration of at least 1s, such as 30s or 2m")
+    raise InvalidArgument(f"invalid canary interval {_quoted(text)}: give a duration of at least 1s, such as 30s or 2m")
 
 
 def _max_errors(text: str) -> float:
@@ -82,6 +82,25 @@ def _max_errors(text: str) -> float:
     match = re.fullmatch(r"([0-9]{1,3}(?:\.[0-9]{1,6})?) ?%|0", text)
     if match is None or float(match[1] or 0) > 100:
         raise InvalidArgument(
-            f"invalid canary max_errors {text!r}: give a percentage with its sign, such as 1% or 0.5%"
+            f"invalid canary max_errors {_quoted(text)}: give a percentage with its sign, such as 1% or 0.5%"
         )
     return float(match[1] or 0)
+
+
+def _is_manual(text: str) -> bool:
+    if text not in ("auto", "manual"):
+        raise InvalidArgument(f"invalid canary promote {_quoted(text)}: use auto or manual")
+    return text == "manual"
+
+
+def _quoted(text: str) -> str:
+    return repr(shortened(text, 80))
+
+
+_PARSERS: Mapping[str, Callable[[str], object]] = {
+    "steps": _steps,
+    "interval": _interval,
+    "max_errors": _max_errors,
+    "promote": _is_manual,
+}
+KEYS = tuple(_PARSERS)

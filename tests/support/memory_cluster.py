@@ -43,7 +43,9 @@ from manager.images.holders import copying
 from manager.images.keeper import ImageKeeper
 from manager.images.orders import record_status
 from manager.ingress_network import create_ingress_network
+from manager.orchestrator import CanarySupervisor
 from manager.replicator import Replicator
+from manager.routing.traffic import ServiceTraffic
 from manager.store import Commit, Event, Store, Transaction, encode_entry
 from raft import Member
 from tests.support.clock import ManualClock
@@ -173,13 +175,23 @@ class _ImageKeeperWithoutTimer(ImageKeeper):
         return wake_up if wake_up is not None and wake_up < now + SECOND else None
 
 
+class _CanariesWithoutTimer(CanarySupervisor):
+    """Does not advance the clock, because a canary can wait for ever. It continues at the next change."""
+
+    def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        wake_up = super().step(tx, events, now)
+        return now if wake_up == now else None
+
+
 class _Settling(LoneConsensus):
     """Commits a change, then runs the controllers until no work is left. Advances the clock to each wake-up time."""
 
     def __init__(self, store: Store, clock: ManualClock, agents: "InstantAgents") -> None:
         super().__init__(store)
         self._clock = clock
-        controllers = (item for item in new_controllers(new_id, lambda _: False) if not isinstance(item, ImageKeeper))
+        canaries = _CanariesWithoutTimer(new_id, lambda _: ServiceTraffic())
+        usual = (item for item in new_controllers(new_id, lambda _: False) if not isinstance(item, ImageKeeper))
+        controllers = (canaries if isinstance(item, CanarySupervisor) else item for item in usual)
         self._runner = ControllerRunner([*controllers, _ImageKeeperWithoutTimer(), agents])
         self._wake_up: int | None = None
         self._events: list[Event] = []

@@ -9,7 +9,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
     "core": "acme backup_credentials defaults host_addresses image_cache images newer_values port_table proxy_protocol"
-    " oci task_template"
+    " canary oci task_template"
     " client_addresses engine_swarm routes run_options paths socket_mounts text timing volumes",
     "core/gotemplate": "*",
     "core/model": "secrets_and_configs",
@@ -21,8 +21,9 @@ PURE_MODULES = {
     "manager/allocator": "*",
     "manager/attachments": "changes",
     "manager/certificates/acme": "addresses failure",
-    "manager/control": "address_warnings ambiguous_names explain filters fixed_addresses kinds lookup networks nodes"
-    " objects overlaps port_errors proxied_ports references remedies router secrets_and_configs services",
+    "manager/control": "address_warnings ambiguous_names canaries explain filters fixed_addresses kinds lookup"
+    " networks nodes objects overlaps port_errors proxied_ports references remedies router secrets_and_configs"
+    " services",
     "manager/control/findings": "*",
     "manager/control/validation": "*",
     "manager/dispatcher": "assignments images inbox info nodes reports volumes",
@@ -47,7 +48,7 @@ PURE_MODULES = {
     "pyswarm/daemon/wire": "discovery",
     "pyswarm/tools/monitoring": "*",
     "pyswarm/client": "log_lines",
-    "pyswarm/client/compose": "builds dotenv readings templates yaml_events"
+    "pyswarm/client/compose": "builds canary dotenv readings templates yaml_events"
     " document fixed_addresses interpolation merge mounts names networks normal output section"
     " services shell_words start_order unsupported",
     "pyswarm/client/deployment": "existing_networks options port_order reporter",

@@ -133,11 +133,13 @@ def task_rows(
 ) -> list[Row]:
     """Return rows for (name, task) pairs, sorted by name and then from new to old.
 
-    With `indent`, the names of a slot's older tasks begin with ` \\_ `. With `whole`, ids, images and errors are not
-    shortened. `now` is in seconds since 1970.
+    With `indent`, the names of a slot's older tasks begin with ` \\_ `, and canaries are marked. With `whole`, ids,
+    images and errors are not shortened. `now` is in seconds since 1970.
     """
     rows: list[Row] = []
     before = None
+    if indent:
+        named = [(f"{name} (canary)" if task.get("Canary") else name, task) for name, task in named]
     for name, task in sorted(named, key=lambda pair: (natural_sort_key(pair[0]), -seconds_of(pair[1]["CreatedAt"]))):
         mark = " \\_ " if indent and name == before else ""
         before = name

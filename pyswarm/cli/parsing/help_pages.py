@@ -81,6 +81,7 @@ EXAMPLES = {
     ],
     "service update": [
         "pyswarm service update --image nginx:1.27 --update-parallelism 2 --update-delay 10s web",
+        "pyswarm service update --image shop:2 --canary-steps 10,50 --canary-interval 2m web",
         "pyswarm service update --publish-rm 80 --publish-add 9090:80 web",
     ],
     "service scale": ["pyswarm service scale web=5 api=2"],

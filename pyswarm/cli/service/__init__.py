@@ -11,6 +11,7 @@ service = Group(
         "inspect": ("pyswarm.cli.service.inspect", "inspect", "Display detailed information on one or more services"),
         "logs": ("pyswarm.cli.service.logs", "logs", "Fetch the logs of a service or task"),
         "ls": ("pyswarm.cli.service.listing", "list_services", "List services"),
+        "promote": ("pyswarm.cli.service.simple", "promote", "Complete a canary update now"),
         "ps": ("pyswarm.cli.service.listing", "ps", "List the tasks of one or more services"),
         "rebalance": (
             "pyswarm.cli.service.rebalance",

@@ -17,6 +17,7 @@ from pyswarm.cli.service.run_options import pretty_lines
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.formatting import duration_in_words, seconds_of
+from pyswarm.client.texts.canary import progress_of
 
 
 @command("inspect", "Display detailed information on one or more services.")
@@ -68,6 +69,8 @@ def pretty_service(service: Json, networks: Sequence[str], now: float, relays: S
         yield from (f" {key}={value}" if value else f" {key}" for key, value in sorted(spec["Labels"].items()))
     yield from _mode(spec["Mode"])
     yield from _update_status(service.get("UpdateStatus"), now)
+    if "Canary" in service:
+        yield f" Progress:\t{progress_of(service['Canary'])}"
     yield from _rebalance(service.get("Rebalance"), now)
     yield "Placement:"
     template = spec["TaskTemplate"]

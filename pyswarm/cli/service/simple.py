@@ -1,7 +1,8 @@
-"""`service scale`, `rollback` and `rm`."""
+"""`service scale`, `promote`, `rollback` and `rm`."""
 
 import click
 
+from core.routes import SINCE
 from pyswarm.cli.output.printing import remove_each
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command, for_each
@@ -31,8 +32,16 @@ def scale(client: Client, targets: tuple[str, ...], detach: bool) -> None:
         scaled[name] = _scale(client, name, count)
         click.echo(f"{name} scaled to {int(count)}")
 
+    def follow(name: str) -> None:
+        has_canary = "Canary" in scaled[name]
+        if has_canary and not detach:
+            click.echo(
+                f"{name} has a canary update, which continues. Check the tasks with `pyswarm service ps {name}`."
+            )
+        follow_change(client, scaled[name], name, detach or has_canary)
+
     errors = for_each(targets, scale_one)
-    errors += for_each(list(scaled), lambda name: follow_change(client, scaled[name], name, detach))
+    errors += for_each(list(scaled), follow)
     fail_if(errors)
 
 
@@ -53,6 +62,22 @@ def _scale(client: Client, name: str, count: str) -> Json:
     except ApiError as error:
         raise click.ClickException(f"{name}: {error.message}") from None
     return current
+
+
+@command("promote", "Complete a canary update now: its new tasks replace the old ones, without the remaining steps.")
+@service_argument
+@detach_option
+@quiet_progress_option
+@click.pass_obj
+def promote(client: Client, service: str, detach: bool, quiet: bool) -> None:
+    current = client.get(path_to("/services", service), {"insertDefaults": False})
+    if client.feature_level() < SINCE:
+        raise click.ClickException(
+            f"the daemon at {client.host} runs a version of pyswarm without canaries: update and restart the daemon"
+        )
+    client.post(f"/pyswarm/services/{current['ID']}/promote")
+    click.echo(service)
+    follow_change(client, current, service, detach, quiet)
 
 
 @command("rollback", "Revert changes to a service's configuration.")

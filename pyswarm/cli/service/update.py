@@ -42,6 +42,7 @@ _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
 @click.option("--network-rm", "networks_to_remove", multiple=True, type=NETWORK_NAME, help="Remove a network.")
 @update_lists
 @click.option("--force", is_flag=True, help="Replace the tasks even if no setting has changed.")
+@click.option("--no-canary", is_flag=True, help="Remove the canary settings, so that updates are rolling updates.")
 @click.option("--rollback", is_flag=True, help="Rollback to previous specification.")
 @shared_flags
 @click.pass_obj

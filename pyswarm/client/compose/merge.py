@@ -15,7 +15,9 @@ from pyswarm.client.compose.readings import Difference, Readings
 _Identity = Callable[[Any], Hashable]
 
 _COMMANDS = ("command", "entrypoint")
-_REPLACED = frozenset({*_COMMANDS, "healthcheck.test", "ulimits.*", "build.ulimits.*", "environment.*", "build.args.*"})
+_REPLACED = frozenset(
+    {*_COMMANDS, "x-canary.steps", "healthcheck.test", "ulimits.*", "build.ulimits.*", "environment.*", "build.args.*"}
+)
 """The values that a later file replaces as a whole, even by an empty value."""
 _NAMED = ("networks", "ulimits", "build.ulimits", "environment", "build.args")
 _ORDERED = ("dns", "dns_search", "env_file", "label_file", "post_start", "pre_start", "pre_stop")

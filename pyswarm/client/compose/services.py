@@ -6,6 +6,7 @@ from typing import Any
 
 from core.images import is_image_name
 from pyswarm.client.compose.builds import built_name
+from pyswarm.client.compose.canary import canary_labels
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.mounts import mounts
 from pyswarm.client.compose.names import IMAGE, labelled, object_name, undefined
@@ -45,7 +46,8 @@ def service_body(stack: Stack, name: str, key: str) -> Json:
     }
     body = {
         "Name": f"{name}_{key}",
-        "Labels": labelled(name, labels_with_routes(service, stack.secrets, name)) | {IMAGE: image},
+        "Labels": labelled(name, labels_with_routes(service, stack.secrets, name) | canary_labels(service))
+        | {IMAGE: image},
         "TaskTemplate": _present(template),
         "Mode": _mode(service, deploy),
         "UpdateConfig": _update_config(deploy, "update_config"),

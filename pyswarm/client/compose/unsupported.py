@@ -134,8 +134,10 @@ def _misplaced_routes(service: Section) -> Iterator[str]:
     """Yield warnings for likely mistakes, because the schema accepts any key that begins with `x-`."""
     if "x-route" in service:
         yield _ignored(service, "x-route", "the key is called x-routes")
-    if "x-routes" in service.section("deploy"):
-        yield _ignored(service.section("deploy"), "x-routes", "it belongs to the service, outside `deploy`")
+    deploy = service.section("deploy")
+    for section, key in ((deploy, "x-routes"), (deploy, "x-canary"), (deploy.section("update_config"), "x-canary")):
+        if key in section:
+            yield _ignored(section, key, "it belongs to the service, outside `deploy`")
 
 
 def _ignored_sharing(service: Section) -> Iterator[str]:

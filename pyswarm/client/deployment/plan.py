@@ -9,6 +9,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.sending import prepare_services
 from pyswarm.client.lookups import network_names, objects_of, services_by_name
+from pyswarm.client.texts.canary import planned_steps
 from pyswarm.common.rights import gained_rights
 from pyswarm.common.spec_changes import FieldChange, changes, other_versions, route_settings
 
@@ -54,7 +55,10 @@ def _services(client: Client, desired: DesiredStack, existing: Mapping[str, Json
         add_ids(service, lambda noun, item: ids[noun].get(item, ""))
         # After a rollback, a service can use an old version of a secret or config, although there is a newer version.
         newer = [f"{noun} {item}: newer data" for noun, item in other_versions(current, service)]
-        yield from lines_for(service["Name"], changes(current, service, names), newer)
+        found = changes(current, service, names)
+        yield from lines_for(service["Name"], found, newer)
+        if newer or any(change.restarts_tasks for change in found):
+            yield from (f"    {line}" for line in planned_steps(current, service))
         yield from _rights(current, service)
     if prune:
         yield from (

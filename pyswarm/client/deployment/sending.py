@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
+from core.canary import valid_canary
 from core.levels import WITH_STACK_HEADER
 from pyswarm.client.compose.names import IMAGE
 from pyswarm.client.connection import Client, Json, path_to
@@ -158,6 +159,11 @@ def _send_update(
     previous = current.get("PreviousSpec")
     is_previous = is_rollback and previous is not None and without_restarts(previous) == without_restarts(service)
     send_update(client, {**current, "Spec": service}, reporter, rollback=is_previous, headers=headers)
+    if is_rollback and not is_previous and "Canary" not in current and valid_canary(service.get("Labels") or {}):
+        # The managers take this for an ordinary update, but the earlier spec has served requests before.
+        path = path_to("/services", current["ID"])
+        if "Canary" in client.get(path):
+            client.post(f"/pyswarm{path}/promote")
 
 
 def keep_pinned_image(current: Json, desired: Json) -> bool:

@@ -31,6 +31,7 @@ def wait_for_services(
 
     Raise OperationFailed with the reasons if a service fails, or after `timeout` nanoseconds. If `timeout` is 0,
     there is no limit. If `timeout` is None, the limit is DEFAULT_TIMEOUT, or FAILURE_TIMEOUT for failing tasks.
+    The default limit of a service begins again while it has a canary, whose steps can take any time.
     """
     limit = DEFAULT_TIMEOUT if timeout is None else timeout
     show, begin = reporter.start_progress(), time.monotonic()
@@ -51,7 +52,8 @@ def wait_for_services(
             if report.done:
                 _conclude(stack, services, reporter)
                 return True
-            is_late = limit and time.monotonic() - begin > limit / SECOND
+            starts = (service.canary_seen_at or begin for service in services if timeout is None and not service.done)
+            is_late = limit and time.monotonic() - min(starts, default=begin) > limit / SECOND
             if report.error or is_late:
                 period = "" if report.error else f" within {format_duration(limit)}"
                 unfinished = [service for service in services if not service.done]

@@ -26,6 +26,7 @@ from pyswarm.client.progress.report import (
     Report,
     one_line,
 )
+from pyswarm.client.texts.canary import progress_of
 
 _DEFAULT_MONITOR = 5.0
 _SECOND = 1e9
@@ -48,6 +49,8 @@ class Convergence:
     _rollback_cause: str = field(default="", init=False)
     _task_error: str = field(default="", init=False)
     """The last error of a task with the spec of the change."""
+    _canary: Json = field(default=None, init=False)
+    """The TaskTemplate of the first canary update that was seen."""
     _converged_at: float | None = field(default=None, init=False)
     _failed: bool = field(default=False, init=False)
     _idle_polls: int = field(default=0, init=False)
@@ -65,6 +68,8 @@ class Convergence:
             return Report(error=_with_cause(f"{PAUSED[state]}: {message}", _last_error(tasks)))
         if error := self._rolled_back(update, tasks):
             return Report([Line("rollback", "rollback completed")], error=error)
+        if report := self._of_canary(service):
+            return report
         slots = _slots(service, tasks, nodes)
         desired = _desired_count(service, slots)
         running = sum(slot.running for slot in slots)
@@ -88,6 +93,16 @@ class Convergence:
         end = [Line(VERIFY, f"Service {self.reference} converged")]
         end += [Line("rollback", "rollback completed")] if state == "rollback_completed" and not is_earlier else []
         return Report([*lines, *end], done=True)
+
+    def _of_canary(self, service: Json) -> Report | None:
+        """Return the report while a canary update runs, or if a user has ended it without its tasks."""
+        template = service["Spec"].get("TaskTemplate")
+        if self._canary not in (None, template) and not self._rollback_cause:
+            return Report(error="the canary was not promoted, because a user has rolled back or updated the service")
+        if "Canary" not in service:
+            return None
+        self._canary, self._converged_at = template, None
+        return Report([Line(OVERALL, progress_of(service["Canary"]))])
 
     def _rolled_back(self, update: Json, tasks: Sequence[Json]) -> str:
         """Return why the managers have rolled back the change, once the rollback has ended; else an empty string."""

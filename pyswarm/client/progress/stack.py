@@ -32,6 +32,8 @@ class ServiceProgress:
     """The text of the last line."""
     verification: Verification = field(default_factory=lambda: Verification(list), init=False)
     """The caller replaces it with one that reads the service's findings."""
+    canary_seen_at: float = field(default=0.0, init=False)
+    """When the service was last seen with a canary, in seconds of a monotonic clock; 0 if never."""
     _wait: Convergence | JobProgress | None = field(default=None, init=False)
     _blocked_polls: int = field(default=0, init=False)
     """The number of successive polls with an obstacle. The service fails only at MAX_IDLE_POLLS, because an obstacle
@@ -47,6 +49,7 @@ class ServiceProgress:
         if self._wait is None:
             self._wait = JobProgress() if "JobStatus" in service else Convergence(self.name, self.before)
         report = self.verification.checked(self._wait.report(service, tasks, nodes, now), now)
+        self.canary_seen_at = now if "Canary" in service else self.canary_seen_at
         obstacle = service.get("Blocked", "") or (self._new_error(service) if report.done else "")
         self._blocked_polls = self._blocked_polls + 1 if obstacle else 0
         is_final = self._blocked_polls >= MAX_IDLE_POLLS

@@ -1,0 +1,28 @@
+"""Texts about a canary update."""
+
+from collections.abc import Iterator
+
+from core.canary import valid_canary
+from core.routes import valid_routes
+from core.units import format_duration
+from pyswarm.client.connection import Json
+
+
+def progress_of(canary: Json) -> str:
+    """Return the step and its counts in one short line. `canary` is the field `Canary` of a service."""
+    step = f"canary {canary['Step']}/{len(canary['Steps'])}"
+    if "StepStartedAt" not in canary:
+        return f"{step}: starting new tasks"
+    if not canary["Share"]:
+        return f"{step} at 0%: new tasks run without requests"
+    old = f" (old: {canary['OldErrors']} of {canary['OldRequests']})" if canary["OldRequests"] else ""
+    return f"{step} at {canary['Share']}%: {canary['Errors']} of {canary['Requests']} requests failed{old}"
+
+
+def planned_steps(current: Json, desired: Json) -> Iterator[str]:
+    """Yield a line with the steps in which new tasks would replace those of the spec `current`, if there are steps."""
+    settings = valid_canary(desired.get("Labels") or {})
+    if settings is not None and valid_routes(current.get("Labels") or {}):
+        shares = ", then ".join(f"{share}%" for share in settings.steps)
+        end = "; the last step waits for `pyswarm service promote`" if settings.is_manual else ""
+        yield f"as a canary: {shares} of the requests, for at least {format_duration(settings.interval)} each{end}"

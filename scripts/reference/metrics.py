@@ -10,6 +10,7 @@ from core.model import Resources
 from core.model.traffic import NO_REPORTS
 from manager.store import Store
 from pyswarm.daemon.metrics import volumes
+from pyswarm.daemon.metrics.certificates import certificate_metrics
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from pyswarm.daemon.metrics.containers import SampleCollector
 from pyswarm.daemon.metrics.images import image_metrics
@@ -49,6 +50,9 @@ def blocks() -> Iterator[str]:
     yield "## Images"
     yield "Every manager serves these metrics of the images that the cluster stores."
     yield _table(image_metrics(Store()))
+    yield "## Certificates"
+    yield "Every manager serves these metrics of the certificates that routes use."
+    yield _table(certificate_metrics(Store(), 0))
     yield "## Containers"
     of_containers = list(SampleCollector(Sample(0, Machine(0, 0, 0, 0), (), 0, Resources()), 0).collect())
     shared = _labels(of_containers[-1])

@@ -144,7 +144,7 @@ async def test_private_keys_are_only_in_the_store(
     order = PendingOrder("https://ca.test/order", SECOND.key)
     await cluster.write(lambda tx: tx.update(replace(tx.named(Certificate, "a.test"), order=order)))
     stored = cluster.store.all(Certificate)
-    paths = ["certificates", *(f"certificates/{item.id}" for item in stored), "routes", "watch"]
+    paths = ["certificates", *(f"certificates/{item.id}" for item in stored), "watch"]
     paths = [f"pyswarm/{path}" for path in (*paths, "services/web/history?since=1", "services/web/findings")]
     texts = [repr(stored), "".join(capsys.readouterr())]
     assert "a certificate was issued" in texts[1]

@@ -168,6 +168,7 @@ class NodeCollector(Collector):
             return
         yield GaugeMetricFamily("swarm_manager_leader", "Whether this manager leads", manager.is_leader)
         yield GaugeMetricFamily("swarm_raft_applied_index", "Index of the last applied log entry", manager.store.index)
+        from pyswarm.daemon.metrics.certificates import certificate_metrics
         from pyswarm.daemon.metrics.cluster import total_metrics
         from pyswarm.daemon.metrics.images import image_metrics
         from pyswarm.daemon.metrics.volumes import path_metric, volume_metrics
@@ -176,3 +177,4 @@ class NodeCollector(Collector):
         yield from volume_metrics(manager.store, time.time_ns())
         yield path_metric(manager.store)
         yield from image_metrics(manager.store)
+        yield from certificate_metrics(manager.store, time.time_ns())

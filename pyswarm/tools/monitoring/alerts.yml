@@ -181,3 +181,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the responses of {{ $labels.route }} are errors; see `pyswarm service logs {{ $labels.service_name }}`"
+
+      - alert: SwarmCertificateExpiresSoon
+        expr: max by (certificate) (swarm_route_certificate_expires_soon) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the certificate {{ $labels.certificate }} expires soon or has expired; see `pyswarm cert ls`"
+
+      - alert: SwarmCertificateFailing
+        expr: max by (certificate) (swarm_route_certificate_failing) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "the certificate {{ $labels.certificate }} is not issued or renewed; `pyswarm cert ls` shows why"

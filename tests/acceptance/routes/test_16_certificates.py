@@ -119,7 +119,7 @@ def test_16_wrong_key_changes_nothing_and_new_certificates_restart_nothing(clust
 
 
 def test_16_no_private_key_is_in_a_log_or_in_a_file_that_users_can_read(cluster: Cluster, folder: Path) -> None:
-    assert "PRIVATE KEY" not in cluster.pyswarm("m1", "service", "logs", "pyswarm-router")
+    assert b"PRIVATE KEY" not in cluster.host("m1").run("sh", "-c", "pyswarm service logs pyswarm-router 2>&1").stdout
     find = ("grep", "-rlsE", "-D", "skip", "BEGIN [A-Z ]*PRIVATE KEY", "/var/lib/pyswarm", "/run", "/var/log")
     as_nobody = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")
     for host in cluster.hosts:

@@ -97,6 +97,12 @@ SERIES = {
         for path, values in (("/fine", "1x70"), ("/data", "1x10 0x60"))
     },
     **{
+        f'swarm_route_certificate_{metric}{{certificate="{name}",instance="{manager}"}}': values
+        for manager in ("m1", "m2")
+        for metric in ("expires_soon", "failing")
+        for name, values in (("fine", "0x70"), ("a.test", "0x10 1x60"))
+    },
+    **{
         f'swarm_image_{metric}{{image="{image}",instance="{manager}"}}': values
         for manager in ("m1", "m2")
         for image, copies in (("fine", 3), ("few", 1), ("lost", 0))
@@ -136,6 +142,12 @@ LASTING = {
     "SwarmRouteErrors": {
         "25% of the responses of blog_web.test/ are errors; see `pyswarm service logs blog_web`": WEB
         | {"route": "blog_web.test/"}
+    },
+    "SwarmCertificateExpiresSoon": {
+        "the certificate a.test expires soon or has expired; see `pyswarm cert ls`": {"certificate": "a.test"}
+    },
+    "SwarmCertificateFailing": {
+        "the certificate a.test is not issued or renewed; `pyswarm cert ls` shows why": {"certificate": "a.test"}
     },
     "SwarmNodeMemory": {"node w2 uses 92% of its memory": W2},
     "SwarmTaskThrottled": {"full on w2 often waits because of its CPU limit": W2 | {"name": "full"}},

@@ -15,6 +15,8 @@ from core.model import (
     Network,
     NetworkAddress,
     NetworkSpec,
+    Router,
+    RouterSpec,
     Service,
     StoreObject,
     Task,
@@ -44,6 +46,7 @@ class RouteWorld(ControlWorld):
         spec = make_spec(ROUTER_NAME, task=task, ports=ports, replicas=1)
         router = Service("router", spec=spec, endpoint=Endpoint(ports=ports))
         await self.add(Network("ingress", spec=NetworkSpec(name="ingress", ingress=True)), router)
+        await self.add(Router("router", spec=RouterSpec(image="haproxy")))
         await self.add_service("web", SHOP)
         await self.add_certificate(SHOP.host)
         for task_id, service_id, slot in (("r1", "router", 1), ("t1", "web", 1), ("t2", "web", 2)):

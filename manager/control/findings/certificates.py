@@ -4,14 +4,11 @@ from collections.abc import Iterator
 
 from core.clock import SECOND
 from core.model.certificates import OWN
-from manager.certificates.choice import Choice
+from manager.certificates.choice import Choice, expires_soon
 from manager.control.findings.finding import Finding, Kind, Severity
 
 _HOUR = 3600 * SECOND
 _DAY = 24 * _HOUR
-_WARNING_TIME = 14 * _DAY
-_LAST_PART = 6
-"""A short-lived certificate causes a warning only in the last sixth of its lifetime. It is renewed before that."""
 _LIST = "to see all certificates: pyswarm cert ls"
 
 
@@ -31,7 +28,7 @@ def of_certificate(choice: Choice, host: str, is_redirect: bool, now: int) -> It
         remedy = f"store a new one in {certificate.spec.name}, with `pyswarm secret update`"
     if left <= 0:
         yield Finding(Kind.CERTIFICATE, fatal, f"the certificate for {host} expired {_roughly(-left)} ago", remedy)
-    elif left < min(_WARNING_TIME, (certificate.not_after - certificate.not_before) // _LAST_PART):
+    elif expires_soon(certificate, now):
         message = f"the certificate for {host} expires in {_roughly(left)}"
         yield Finding(Kind.CERTIFICATE, Severity.WARNING, message, remedy)
     elif choice.problem:

@@ -17,7 +17,7 @@ from manager.control.findings.finding import Finding, Kind, Severity, in_order
 from manager.control.findings.router import of_router
 from manager.control.findings.service import of_service
 from manager.distribution.route_claims import RouteClaims
-from manager.distribution.route_servers import server_of
+from manager.distribution.route_servers import ServiceServers
 from manager.routing.settings import router_of
 from manager.store import View
 from manager.store.level import level_of
@@ -66,7 +66,8 @@ class RouteCheck:
         if not routes:
             return
         tasks = sorted(view.tasks_of_service(service.id), key=lambda task: (is_dirty(view, task, service), task.slot))
-        servers = [(task, server) for task in tasks if (server := server_of(view, task, service, routes))]
+        known = ServiceServers(routes)
+        servers = [(task, known.servers[task.id]) for task in tasks if known.update(view, service, task.id)]
         served, without_servers = self._served(service, routes), None
         for route in routes:
             url = url_of(view, route)

@@ -70,7 +70,7 @@ async def test_route_does_not_answer_before_the_routers_have_confirmed_it(world:
     ],
 )
 async def test_url_has_the_scheme_and_port_of_the_router(world: RouteWorld, settings: dict, tls: str, url: str) -> None:
-    await world.add(Router("router", spec=RouterSpec(**settings)))
+    await world.edit(Router, "router", spec=RouterSpec(**settings))
     assert url_of(world.store, replace(SHOP, tls=tls)) == url
 
 
@@ -184,8 +184,9 @@ async def test_router_that_starts_is_awaited_and_one_that_fails_is_an_error(worl
 
 async def test_missing_image_of_the_router_is_awaited_until_it_has_failed(world: RouteWorld) -> None:
     await world.write(lambda tx: [tx.delete(Task, "r1"), tx.delete(Service, "router")])
+    await world.edit(Router, "router", spec=RouterSpec())
     assert verdict(found(world)) == (PROGRESS, "no router runs yet: the leader is making the router's image", False)
-    await world.add(Router("router", image_error="install haproxy"))
+    await world.edit(Router, "router", image_error="install haproxy")
     assert verdict(found(world)) == (ERROR, "no router runs: install haproxy", False)
 
 

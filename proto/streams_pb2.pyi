@@ -421,7 +421,7 @@ class ContainerFacts(_message.Message):
     failed_checks: _builtins.int
     """in a row; failures in the start period do not count"""
     run_time: _builtins.int
-    """The fields below are set only for a running task with published ports.
+    """The fields below are set only for a running task with published ports or routes.
     nanoseconds
     """
     has_sockets: _builtins.bool

@@ -11,6 +11,7 @@ from core.clock import SECOND
 from core.errors import NotFound, Unavailable
 from core.images import engine_name
 from core.model import Protocol, Task
+from core.routes import valid_routes
 from core.streams import Stream
 from proto.streams_pb2 import ContainerFacts, FactsRequest, HealthResult, ListeningSocket, StreamFrame
 from worker.engine_calls.local_engine import EngineGone, LocalEngine
@@ -50,9 +51,9 @@ async def _facts(engine: LocalEngine, task: Task) -> ContainerFacts:
         failed_checks=state["Health"]["FailingStreak"] if last else 0,
         last_check=HealthResult(exit_code=last["ExitCode"], output=last["Output"]) if last else None,
     )
-    if state["Running"] and task.ports:
+    if state["Running"] and (targets := _targets(task)):
         facts.run_time = int((time.time() - datetime.fromisoformat(state["StartedAt"]).timestamp()) * SECOND)
-        sockets = await asyncio.to_thread(_sockets, state["Pid"], task)
+        sockets = await asyncio.to_thread(_sockets, state["Pid"], targets)
         facts.has_sockets = sockets is not None
         facts.sockets.extend(sockets or ())
     return facts
@@ -69,11 +70,17 @@ async def _inspect(engine: LocalEngine, path: str) -> Mapping[str, Any] | None:
         return description
 
 
-def _sockets(pid: int, task: Task) -> list[ListeningSocket] | None:
+def _targets(task: Task) -> set[tuple[Protocol, int]]:
+    """Return the ports in the task to which published ports and routes lead."""
+    routes = {(Protocol.TCP, route.port) for route in valid_routes(task.spec.service_labels)}
+    return routes | {(port.protocol, port.target_port) for port in task.ports}
+
+
+def _sockets(pid: int, ports: Collection[tuple[Protocol, int]]) -> list[ListeningSocket] | None:
     """Return the sockets in the network of the process `pid`, or None if the process has ended."""
-    targets = {port.target_port for port in task.ports}
+    targets = {port for _, port in ports}
     found: list[ListeningSocket] = []
-    for protocol in {port.protocol for port in task.ports} - {Protocol.SCTP}:
+    for protocol in {protocol for protocol, _ in ports} - {Protocol.SCTP}:
         if (listeners := listeners_of(pid, protocol)) is None:
             return None
         found += (ListeningSocket(protocol=protocol, address=item.address, port=item.port) for item in set(listeners))

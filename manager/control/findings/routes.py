@@ -129,7 +129,7 @@ class RouteCheck:
                 Kind.NOT_LISTENING,
                 Severity.WARNING if working else Severity.ERROR,
                 f"{url} leads to port {port}, but the routers cannot connect to it in {tasks}",
-                f"to see on which ports they listen: pyswarm service explain {service.spec.name}",
+                "check that the program listens on this port, at 0.0.0.0",
                 task,
                 port=port,
             )

@@ -40,6 +40,8 @@ _ERRORS = {
     504: "The service did not respond in time",
 }
 
+# Only failed connections are retried: `retry-on empty-response` copies each request, which costs a fifth of the speed.
+# If a reused connection fails, HAProxy closes the client's connection or stream, and the client repeats the request.
 _PROCESS = f"""\
 global
   stats socket unix@{WORKER_SOCKET} mode 600 level admin
@@ -63,7 +65,6 @@ defaults
   option idle-close-on-response
   option redispatch 1
   retries 5
-  retry-on conn-failure empty-response
   option srvtcpka
   srvtcpka-idle 5s
   srvtcpka-intvl 2s
@@ -86,15 +87,23 @@ frontend routes
   bind "$HTTPS" name https tcp-ut 5m {_TLS}
   bind "$HTTPS_PROXIED" name https tcp-ut 5m {_TLS} accept-proxy
   acl replaced var(proc.replaced) -m found
-  acl needs_tls var(txn.route),field(2,|) -m len gt 0
-  acl has_allow_list var(txn.route),field(3,|) -m len gt 0
-  acl is_sticky var(txn.route),field(4,|) -m len gt 0
-  acl has_paths var(txn.route),field(5,|) -m len gt 0
-  acl redirects var(txn.route),field(6,|) -m len gt 0
+  acl needs_tls var(req.route),field(2,|) -m len gt 0
+  acl has_allow_list var(req.route),field(3,|) -m len gt 0
+  acl is_sticky var(req.route),field(4,|) -m len gt 0
+  acl has_paths var(req.route),field(5,|) -m len gt 0
+  acl redirects var(req.route),field(6,|) -m len gt 0
   acl is_secure var(txn.scheme) -m str https
-  http-request allow if replaced
+  http-request allow if {{ stopping }} replaced
   http-request set-var(txn.scheme) so_name
-  http-request set-var(req.client) src
+"""
+
+# Most requests take this fast path, and skip all further rules.
+_HOSTS = f"""\
+  http-request del-header x-real-ip
+  http-request add-header X-Forwarded-Proto %[var(txn.scheme)]
+  http-request set-var(txn.backend) req.fhdr(host),field(1,:),concat(:,txn.scheme,:),map_beg({MAP})
+  http-request allow if {{ var(txn.backend) -m found }} !{{ path_beg {CHALLENGE_PATH}/ }}
+  http-request set-var(req.client,ifnotexists) src
   http-request set-var(req.path) path
   http-request set-var(req.host) req.fhdr(host),field(1,:),lower,rtrim(.)
   http-request set-var(req.site) var(req.host),concat(::),map_beg({MAP})
@@ -105,33 +114,28 @@ unless {{ var(req.site) -m found }}
 # A server may decode a path, ignore case, merge slashes, drop `;parameters` and resolve dots. So a request is refused
 # if it could mean another route there than here.
 _NORMAL_PATH = r"""regsub('";[^/]*"',,g),url_dec,regsub('"[;?#][^/]*"',,g),concat(/),regsub('"[/\\x5c]+"',/,g),lower"""
-_ROUTING = rf"""  http-request set-var(txn.route) var(req.site),concat(,req.path,/),map_beg({MAP})
-  http-request deny deny_status 404 unless {{ var(txn.route) -m found }}
+_ROUTING = rf"""  http-request set-var(req.route) var(req.site),concat(,req.path,/),map_beg({MAP})
+  http-request deny deny_status 404 unless {{ var(req.route) -m found }}
   acl ambiguous var(req.path) -m reg -i '%00|;[^/]*(%2f|%5c|\x5c)'
   acl ambiguous var(req.normal) -m sub /../ /./
   acl ambiguous var(req.site),concat(normal,req.normal),map_beg({MAP}),strcmp(req.expected),bool -m bool
   http-request set-var(req.normal) var(req.path),{_NORMAL_PATH} if has_paths
-  http-request set-var(req.expected) var(txn.route),field(5,|) if {{ var(req.normal) -m found }}
+  http-request set-var(req.expected) var(req.route),field(5,|) if {{ var(req.normal) -m found }}
   http-request deny deny_status 400 if has_paths !{{ var(req.normal) -m found }} || has_paths ambiguous
   http-request set-var-fmt(req.allowed) \
-%[var(txn.route),field(3,|)]_%[var(req.client),hex,length]_%[var(req.client),hex] if has_allow_list
+%[var(req.route),field(3,|)]_%[var(req.client),hex,length]_%[var(req.client),hex] if has_allow_list
   http-request deny if has_allow_list !{{ var(req.allowed),map_beg({MAP}) -m found }}
 """.replace("\\\n", "")
 
 _FORWARDING = f"""\
-  http-request del-header x-real-ip
-  http-request set-header X-Forwarded-For %[var(req.client)]
-  http-request set-header X-Forwarded-Proto %[var(txn.scheme)]
-  http-request disable-l7-retry unless {{ method GET HEAD OPTIONS }}
+  http-request set-var(txn.backend) var(req.route),field(1,|)
+  http-request set-var-fmt(txn.attributes) "Path=%[var(req.route),field(4,|)]; HttpOnly" if is_sticky
+  http-request set-var(txn.attributes) var(txn.attributes),concat('"; Secure"') if is_secure
   http-request set-var(txn.server) \
 req.fhdr(cookie),regsub('"^(.*?; *)??{COOKIE}="',),field(1,;) if is_sticky
-  acl kept_server srv_name,strcmp(txn.server) eq 0
-  http-response add-header Set-Cookie "{COOKIE}=%[srv_name]; Path=%[var(txn.route),field(4,|)]; HttpOnly; Secure" \
-if is_sticky !kept_server is_secure
-  http-response add-header Set-Cookie "{COOKIE}=%[srv_name]; Path=%[var(txn.route),field(4,|)]; HttpOnly" \
-if is_sticky !kept_server !is_secure
-  use_backend current-worker unless {{ var(txn.route) -m found }}
-  use_backend %[var(txn.route),field(1,|)]
+  http-response add-header Set-Cookie "{COOKIE}=%[srv_name]; %[var(txn.attributes)]" \
+if {{ var(txn.attributes) -m found }} !{{ srv_name,strcmp(txn.server) eq 0 }}
+  use_backend %[var(txn.backend,current-worker)]
 """
 
 
@@ -161,8 +165,9 @@ def files_of(layout: Layout) -> dict[str, str]:
         _PROCESS,
         _lines(errors),
         _LISTENERS,
-        _lines(_challenge_rules(layout.settings)),
         _lines(_header_rules(layout.settings)),
+        _HOSTS,
+        _lines(_challenge_rules(layout.settings)),
         _ROUTING,
         _lines(_redirect_rules(layout.settings)),
         _FORWARDING,
@@ -250,23 +255,28 @@ def _challenge_rules(settings: RouterSettings) -> Iterator[str]:
 
 def _header_rules(settings: RouterSettings) -> Iterator[str]:
     """Yield the rules that take the client and the scheme from trusted proxies, and drop the claims of others."""
-    networks = networks_of(settings.trusted_proxies)
-    untrusted = " unless hop0" if networks else ""
-    if networks:
-        senders = ["src", *(f"req.hdr_ip(x-forwarded-for,-{hop})" for hop in range(1, _MAX_TRUSTED_HOPS + 1))]
-        for hop in range(_MAX_TRUSTED_HOPS):
-            yield from (f"  acl hop{hop} {senders[hop]} {network}" for network in networks)
-            trusted = " ".join(f"hop{earlier}" for earlier in range(hop + 1))
-            yield f"  http-request set-var(req.client) {senders[hop + 1]} if {trusted}"
-        scheme = "req.hdr(x-forwarded-proto,-1),lower"
-        yield f"  http-request set-var(txn.scheme) {scheme} if hop0 {{ {scheme} -m str http https }}"
-    yield f"  http-request del-header forwarded -m sub{untrusted}"
-    yield "  http-request add-header X-Forwarded-Host %[req.fhdr(host)] unless { req.fhdr(x-forwarded-host) -m found }"
+    forged = "  http-request del-header forwarded -m sub"
+    host = "  http-request add-header X-Forwarded-Host %[req.fhdr(host)]"
+    if not (networks := networks_of(settings.trusted_proxies)):
+        yield from (forged, host, "  option forwardfor")
+        return
+    senders = ["src", *(f"req.hdr_ip(x-forwarded-for,-{hop})" for hop in range(1, _MAX_TRUSTED_HOPS + 1))]
+    yield "  http-request set-var(req.client) src"
+    for hop in range(_MAX_TRUSTED_HOPS):
+        yield from (f"  acl hop{hop} {senders[hop]} {network}" for network in networks)
+        trusted = " ".join(f"hop{earlier}" for earlier in range(hop + 1))
+        yield f"  http-request set-var(req.client) {senders[hop + 1]} if {trusted}"
+    scheme = "req.hdr(x-forwarded-proto,-1),lower"
+    yield f"  http-request set-var(txn.scheme) {scheme} if hop0 {{ {scheme} -m str http https }}"
+    yield f"{forged} unless hop0"
+    yield f"{host} unless {{ req.fhdr(x-forwarded-host) -m found }}"
+    yield "  http-request del-header x-forwarded-proto"
+    yield "  http-request set-header X-Forwarded-For %[var(req.client)]"
 
 
 def _redirect_rules(settings: RouterSettings) -> Iterator[str]:
     port = "" if settings.https_port == 443 else f":{settings.https_port:d}"
-    other_host, same_port = "%[var(txn.route),field(6,|)]", """%[req.fhdr(host),regsub('"^[^:]*"',)]"""
+    other_host, same_port = "%[var(req.route),field(6,|)]", """%[req.fhdr(host),regsub('"^[^:]*"',)]"""
     redirect = "  http-request redirect code 308 location"
     yield f"{redirect} https://{other_host}{port}%[pathq] if redirects needs_tls !is_secure"
     yield f"{redirect} %[var(txn.scheme)]://{other_host}{same_port}%[pathq] if redirects"

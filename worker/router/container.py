@@ -14,7 +14,7 @@ FOLDER_SIZE = 256 << 20
 FOLDER_FILES = 20_000
 _FOLDER = "/run/pyswarm-router"
 _SYSCTLS = {"net.ipv4.tcp_retries2": "4"}
-"""A request on an open connection to a lost node then fails after 6 s instead of 15 minutes, and can be retried.
+"""A request on an open connection to a lost node then fails after 6 s instead of 15 minutes.
 HAProxy 2.6 accepts no `tcp-ut` for a server that is added at run time."""
 
 

@@ -7,6 +7,7 @@ cannot match each other's inputs:
 
 | key | value |
 | --- | --- |
+| `HOST:SCHEME:` | the backend, if all such requests go there without further rules |
 | `HOST::` | `HOST:` |
 | `HOST:/PATH/` | the fields of `_Target`, separated by vertical bars |
 | `HOST:normal/path/` | the path in lower case; only for hosts with an allow-list |
@@ -192,6 +193,10 @@ def _host_entries(host: str, routes: Sequence[tuple[int, Route]], settings: Rout
             normal_path=prefix.lower() if has_paths else "",
         )
         entries[f"{host}:{prefix}"] = "|".join(target)
+        if not (has_paths or route.allow or route.sticky):
+            entries[f"{host}:https:"] = target.backend
+            if not target.needs_tls:
+                entries[f"{host}:http:"] = target.backend
         if is_guarded:
             entries[f"{host}:normal{target.normal_path}"] = target.normal_path
         if route.allow:

@@ -1,7 +1,7 @@
 """Runs the steps of canary updates: starts new tasks beside the old ones, and promotes them or rolls them back."""
 
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from math import ceil, sqrt
 
 from core.canary import MIN_REQUESTS, Canary, valid_canary
@@ -24,11 +24,36 @@ _PERIOD = SECOND
 """The time (ns) between two checks of the traffic."""
 _STORE_PERIOD = 3 * SECOND
 """The shortest time (ns) between two writes that change only the counts."""
+OPENING_TIME = 60 * SECOND
+"""For how long (ns) a canary may refuse connections. Without a health check, a task runs before its port is open."""
 _STANDARD_ERRORS = 3
 """How clearly the old tasks must do better if they exceed `max_errors` too."""
 
 Traffic = Callable[[str], ServiceTraffic]
 """Returns the sums of a service's requests. They never decrease, but each leader has its own."""
+
+
+@dataclass(slots=True)
+class _Observed:
+    """What this leader has seen of a canary update."""
+
+    stored: CanaryStatus
+    status: CanaryStatus
+    """`stored` with the newest counts."""
+    sums: ServiceTraffic
+    """The sums that the counts include."""
+    refusing_since: dict[str, int]
+    """Maps the ids of the canaries that refuse connections to the time (ns) at which they began to."""
+
+    def add(self, sums: ServiceTraffic, canaries: Sequence[Task], now: int) -> None:
+        new, old = sums.canary - self.sums.canary, sums.stable - self.sums.stable
+        self.sums = sums
+        refusing = (task.id for task in canaries if task.id in sums.refusing)
+        self.refusing_since = {task_id: self.refusing_since.get(task_id, now) for task_id in refusing}
+        if any(now < task.meta.updated_at + OPENING_TIME for task in canaries):
+            new = replace(new, failed_connections=0)
+        if self.status.share:  # else the requests went to the canaries of an earlier update
+            self.status = _with_counts(self.status, new, old)
 
 
 class CanarySupervisor:
@@ -42,8 +67,7 @@ class CanarySupervisor:
         self._traffic = traffic
         self._services: Worklist[str] = Worklist()
         self._timers: Timers[str] = Timers()
-        self._stored: dict[str, tuple[CanaryStatus, ServiceTraffic]] = {}
-        """Maps the ids of services with a canary to the stored status, and to the sums that its counts include."""
+        self._observed: dict[str, _Observed] = {}
 
     def start(self, tx: Transaction, now: int) -> int | None:
         self._services.extend(service.id for service in tx.services() if service.canary)
@@ -54,7 +78,7 @@ class CanarySupervisor:
             item = event.object
             if isinstance(item, Service) and item.canary:
                 self._services.add(item.id)
-            elif isinstance(item, Task) and item.service_id in self._stored:
+            elif isinstance(item, Task) and item.service_id in self._observed:
                 self._services.add(item.service_id)
         self._services.extend(self._timers.take_due(now))
         # There is no limit on the services of one step, so that no failed canary is restarted before it is seen.
@@ -67,20 +91,20 @@ class CanarySupervisor:
         service = tx.service(service_id)
         settings = valid_canary(service.spec.labels) if service is not None else None
         if service is None or service.canary is None or settings is None:
-            self._stored.pop(service_id, None)
+            self._observed.pop(service_id, None)
             return
-        sums = self._traffic(service_id)
-        if service_id not in self._stored or self._stored[service_id][0] != service.canary:
-            self._stored[service_id] = service.canary, sums
-        # Without a share, the routers can only report requests to the canaries of an earlier update.
-        status = _with_traffic(*self._stored[service_id], sums) if service.canary.share else service.canary
         canaries = [task for task in tx.tasks_of_service(service_id) if task.is_canary and is_wanted(task)]
+        sums, seen = self._traffic(service_id), self._observed.get(service_id)
+        if seen is None or seen.stored != service.canary:
+            seen = self._observed[service_id] = _Observed(service.canary, service.canary, sums, {})
+        seen.add(sums, canaries, now)
+        status = seen.status
         self._timers.set(service_id, now + _PERIOD)
-        if failure := _failed_task(canaries, now) or too_many_errors(status, settings):
+        if failure := _failed_task(canaries, seen.refusing_since, now) or too_many_errors(status, settings):
             fail(tx, service, failure, now)
             return
         running = sum(is_running(tx, task) for task in canaries)
-        if running and _has_passed(status, settings, now):
+        if running and not seen.refusing_since and _has_passed(status, settings, now):
             if status.step + 1 < len(settings.steps):
                 status = replace(status, step=status.step + 1, step_started_at=0)
             elif not settings.is_manual:
@@ -95,7 +119,7 @@ class CanarySupervisor:
         if not status.step_started_at and 0 < needed <= running:
             status = CanaryStatus(status.old_version, status.step, settings.steps[status.step], now)
         if _store(tx, service, status, _message(service, status, settings, now), now):
-            self._stored[service_id] = status, sums
+            seen.stored = seen.status = status
 
 
 def tasks_for(settings: Canary, step: int, replicas: int) -> int:
@@ -126,28 +150,24 @@ def too_many_errors(status: CanaryStatus, settings: Canary) -> str:
     )
 
 
-def _with_traffic(status: CanaryStatus, before: ServiceTraffic, after: ServiceTraffic) -> CanaryStatus:
-    requests, errors = _requests_and_errors(after.canary - before.canary)
-    old_requests, old_errors = _requests_and_errors(after.stable - before.stable)
+def _with_counts(status: CanaryStatus, new: RouteCounts, old: RouteCounts) -> CanaryStatus:
+    """Add the counts. A failed connection counts as a failed request, also if another task has then served it."""
     return replace(
         status,
-        requests=status.requests + requests,
-        errors=status.errors + errors,
-        old_requests=status.old_requests + old_requests,
-        old_errors=status.old_errors + old_errors,
+        requests=status.requests + new.requests + new.failed_connections,
+        errors=status.errors + new.server_errors + new.failed_connections,
+        old_requests=status.old_requests + old.requests + old.failed_connections,
+        old_errors=status.old_errors + old.server_errors + old.failed_connections,
     )
 
 
-def _requests_and_errors(counts: RouteCounts) -> tuple[int, int]:
-    """A failed connection counts as a failed request, also if another task has then served the request."""
-    return counts.requests + counts.failed_connections, counts.server_errors + counts.failed_connections
-
-
-def _failed_task(canaries: Iterable[Task], now: int) -> str:
-    """Return why a canary that has ended, or has not started in time, requires a rollback; else an empty string."""
+def _failed_task(canaries: Iterable[Task], refusing_since: Mapping[str, int], now: int) -> str:
+    """Return the failure of a canary that has ended, refuses connections or has not started in time, if any."""
     for task in canaries:
         if ended_by_itself(task) and not was_evicted(task):
             return early_end(task)
+        if now >= refusing_since.get(task.id, now) + OPENING_TIME:
+            return f"because task {task.id} has refused the routers' connections for {format_duration(OPENING_TIME)}"
         check = task.spec.container.health_check
         limit = PLACEMENT_LIMIT + (check.start_period if check else 0)
         if task.status.state < TaskState.RUNNING and now >= (task.meta.created_at or now) + limit:

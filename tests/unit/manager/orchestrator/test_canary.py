@@ -72,7 +72,7 @@ class Shop:
     def serve(self, requests: int = 100, errors: int = 0, old_errors: int = 0, seconds: float = 61) -> None:
         """Run the agents, report requests to the new tasks and 900 to the old ones, and wait."""
         self.cluster.run_agents()
-        stable, canary = self.cluster.traffic[self.id]
+        stable, canary, _ = self.cluster.traffic[self.id]
         self.cluster.traffic[self.id] = ServiceTraffic(
             stable + RouteCounts(900, server_errors=old_errors), canary + RouteCounts(requests, server_errors=errors)
         )
@@ -154,10 +154,25 @@ def test_errors_roll_back_before_the_interval_ends() -> None:
     )
 
 
-def test_failed_connections_count_as_errors_although_old_tasks_have_served_the_requests() -> None:
+def test_failed_connections_are_errors_once_the_tasks_had_time_to_open_their_port() -> None:
     shop = Shop(web("new"))
     shop.cluster.run_agents()
     shop.cluster.traffic[shop.id] = ServiceTraffic(RouteCounts(1000), RouteCounts(failed_connections=100))
+    shop.cluster.wait(61)
+    assert shop.status.errors == 0
+    shop.cluster.traffic[shop.id] = ServiceTraffic(RouteCounts(1000), RouteCounts(98, failed_connections=102))
+    shop.assert_rolled_back()
+
+
+def test_canary_that_keeps_refusing_connections_passes_no_step_and_rolls_back() -> None:
+    shop = Shop(web("new", interval="5s"))
+    shop.cluster.run_agents()
+    refusing = ServiceTraffic(canary=RouteCounts(100), refusing=frozenset({shop.tasks(is_canary=True)[0].id}))
+    shop.cluster.traffic[shop.id] = refusing
+    shop.cluster.wait(59)
+    assert shop.status.step == 0
+    shop.cluster.wait(3)
+    assert shop.message.endswith("has refused the routers' connections for 1m0s")
     shop.assert_rolled_back()
 
 

@@ -139,7 +139,7 @@ def failure_of(status: UpdateStatus) -> tuple[str, str]:
     if match is None:
         return "", message.partition(CANARY_FAILED)[2]
     cause = match[2].removeprefix("; ")
-    return match[1], f"it {cause}" if cause.startswith(("has found no node", "has not become", "has refused")) else cause
+    return match[1], f"it {cause}" if cause.startswith("has ") else cause
 
 
 def _missing_dependencies(view: View, spec: ServiceSpec) -> str:

@@ -87,6 +87,7 @@ ROUTES: tuple[Route, ...] = (
     ("POST", "/pyswarm/services/check", services.check),
     ("POST", "/pyswarm/networks/check", networks.check),
     ("POST", "/pyswarm/services/dry-run", services.dry_run),
+    ("POST", "/pyswarm/services/{ref}/promote", services.promote),
     ("POST", "/pyswarm/services/{ref}/rebalance", services.rebalance),
     ("GET", "/pyswarm/services/{ref}/history", history.service_history),
     ("GET", "/services/{ref}/logs", logs.service_logs),

@@ -64,7 +64,7 @@ async def test_canary_is_shown_scaled_and_promoted(
     assert (await pyswarm("service", "ps", "web")).stdout.count("web.1 (canary)") == 1
     await pyswarm("service", "promote", "--detach", "web")
     assert images(cluster) == ["new"] * 3
-    history = (await pyswarm("service", "history", "web")).stdout
+    history = (await pyswarm("service", "history", "--since=1", "web")).stdout
     assert message in history
     assert "the canary was promoted by root" in history
     assert "has no canary to promote (update completed)" in (await pyswarm.run("service", "promote", "web")).stderr

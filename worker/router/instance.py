@@ -14,7 +14,6 @@ from worker.router.layout import Layout, layout_of
 from worker.router.process import CommandError, Process
 
 _RELOAD_TIMEOUT = 120.0
-_RELOAD_POLL = 0.02
 
 log = logger("worker.router")
 
@@ -146,5 +145,5 @@ class Instance:
 
 async def _pause(process: Process) -> None:
     """Wait briefly. Raises OSError if HAProxy has ended."""
-    await asyncio.sleep(_RELOAD_POLL)
+    await asyncio.sleep(master.POLL)
     await process.read_info()

@@ -9,6 +9,8 @@ from typing import NamedTuple
 from worker.router import config, folder
 from worker.router.process import TIMEOUT
 
+POLL = 0.02
+_START_TIMEOUT = 5.0
 _MASTER = re.compile(r" master +(\d+) \[failed: (\d+)\]")
 
 
@@ -22,6 +24,14 @@ async def count_reloads(task_folder: Path) -> Reloads | None:
     """Return None during a reload."""
     found = _MASTER.search(await _ask(task_folder, "show proc"))
     return Reloads(int(found[1]), int(found[2])) if found else None
+
+
+async def wait_for_start(task_folder: Path) -> None:
+    """Wait until the master responds, but only for a few seconds."""
+    with suppress(OSError):  # includes the timeout
+        async with asyncio.timeout(_START_TIMEOUT):
+            while not await count_reloads(task_folder):  # noqa: ASYNC110 - another process sends no event
+                await asyncio.sleep(POLL)
 
 
 async def start_reload(task_folder: Path) -> None:

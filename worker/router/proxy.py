@@ -7,7 +7,7 @@ from pathlib import Path
 
 from core.logs import logger
 from core.model.routing import RouteError, RouterAck, RouterState, RouterTraffic
-from worker.router import counters, folder
+from worker.router import counters, folder, master
 from worker.router.counters import TrafficKey
 from worker.router.instance import Instance
 from worker.task_errors import TaskError
@@ -53,10 +53,11 @@ class Proxy:
                 raise TaskError(f"cannot write the router's configuration: {error}") from error
 
     async def before_stop(self, task_id: str) -> None:
-        """Wait for the end of a reload, and prevent further ones. HAProxy would miss its stop signal."""
+        """Wait for the end of a start or a reload, and prevent further reloads. HAProxy would miss its stop signal."""
         self._instance(task_id).must_stop = True
         async with self._updating:
             self._wake.set()
+        await master.wait_for_start(self._tasks_folder / task_id)
 
     async def serving(self, task_id: str) -> None:
         """Wait until HAProxy in the task's started container serves the state. Raises TaskError."""

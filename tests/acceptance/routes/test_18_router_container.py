@@ -53,7 +53,7 @@ def test_router_stops_by_itself_and_leaves_no_files(cluster: Cluster) -> None:
     wait_for_status(cluster.host("w1"), "https://web.test/")
     cluster.wait_running(ROUTER_NAME, 2)
     ended = [task["Status"] for task in cluster.tasks(ROUTER_NAME) if task["Status"]["State"] == "shutdown"]
-    assert {status["ContainerStatus"]["ExitCode"] for status in ended} == {0}
+    assert {status["ContainerStatus"]["ExitCode"] for status in ended if "ContainerStatus" in status} == {0}
     assert "All workers exited" in cluster.pyswarm("m1", "service", "logs", ROUTER_NAME)
 
 

@@ -68,6 +68,7 @@ PURE_MODULES = {
     "worker/executor/docker": "config describe health logs pull_policy run_options",
     "worker/network": "conntrack_timeouts fast_path firewall_requirements plan rules rulesets stale_connections state",
     "worker/network/dns": "container_settings rules zones",
+    "worker/router": "certificates config container counters layout",
     "worker/usage": "counters report sample",
     "worker/volumes": "restic_output rsync_output rules",
 }

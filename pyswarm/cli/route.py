@@ -29,7 +29,7 @@ route = Group(
 )
 
 
-@command("ls", "List the routes of all services. TASKS counts the healthy tasks. Filters: host, service and stack.")
+@command("ls", "List the routes of all services. TASKS counts the healthy tasks.")
 @filter_option
 @format_option
 @click.option("-q", "--quiet", is_flag=True, help="Only display URLs.")

@@ -147,8 +147,13 @@ def test_volumes_are_adopted_once_the_managers_of_the_last_release_are_updated(t
         sized = ("service", "create", "--detach", "--no-resolve-image", "--shm-size", "1g", "busybox")
         assert "RunOptions, but the daemon" in new1.pyswarm("--host", old.client.host, *sized, check=False)
         assert "run_options cannot be stored" in new1.pyswarm(*sized, check=False)
+        routed = ("service", "create", "--detach", "--no-resolve-image", "--route", "a.test:80", "busybox")
+        assert "has a route, but the daemon" in new1.pyswarm("--host", old.client.host, *routed, check=False)
+        assert "has no routes" in new1.pyswarm("--host", old.client.host, "route", "ls", check=False)
+        assert "a route cannot be stored" in new1.pyswarm(*routed, check=False)
 
         pass_leadership(old, new1, new2)
+        assert "Update pyswarm on old" in new1.pyswarm(*routed, check=False)
         assert "Update pyswarm on old" in new1.pyswarm(*local, check=False)
         assert "Update pyswarm on old" in new1.pyswarm("update", "--volume-placement", "pin", check=False)
         create(new1, "cache", Mounts=[{"Type": "volume", "Source": "cached", "Target": "/data"}])

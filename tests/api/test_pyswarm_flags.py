@@ -47,8 +47,8 @@ ONLY_PYSWARM = {
 """Flags that only pyswarm or newer versions of Docker's command have."""
 RUN_FLAGS = {f"--{option.flag}{end}" for option in OPTIONS for end in ("", "-add", "-rm")} | {"--no-entrypoint"}
 ONLY_PYSWARM_IN = {
-    "service create": RUN_FLAGS,
-    "service update": RUN_FLAGS,
+    "service create": RUN_FLAGS | {"--route"},
+    "service update": RUN_FLAGS | {"--route-add", "--route-rm"},
     "node update": {"--move-volumes", "--detach"},
     "swarm init": {"--ssh", "--package", "--context-name"},
 }

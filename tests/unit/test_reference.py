@@ -45,4 +45,4 @@ def test_page_of_labels_has_exactly_the_labels_of_the_code() -> None:
     labels |= {value for value in vars(volumes).values() if isinstance(value, str) and value.startswith(volumes.PREFIX)}
     assert {ORDERED, proxy_protocol.LABEL, socket_mounts.LABEL, volumes.BACKUP} <= labels
     shown = re.findall(r"`((?:io\.pyswarm|com\.docker|pyswarm)\.[\w.-]*\w)`", (FOLDER / "labels.md").read_text())
-    assert set(shown) == labels - {volumes.PREFIX}
+    assert set(shown) == labels - {volumes.PREFIX} | {f"{routes.PREFIX}NAME.KEY"}

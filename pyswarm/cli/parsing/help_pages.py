@@ -113,6 +113,7 @@ FILTERS = {
     "network prune": "label, label!, until",
     "node ls": "id, label, membership, name, node.label, role",
     "node ps": _TASKS,
+    "route ls": "host, service, stack",
     "secret ls": _DEPENDENCIES,
     "service ls": _SERVICES,
     "service ps": _TASKS,

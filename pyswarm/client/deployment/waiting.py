@@ -15,7 +15,7 @@ from pyswarm.client.errors import OperationFailed
 from pyswarm.client.lookups import filters_for, objects_of
 from pyswarm.client.progress.report import Report
 from pyswarm.client.progress.stack import ServiceProgress, report_of, warnings_of
-from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification
+from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification, url_lines
 from pyswarm.client.retry import INTERVAL, with_retries
 from pyswarm.client.texts.findings import VOLUME, attention, labelled
 
@@ -67,7 +67,7 @@ def wait_for_services(
 
 
 def _conclude(stack: str, services: Sequence[ServiceProgress], reporter: Reporter) -> None:
-    """Report the findings about services that have come up."""
+    """Report the findings about services that have come up, and the URLs of their routes."""
     remarks = {
         message: {**item, "Message": message}
         for service in services
@@ -78,6 +78,8 @@ def _conclude(stack: str, services: Sequence[ServiceProgress], reporter: Reporte
         reporter.warn(line)
     if problems := [item for service in services for item in service.verification.problems]:
         reporter.status(f"Stack {stack} is up to date, {attention(problems)}")
+    for line in url_lines(sorted(url for service in services for url in service.verification.urls)):
+        reporter.status(line)
 
 
 def _read_state(client: Client, stack: str) -> tuple[dict[str, Json], Sequence[Json], Sequence[Json]]:

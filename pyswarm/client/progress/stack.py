@@ -67,6 +67,8 @@ class ServiceProgress:
             return "complete" if isinstance(self._wait, JobProgress) else "converged"
         if obstacle:
             return obstacle
+        if self.is_up and self.verification.awaited_route:
+            return f"{report.summary}, waiting for {self.verification.awaited_route}"
         if self._wait is not None and self._wait.converged:
             return f"{report.summary}, waiting to verify that they are stable"
         return f"{report.summary}, waiting for the health check" if waits_for_health_check else report.summary

@@ -5,18 +5,15 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from ipaddress import ip_address
 
-from core.clock import SECOND
 from core.model import PortConfig, Protocol, Task, TaskState
 from core.words import pluralize, shortened
-from manager.control.findings.finding import Finding, Kind, Severity
+from manager.control.findings.finding import START_TIME, Finding, Kind, Severity
 from proto.streams_pb2 import ContainerFacts, ListeningSocket
 
 MAX_LINES = 5
 """The number of lines of output that a finding shows."""
 _MAX_LINE = 300
 """In bytes."""
-_START_TIME = 30
-"""Seconds in which a program without a health check may still open its ports."""
 _CHECK_THE_CHECK = "correct the health check or the program; if the program starts slowly, set --health-start-period"
 
 
@@ -83,7 +80,7 @@ def _not_listening(task: Task, facts: ContainerFacts) -> Iterator[Finding]:
     targets = {(port.protocol, port.target_port): port for port in task.ports if port.protocol is not Protocol.SCTP}
     closed = [port for port in targets.values() if all(map(_is_loopback, _on_port(port, facts.sockets)))]
     is_unreachable = len(closed) == len(targets)
-    is_undecided = is_unreachable and facts.run_time < _START_TIME * SECOND
+    is_undecided = is_unreachable and facts.run_time < START_TIME
     for port in closed:
         local = _on_port(port, facts.sockets)
         if is_unreachable and facts.health_test and facts.sockets:
@@ -101,7 +98,7 @@ def _with_route_port(finding: Finding, facts: ContainerFacts) -> Finding:
     """
     if not facts.has_sockets:
         return finding
-    port, is_new = PortConfig(target_port=finding.port), facts.run_time < _START_TIME * SECOND
+    port, is_new = PortConfig(target_port=finding.port), facts.run_time < START_TIME
     if not all(map(_is_loopback, _on_port(port, facts.sockets))):
         if finding.kind is Kind.ROUTE:
             return finding

@@ -10,6 +10,8 @@ from core.model.routes import Route
 from core.units import format_duration
 
 _USUAL_WAIT = 10 * SECOND
+START_TIME = 30 * SECOND
+"""The time (ns) in which a program without a health check may still open its ports."""
 
 
 class Severity(IntEnum):

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from core.model import NodeState, Service, Task
+from core.routes import is_router
 from core.words import pluralize
 from manager.control.findings.finding import Finding, Kind, Severity
 from manager.control.overlaps import with_overlaps
@@ -11,11 +12,15 @@ from manager.control.services import ingress_bindings
 from manager.store import View
 from manager.volumes.homes import hostname_of
 
+_MOVE_ROUTER = "pyswarm router update --http-port PORT --https-port PORT"
+
 
 def on_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:
     """Yield one finding for each kind of problem, with the reason of one node. `live` are the service's live tasks."""
     name = service.spec.name
-    if unserved := unserved_ports(view, service):
+    if is_router(service.spec.task):
+        yield from unserved_router_ports(view, service)
+    elif unserved := unserved_ports(view, service):
         is_served = any(node.id not in unserved and node.status.state is not NodeState.DOWN for node in view.nodes())
         severity = Severity.WARNING if is_served else Severity.ERROR
         yield _finding(view, Kind.PORT, severity, f"cannot serve a published port of {name}", unserved)
@@ -43,6 +48,23 @@ def on_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Fin
         yield _finding(view, Kind.HOST, Severity.WARNING, predicate, disturbed)
     if faults:
         yield _finding(view, Kind.DAEMON, Severity.WARNING, f"with tasks of {name} reported errors of pyswarm", faults)
+
+
+def unserved_router_ports(view: View, router: Service) -> Iterator[Finding]:
+    ports, nodes = ingress_bindings(router), [node for node in view.nodes() if node.status.state is not NodeState.DOWN]
+    errors = {
+        hostname_of(node): "; ".join(messages)
+        for node in nodes
+        if (messages := [error.message for error in node.port_errors if error.binding in ports])
+    }
+    if errors:
+        host, count = min(errors), f"{len(errors)} of {len(nodes)} {pluralize(len(nodes), 'node')}"
+        yield Finding(
+            Kind.PORT,
+            Severity.WARNING if len(errors) < len(nodes) else Severity.ERROR,
+            f"{count} cannot serve the router's ports: {host}: {errors[host]}",
+            f"stop the program that `ss -lntp` shows on {host}, or move the router: {_MOVE_ROUTER}",
+        )
 
 
 def _finding(view: View, kind: Kind, severity: Severity, predicate: str, reasons: Mapping[str, str]) -> Finding:

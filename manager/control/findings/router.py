@@ -3,26 +3,21 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from core.model import NodeState, Service
 from core.routes import ROUTER_NAME
-from core.words import pluralize
 from manager.control.findings.finding import Finding, Kind, Severity
+from manager.control.findings.nodes import unserved_router_ports
 from manager.control.findings.service import of_service
-from manager.control.services import ingress_bindings
 from manager.orchestrator.router_keeper import MAKING_IMAGE, problem_of
 from manager.routing.settings import router_service
 from manager.store import View
 from manager.tasks import is_running, is_wanted
-from manager.volumes.homes import hostname_of
-
-_MOVE = "pyswarm router update --http-port PORT --https-port PORT"
 
 
 def of_router(view: View, now: int) -> Iterator[Finding]:
     """Yield why no router runs, or why nodes cannot forward requests to the routers."""
     service = router_service(view)
     if service is not None:
-        yield from _unserved_ports(view, service)
+        yield from unserved_router_ports(view, service)
         if any(is_wanted(task) and is_running(view, task) for task in view.tasks_of_service(service.id)):
             return
     if (reason := problem_of(view)) or service is None:
@@ -42,20 +37,3 @@ def _starting(reason: str) -> Finding:
 
 def _failed(reason: str) -> Finding:
     return Finding(Kind.ROUTER, Severity.ERROR, f"no router runs: {reason}")
-
-
-def _unserved_ports(view: View, router: Service) -> Iterator[Finding]:
-    ports, nodes = ingress_bindings(router), [node for node in view.nodes() if node.status.state is not NodeState.DOWN]
-    errors = {
-        hostname_of(node): "; ".join(messages)
-        for node in nodes
-        if (messages := [error.message for error in node.port_errors if error.binding in ports])
-    }
-    if errors:
-        host, count = min(errors), f"{len(errors)} of {len(nodes)} {pluralize(len(nodes), 'node')}"
-        yield Finding(
-            Kind.PORT,
-            Severity.WARNING if len(errors) < len(nodes) else Severity.ERROR,
-            f"{count} cannot serve the router's ports: {host}: {errors[host]}",
-            f"stop the program that `ss -lntp` shows on {host}, or move the router: {_MOVE}",
-        )

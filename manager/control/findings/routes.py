@@ -13,7 +13,7 @@ from core.routes import OFF, ROUTER_NAME, SINCE, routes_of, tls_of, valid_routes
 from core.words import pluralize
 from manager.certificates.choice import certificate_for
 from manager.control.findings.certificates import of_certificate
-from manager.control.findings.finding import Finding, Kind, Severity, in_order
+from manager.control.findings.finding import START_TIME, Finding, Kind, Severity, in_order
 from manager.control.findings.router import of_router
 from manager.control.findings.service import of_service
 from manager.distribution.route_claims import RouteClaims
@@ -78,7 +78,7 @@ class RouteCheck:
             else:
                 found = [*self._router, *self._ack_errors(service, route), *self._certificates(route)]
                 if own := [(task, server) for task, server in servers if server.port_for(route)]:
-                    found += self._of_servers(service, route, url, own, found)
+                    found += self._of_servers(service, route, url, own, tuple(found))
                 else:
                     without_servers = without_servers or _without_servers(view, service, self._now)
                     found.append(without_servers)
@@ -131,6 +131,7 @@ class RouteCheck:
                 f"{url} leads to port {port}, but the routers cannot connect to it in {tasks}",
                 "check that the program listens on this port, at 0.0.0.0",
                 task,
+                is_undecided=self._now - task.meta.updated_at < START_TIME,
                 port=port,
             )
         if not working or any(item.severity is Severity.ERROR or item.is_undecided for item in others):

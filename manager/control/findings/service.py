@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from core.clock import SECOND
 from core.model import Service, ServiceMode, Task, UpdateState
+from core.routes import ROUTER_NAME, is_router
 from core.words import pluralize
 from manager.control import ambiguous_names
 from manager.control.findings.failures import failures, not_restarted
@@ -20,6 +21,9 @@ from manager.volumes import problems
 
 _ROLLBACK_WARNING = 3600 * SECOND
 """How long (ns) an automatic rollback needs attention."""
+_ABOUT_THE_SPEC = (Kind.FAILURES, Kind.NOT_RESTARTED, Kind.UPDATE, Kind.ROLLED_BACK)
+"""The usual remedies for these kinds change the service, which users cannot do with the router."""
+_OF_ROUTER = f"read `pyswarm service logs {ROUTER_NAME}`; `pyswarm router update` changes its image or restarts it"
 
 
 def of_service(view: View, service: Service, now: int) -> list[Finding]:
@@ -44,6 +48,8 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
     if any(item.severity is Severity.ERROR for item in found):
         # The next task of a crash loop is always about to start, or has just started.
         found = [item for item in found if item.severity is not Severity.PROGRESS and item.kind is not Kind.RUNNING]
+    if is_router(service.spec.task):
+        found = [replace(item, remedy=_OF_ROUTER) if item.kind in _ABOUT_THE_SPEC else item for item in found]
     return in_order(found)
 
 

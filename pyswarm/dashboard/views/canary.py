@@ -4,7 +4,7 @@ from pyswarm.dashboard.cluster import Json
 
 
 def step_text(canary: Json) -> str:
-    return f"canary, step {canary['Step']} of {len(canary['Steps'])}: {canary['Share']} %"
+    return f"canary {canary['Step']}/{len(canary['Steps'])}, {canary['Share']}%"
 
 
 def errors_text(canary: Json) -> str:

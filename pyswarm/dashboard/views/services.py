@@ -49,13 +49,18 @@ def services_table(context: Context, services: Iterable[Json], title: str = "Ser
     rows = [row_of(context.cluster, service) for service in services]
     rows.sort(key=lambda row: (not row.missing, natural_sort_key(row.name)))
     routes = routes_by_service(context.cluster)
+
+    def addresses(row: Row) -> Json:
+        cells = filter(None, (route_links(routes.get(row.id, ())), service_ports(context.cluster, row.service)))
+        items = [item for found in cells for item in found["items"]]
+        return {"items": items} if items else ""
+
     columns: list[Column[Row]] = [
         Column("Service", lambda row: cell(row.name, to=link("service", row.name)), lambda r: natural_sort_key(r.name)),
         Column("Running", show_count, lambda row: row.counts.running - row.counts.desired),
         *usage_columns(context.usage.services, lambda row: row.id),
         Column("Image", lambda row: image_of(row.service), lambda r: image_of(r.service), is_minor=True, is_long=True),
-        Column("Routes", lambda row: route_links(routes.get(row.id, ())), is_minor=True, is_long=True),
-        Column("Ports", lambda row: service_ports(context.cluster, row.service), is_minor=True),
+        Column("Routes and ports" if routes else "Ports", addresses, is_minor=True, is_long=bool(routes)),
         Column("Update", lambda row: row.update, lambda row: row.update["text"], is_minor=True),
     ]
     return table(context.page, columns, rows, lambda row: row.id, title=title, empty=empty)

@@ -97,11 +97,15 @@ def _count_job(cluster: Cluster, service: Json, replicated: Json, tasks: Iterabl
 
 
 def slots(tasks: Iterable[Json]) -> list[Slot]:
-    """Group the tasks of one service by slot. In a global service, each node is a slot."""
-    grouped: dict[tuple[int, str], list[Json]] = {}
+    """Group the tasks of one service by slot. In a global service, each node is a slot.
+
+    A canary runs beside the old task of its slot, so it has a group of its own.
+    """
+    grouped: dict[tuple[int, str, bool], list[Json]] = {}
     for task in tasks:
         number = task.get("Slot", 0)
-        grouped.setdefault((number, "" if number else task.get("NodeID", "")), []).append(task)
+        is_canary = bool(task.get("Canary")) and is_wanted(task)
+        grouped.setdefault((number, "" if number else task.get("NodeID", ""), is_canary), []).append(task)
     found = []
     for group in grouped.values():
         if len(group) > 1:

@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 from core.clock import SECOND
 from core.model import LocalState, LocalVolume, NodeState, VolumeAction, VolumeJobKind
+from manager.routing.traffic import TrafficTable
 from pyswarm.daemon.metrics.volumes import volume_metrics
 from tests.support.volume_cluster import VolumeCluster, mount, using
 from tests.unit.daemon.metrics.test_server import observed, shown
@@ -22,7 +23,8 @@ async def test_manager_exports_the_size_of_a_volume_with_its_name_and_home():
     cluster.deploy(using())
     volume = cluster.volume()
     cluster.report_volumes(volume.node_id, volumes=(LocalVolume("data", volume.id, 1, size=4096),))
-    found = await shown(observed(manager=SimpleNamespace(is_leader=False, store=cluster.store)))
+    manager = SimpleNamespace(is_leader=False, store=cluster.store, traffic=TrafficTable(cluster.store))
+    found = await shown(observed(manager=manager))
     assert found[f'swarm_volume_size_bytes{{home="{volume.hostname}",volume="data"}}'] == 4096
 
 

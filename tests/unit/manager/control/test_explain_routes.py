@@ -143,7 +143,9 @@ async def test_tasks_that_refuse_connections_are_counted(world: RouteWorld, task
     message = f"https://shop.test/ leads to port 8000, but the routers cannot connect to it in {len(tasks)} of 2 tasks"
     findings = found(world, refusing(*tasks))
     assert verdict(findings) == (severity, message, severity is WARNING)
-    assert findings[0].task.id == tasks[0]
+    assert (findings[0].task.id, findings[0].is_undecided) == (tasks[0], True)
+    world.clock.advance(30 * SECOND)
+    assert not found(world, refusing(*tasks))[0].is_undecided
 
 
 @pytest.mark.parametrize("routing", [NO_REPORTS, refusing("t1", "t2")], ids=["unnoticed", "refused"])
@@ -180,6 +182,14 @@ async def test_router_that_starts_is_awaited_and_one_that_fails_is_an_error(worl
     await set_state(world, TaskState.REJECTED, "r1", err="image haproxy cannot be pulled")
     severity, message, _ = verdict(found(world))
     assert (severity, message.startswith("no router runs: "), "cannot be pulled" in message) == (ERROR, True, True)
+
+
+async def test_remedies_for_the_router_do_not_change_its_service(world: RouteWorld) -> None:
+    await set_state(world, TaskState.REJECTED, "r1", err="image haproxy cannot be pulled")
+    await world.edit(Node, "id-w2", port_errors=(PortError(443, "port 443 is in use"),))
+    remedies = [item.remedy for item in await world.control.service_findings("router") if item.remedy]
+    assert len(remedies) > 1
+    assert [text for text in remedies if "pyswarm router update" not in text] == []
 
 
 async def test_missing_image_of_the_router_is_awaited_until_it_has_failed(world: RouteWorld) -> None:

@@ -33,7 +33,7 @@ PURE_MODULES = {
     "manager/logbroker": "order part",
     "manager/orchestrator": "*",
     "manager/paths": "*",
-    "manager/routing": "image ports settings",
+    "manager/routing": "image ports settings traffic",
     "manager/scheduler": "*",
     "manager/store": "*",
     "manager/volumes": "*",

@@ -8,6 +8,7 @@ from contextlib import suppress
 from core import oci
 from core.clock import Clock
 from core.errors import PyswarmError
+from core.faults import keep_running
 from core.ids import new_id
 from core.images import KEY_BYTES
 from core.logs import logger
@@ -23,7 +24,8 @@ from manager.store import Commit, Event, EventKind, Store
 
 UPGRADE_INTERVAL = 600.0
 """Seconds between checks whether the host's packages were updated."""
-RETRY_DELAY = 2.0
+RETRY_DELAY = 0.5
+_LONGEST_DELAY = 20.0
 
 log = logger("manager.routing")
 
@@ -53,25 +55,30 @@ class RouterImageMaker:
 
     async def run(self) -> None:
         """Run until cancelled. Call this only on the leader."""
+        await keep_running("the making of the router's image", self._keep)
+
+    async def _keep(self) -> None:
         changed, now = asyncio.Event(), asyncio.get_running_loop().time
 
         def take(commit: Commit) -> None:
             if commit.restored or any(map(self._concerns, commit.events)):
                 changed.set()
 
-        unwatch, upgrade_at = self._store.watch(take), now()
+        unwatch, upgrade_at, delay = self._store.watch(take), now(), RETRY_DELAY
         try:
             while True:
                 changed.clear()
                 if is_due := now() >= upgrade_at:
                     upgrade_at = now() + UPGRADE_INTERVAL
-                if lacks_image(self._store):
-                    if routed_service(self._store) is not None:
-                        if self._is_ready():
-                            await self._provide()
-                        await asyncio.sleep(RETRY_DELAY)
-                        continue
-                elif is_due and not router_of(self._store).spec.image:
+                is_lacking = lacks_image(self._store)
+                if is_lacking and routed_service(self._store) is not None:
+                    if self._is_ready():
+                        await self._provide()
+                    await asyncio.sleep(delay)
+                    delay = min(2 * delay, _LONGEST_DELAY)
+                    continue
+                delay = RETRY_DELAY
+                if is_due and not is_lacking and not router_of(self._store).spec.image:
                     await self._upgrade()
                 with suppress(TimeoutError):
                     async with asyncio.timeout(max(0.0, upgrade_at - now())):

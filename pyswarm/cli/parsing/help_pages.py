@@ -68,6 +68,10 @@ EXAMPLES = {
     "image inspect": ["pyswarm image inspect --pretty shop/web"],
     "image rm": ["pyswarm image rm web:1.2 shop/web@4f2a9c1e77d0"],
     "image prune": ["pyswarm image prune --keep 0 --min-age 0s --dry-run"],
+    "router update": [
+        "pyswarm router update --http-port 8080 --no-tls --trusted-proxy 192.0.2.0/24",
+        "pyswarm router update --global --image haproxy:3.2",
+    ],
     "secret create": ["pyswarm secret create db-password password.txt", "pwgen 32 1 | pyswarm secret create key -"],
     "secret update": ["pyswarm secret update db-password new-password.txt"],
     "config create": ["pyswarm config create nginx.conf ./nginx.conf"],
@@ -102,8 +106,8 @@ _DEPENDENCIES = "id, label, name"
 _SERVICES = "id, label, mode, name, runtime"
 _TASKS = "desired-state, id, label, name, node, runtime, service"
 _EVENTS = (
-    "backup-target, config, container, daemon, event, image, label, network, node, path, plugin, scope, secret, "
-    "service, type, volume"
+    "backup-target, config, container, daemon, event, image, label, network, node, path, plugin, router, scope, "
+    "secret, service, type, volume"
 )
 FILTERS = {
     "config ls": _DEPENDENCIES,

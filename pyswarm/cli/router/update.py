@@ -71,7 +71,8 @@ def update(client: Client, /, detach: bool, quiet: bool, **given: Any) -> None:
     try:
         wait_until_converged(client, service, ROUTER_NAME, Console(quiet))
     except OperationFailed as error:
-        if router["Spec"]["Image"] == before["Spec"]["Image"]:
+        state = ((_service_of(client, router) or {}).get("UpdateStatus") or {}).get("State")
+        if state == "completed" or router["Spec"]["Image"] == before["Spec"]["Image"]:
             raise
         # Otherwise, each task that the cluster starts from now on would fail too.
         update_router(client, {key: before["Spec"][key] for key in changes.keys() & before["Spec"].keys()})

@@ -1,6 +1,8 @@
 """The router's service exists while routes do, with one task on each of its nodes."""
 
 from dataclasses import replace
+from functools import partial
+from random import Random
 
 import pytest
 
@@ -8,7 +10,9 @@ from core.model import Availability, Image, NodeSpec, NodeState, NodeStatus, Pla
 from core.routes import ROUTER_NAME, is_router
 from manager.images.usage import unused_images
 from manager.orchestrator.router_keeper import problem_of
+from manager.orchestrator.update_status import is_under_way
 from manager.routing.settings import change_router, router_of, router_service
+from manager.tasks import is_usable
 from tests.support.router_cluster import RouterCluster, publishing, routed
 from tests.support.small_cluster import spec
 
@@ -145,3 +149,34 @@ def test_services_of_earlier_versions_stay_untouched(obstacle: object, problem: 
     cluster.update("web", replace(routed("web"), replicas=2))
     cluster.remove_service("old")
     assert cluster.router.endpoint.ports
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_router_settles_after_any_changes(seed: int) -> None:
+    rng = Random(seed)
+    count = rng.randint(1, 6)
+    cluster = RouterCluster(count, managers=1).with_route()
+    for _ in range(25):
+        node = cluster.node(f"node-{rng.randrange(count)}")
+        state, availability = rng.choice([NodeState.READY, NodeState.DOWN]), rng.choice(list(Availability))
+        rng.choice(
+            [
+                partial(cluster.put_node, replace(node, status=NodeStatus(state))),
+                partial(cluster.put_node, replace(node, spec=NodeSpec(availability=availability))),
+                partial(cluster.put_node, replace(node, spec=NodeSpec(), status=NodeStatus(NodeState.READY))),
+                partial(cluster.set_router, restart=True),
+                partial(cluster.set_router, replicas=rng.randrange(7)),
+                cluster.change_leader,
+                partial(cluster.run_agents, without={other.id for other in cluster.store.nodes()} - {node.id}),
+                partial(cluster.wait, 1),
+            ]
+        )()
+        cluster.settle()
+    cluster.change_node("node-0", spec=NodeSpec(), status=NodeStatus(NodeState.READY))
+    for _ in range(25):
+        cluster.run_agents()
+        cluster.wait(5)
+    nodes, usable = cluster.router_nodes(), sum(map(is_usable, cluster.store.nodes()))
+    assert "" not in nodes
+    assert len(set(nodes)) == len(nodes) >= min(usable, router_of(cluster.store).spec.replicas or 3)
+    assert not is_under_way(cluster.store, cluster.router)

@@ -204,6 +204,8 @@ class Control:
         return self._written(Service, service_id)
 
     async def rollback_service(self, service_id: str, version: int, by: str = "", with_stack: bool = False) -> Service:
+        if (current := self._store.service(service_id)) is not None and current.previous_spec is not None:
+            await self._check_first_route(current.previous_spec, current)
         now = self._clock.now()
         await self._replicator.update(
             lambda tx: services.rollback_service(tx, service_id, version, now, by, with_stack)

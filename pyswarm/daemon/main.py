@@ -37,6 +37,7 @@ _LATE_MODULES = (
     "manager.certificates.acme.authority",
     "manager.certificates.acme.lookups",
     "pyswarm.daemon.api.routes",
+    "pyswarm.daemon.metrics.certificates",
     "pyswarm.daemon.metrics.cluster",
     "pyswarm.daemon.node.bootstrap",
     "pyswarm.daemon.node.recovery",

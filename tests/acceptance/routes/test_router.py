@@ -4,11 +4,10 @@ import json
 import shutil
 from pathlib import Path
 
-from tests.support.route_load import route_load
-
 from core.routes import ROUTER_NAME
 from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.lab_images import engine_images
+from tests.support.route_load import route_load
 from tests.support.routes import backend_flags, compose_backend, create_backend, wait_for_status
 from tests.support.waiting import wait_for
 

@@ -57,16 +57,22 @@ def main(arguments: list[str]) -> int:
     return max(codes)
 
 
-def _run_conda_cases(name: str) -> int:
+def install_from_conda(name: str) -> None:
+    """Install one of the programs in FROM_CONDA, unless it is there. Exit if micromamba is missing."""
     program, folder = FROM_CONDA[name], FOLDER / name
-    if not (folder / "bin" / program.command).exists():
-        if shutil.which("micromamba") is None:
-            print(f"{name} comes from conda-forge: install micromamba, or select other clients with --only")
-            return 1
-        print(f"installing {program.package}", flush=True)
-        package = ("--override-channels", "--channel", "conda-forge", program.package)
-        subprocess.run(["micromamba", "create", "--yes", "--quiet", "--prefix", folder, *package], check=True)
-    return subprocess.run([sys.executable, "-m", "pytest", "-s", HERE / program.cases]).returncode
+    if (folder / "bin" / program.command).exists():
+        return
+    if shutil.which("micromamba") is None:
+        sys.exit(f"{name} comes from conda-forge: install micromamba")
+    print(f"installing {program.package}", file=sys.stderr)
+    package = ("--override-channels", "--channel", "conda-forge", program.package)
+    command = ["micromamba", "create", "--yes", "--quiet", "--prefix", str(folder), *package]
+    subprocess.run(command, check=True, stdout=sys.stderr)
+
+
+def _run_conda_cases(name: str) -> int:
+    install_from_conda(name)
+    return subprocess.run([sys.executable, "-m", "pytest", "-s", HERE / FROM_CONDA[name].cases]).returncode
 
 
 def _compare_all(clients: list[Client], page: Path | None) -> int:

@@ -4,12 +4,10 @@ The image `traefik` has the program from conda-forge. `traefik/whoami` is busybo
 host name.
 """
 
-import io
 import json
 import os
 import shutil
 import signal
-import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -18,7 +16,8 @@ import pytest
 
 from ingress.control import VERSION
 from pyswarm.tools.dev.image import built_from_busybox
-from tests.clients.run import FOLDER, PROJECT, TRAEFIK
+from tests.clients.run import PROJECT
+from tests.clients.traefik_image import import_traefik
 from tests.packaging.wheel_contents import PACKAGES
 from tests.support.images import EXAMPLES
 from tests.support.lab import SERVE, SLOW_HEARTBEAT, Cluster, fetch, ignoring_errors, new_hosts
@@ -35,13 +34,7 @@ PORT = 80
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=1) as hosts:
-        archive = io.BytesIO()
-        with tarfile.open(fileobj=archive, mode="w", dereference=True) as tar:
-            tar.add(FOLDER / TRAEFIK / "bin/traefik", "traefik")
-            for loader in Path("/").glob("lib*/ld-linux*"):  # the program needs it, but no library
-                tar.add(loader)
-        image = ("--change", 'ENTRYPOINT ["/traefik"]', "-", "traefik:v3.7")
-        hosts.host("m1").run("docker", "import", *image, input=archive.getvalue(), timeout=300)
+        import_traefik(hosts.host("m1"))
         # Like the real whoami, the server ends at once at its stop signal.
         changes = ("--change", "CMD " + json.dumps(["sh", "-c", f"trap exit TERM; ({SERVE}) & wait"]))
         for host in hosts.hosts:

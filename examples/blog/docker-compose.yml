@@ -19,6 +19,9 @@ services:
       replicas: 2
     ports:
       - "8080:80"
+    x-routes:
+      - host: ${BLOG_HOST:-blog.test}
+        port: 80
     environment:
       WORDPRESS_DB_HOST: mysql:3306
       WORDPRESS_DB_USER: wordpress

@@ -45,6 +45,7 @@ class Blog:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.deploy()
+        self._root = cluster.pyswarm("m1", "cert", "root")
         wait_for("the installation page finds the database", lambda: has_database(cluster.host("m1")), TIMEOUT)
         self._path = asyncio.run(self._write_post())
 
@@ -59,12 +60,12 @@ class Blog:
                 wait_for(f"{host.name} serves the post", lambda h=host: POST in asyncio.run(self._read(h)), TIMEOUT)
 
     async def _write_post(self) -> str:
-        browser = Browser(self.cluster.host("m1"))
+        browser = Browser(self.cluster.host("m1"), self._root)
         async with browser.session:
             return await write_post(browser, self.cluster.hosts)
 
     async def _read(self, host: Host) -> str:
-        browser = Browser(host)
+        browser = Browser(host, self._root)
         async with browser.session:
             with suppress(aiohttp.ClientError, TimeoutError):
                 return await browser.get(self._path)

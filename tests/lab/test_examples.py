@@ -129,7 +129,7 @@ def wait_for_result(address: str, result: str) -> None:
 @pytest.fixture
 async def browser(applications: Cluster) -> AsyncIterator[Browser]:
     wait_for("the installation page finds the database", lambda: has_database(applications.host("m1")))
-    opened = Browser(applications.host("m1"))
+    opened = Browser(applications.host("m1"), applications.pyswarm("m1", "cert", "root"))
     async with opened.session:
         yield opened
 

@@ -2,6 +2,7 @@
 
 import re
 import socket
+import ssl
 from urllib.request import urlopen
 
 import aiohttp
@@ -9,7 +10,7 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 
 from pyswarm.tools.dev import Host
 
-BLOG = "http://blog.example:8080"
+BLOG = "https://blog.test"
 PASSWORD = "correct horse battery staple"
 POST = "Written through one node"
 
@@ -29,11 +30,11 @@ class Node(AbstractResolver):
 
 
 class Browser:
-    """Requests pages of the blog. Each request has its own connection, so any replica may answer."""
+    """Requests pages of the blog through its route. `root` is the certificate of the cluster's authority."""
 
-    def __init__(self, host: Host) -> None:
-        self.node = Node(host)
-        connector = aiohttp.TCPConnector(resolver=self.node, use_dns_cache=False, force_close=True)
+    def __init__(self, host: Host, root: str) -> None:
+        self.node, trust = Node(host), ssl.create_default_context(cadata=root)
+        connector = aiohttp.TCPConnector(resolver=self.node, use_dns_cache=False, force_close=True, ssl=trust)
         self.session = aiohttp.ClientSession(BLOG, connector=connector, timeout=aiohttp.ClientTimeout(60))
 
     async def get(self, path: str) -> str:

@@ -18,4 +18,8 @@ foreach (['AUTH', 'SECURE_AUTH', 'LOGGED_IN', 'NONCE'] as $name) {
         }
     }
 }
+// Behind a proxy that ends TLS, WordPress must still write links with https.
+if (($_SERVER['HTTP_X_FORWARDED_PROTO'] ?? '') === 'https') {
+    $_SERVER['HTTPS'] = 'on';
+}
 eval(setting('CONFIG_EXTRA'));

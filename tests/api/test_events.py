@@ -178,7 +178,7 @@ async def test_invalid_query_is_refused(session, manager, query):
 async def test_error_about_an_unknown_filter_lists_the_valid_filters(docker, manager):
     refused = await docker.run("events", "--filter", "tpye=node", "--until", "1")
     assert refused.exit == 1
-    assert "invalid filter 'tpye'; valid filters: backup-target, config, container," in refused.stderr
+    assert "invalid filter 'tpye'; valid filters: backup-target, certificate, config," in refused.stderr
 
 
 @asynccontextmanager

@@ -150,7 +150,10 @@ HOSTILE_BODIES = [
 ]
 
 
-@pytest.mark.parametrize("path", [path for method, path in paths() if method == "POST" and "leave" not in path])
+WITHOUT_BODY = ("/swarm/leave", "/pyswarm/certificates/root")
+
+
+@pytest.mark.parametrize("path", [path for method, path in paths() if method == "POST" and path not in WITHOUT_BODY])
 async def test_malformed_body_is_refused(session, manager, path):
     for body in HOSTILE_BODIES:
         if (path, body) == ("/swarm/update", b"null"):
@@ -296,10 +299,10 @@ async def test_change_is_finished_after_the_client_disconnects(session, manager)
     asked, go_on, done = asyncio.Event(), asyncio.Event(), asyncio.Event()
     create = manager.cluster.control.create_service
 
-    async def slow(spec, request_id, by):
+    async def slow(*arguments):
         asked.set()
         await go_on.wait()
-        service = await create(spec, request_id, by)
+        service = await create(*arguments)
         done.set()
         return service
 

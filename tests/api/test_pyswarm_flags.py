@@ -46,9 +46,10 @@ ONLY_PYSWARM = {
 }
 """Flags that only pyswarm or newer versions of Docker's command have."""
 RUN_FLAGS = {f"--{option.flag}{end}" for option in OPTIONS for end in ("", "-add", "-rm")} | {"--no-entrypoint"}
+CANARY_FLAGS = {"--canary-steps", "--canary-interval", "--canary-max-errors", "--canary-promote"}
 ONLY_PYSWARM_IN = {
-    "service create": RUN_FLAGS | {"--route"},
-    "service update": RUN_FLAGS | {"--route-add", "--route-rm"},
+    "service create": RUN_FLAGS | CANARY_FLAGS | {"--route"},
+    "service update": RUN_FLAGS | CANARY_FLAGS | {"--route-add", "--route-rm"},
     "node update": {"--move-volumes", "--detach"},
     "swarm init": {"--ssh", "--package", "--context-name"},
 }

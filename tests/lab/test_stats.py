@@ -3,6 +3,7 @@
 import json
 import subprocess
 from collections.abc import Iterator
+from functools import partial
 from http import HTTPStatus
 from typing import Any
 from urllib.error import HTTPError, URLError
@@ -11,7 +12,8 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.support.lab import HOST_NETWORK, Cluster, new_hosts
+from tests.support.lab import HOST_NETWORK, SERVE, Cluster, new_hosts
+from tests.support.routes import curl
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
@@ -107,14 +109,18 @@ def test_prometheus_answers_all_queries_of_dashboards_and_loads_the_alert_rules(
 ) -> None:
     add_volume_with_copies(cluster)
     cluster.host("m1").run("pyswarm", "image", "push", "busybox")
+    cluster.pyswarm("m1", "service", "create", "-d", "--route", "a.test:80", "busybox", "sh", "-c", SERVE)
+
+    def result_of(query: str) -> Any:
+        curl(cluster.host("m1"), "https://a.test")  # the panels of routes are empty without requests
+        return (ask(prometheus, "query", query=query) or {}).get("result")
+
     board = json.loads(cluster.pyswarm("m1", "metrics", "grafana"))
     queries = [target["expr"] for panel in board["panels"] for target in panel["targets"]]
     assert len(queries) > len(board["panels"])
     for query in (*queries, *SWARMPROM):
         written = query.replace("$__rate_interval", "1m").replace("$service", ".+").replace("$node", ".+")
-        wait_for(
-            f"a result of {written}", lambda text=written: (ask(prometheus, "query", query=text) or {}).get("result")
-        )
+        wait_for(f"a result of {written}", partial(result_of, written))
 
     def loaded() -> list[Any]:
         groups = ask(prometheus, "rules").get("groups", [])

@@ -1,4 +1,4 @@
-"""A laptop without Docker deploys a folder with `build:` and `x-routes`, in a cluster with both kinds of image store."""
+"""A laptop without Docker deploys a folder with `build:` and `x-routes` to hosts with both kinds of image store."""
 
 import shutil
 from pathlib import Path

@@ -116,16 +116,16 @@ def acme_lines(router: Json) -> Iterator[str]:
     yield from (f" {name}:\t{value}" for name, value in shown.items() if value)
 
 
-def offer_consent(client: Client, labels_of_services: Iterable[Mapping[str, str]]) -> None:
-    """In a terminal, ask for consent to the authority's terms if a route needs it, and store the consent."""
-    routes = (route for labels in labels_of_services for route in valid_routes(labels))
+def offer_consent(client: Client, specs: Iterable[Json]) -> None:
+    """In a terminal, ask for consent to the authority's terms if a route in the services' `specs` needs it."""
+    routes = (route for spec in specs for route in valid_routes(spec.get("Labels") or {}))
     name = next((host for route in routes for host in route.hosts if tls_of(route, host) == AUTO), None)
     if name is None or not (sys.stdin.isatty() and sys.stderr.isatty()):
         return
-    spec = read_router(client)["Spec"]
-    settings = _consent_of(spec["ACME"])
+    router = read_router(client)["Spec"]
+    settings = _consent_of(router["ACME"])
     question = f"{name} needs a certificate. Do you accept {describe_terms(settings)}?"
-    if spec["TLS"] and not has_consent(settings) and click.confirm(question, err=True):
+    if router["TLS"] and not has_consent(settings) and click.confirm(question, err=True):
         update_router(client, {"ACME": {"AcceptedDirectory": directory_of(settings)}})
 
 

@@ -11,6 +11,7 @@ from pyswarm.cli.output.printing import print_once
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import ENV, ENV_FILE, LABEL, MOUNT, PUBLISH, Choice, mapping
+from pyswarm.cli.router.acme import offer_consent
 from pyswarm.cli.service.change import env_key
 from pyswarm.cli.service.explain import print_explanation
 from pyswarm.cli.service.flags import apply_shared, shared_flags
@@ -79,6 +80,7 @@ def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: A
         print_plan(client, [spec])
         check_services(client, [spec], Console())
         return
+    offer_consent(client, [spec])
     created = client.post("/services/create", spec, headers=headers)
     for text in filter(None, (*(created.get("Warnings") or ()), warning)):
         print_once(text)

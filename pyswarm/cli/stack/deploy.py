@@ -6,6 +6,7 @@ import click
 
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.router.acme import offer_consent
 from pyswarm.cli.stack.flags import deploy_options, files_options, options_of, read_stack, stack_argument
 from pyswarm.cli.volume.notes import print_problems_of
 from pyswarm.client.connection import Client
@@ -31,6 +32,7 @@ def deploy(client: Client, /, stack: str, **given: Any) -> None:
     if given["detach"] and options.wait:
         raise click.UsageError("--timeout and --rollback-on-failure cannot be used with --detach")
     desired = desired_stack(client, read_stack(given, stack), stack, options, console)
+    offer_consent(client, desired.services)
     if given["detach"] is None and has_routes(desired.services):
         options = options._replace(wait=True)
     if not options.wait and given["detach"] is None:

@@ -3,7 +3,7 @@
 import pytest
 
 from core.acme import LETS_ENCRYPT_TERMS, has_consent
-from core.model import AcmeSettings
+from core.model import AcmeSettings, Service
 from manager.routing.settings import router_of
 from tests.support.pebble import server_certificate
 from tests.support.waiting import eventually
@@ -45,15 +45,20 @@ async def test_a_file_without_a_certificate_changes_nothing(pyswarm, cluster, tm
     assert settings_of(cluster) == AcmeSettings()
 
 
-@pytest.mark.parametrize(("command", "answer"), [("service", "n"), ("stack", "y")])
-async def test_a_terminal_asks_for_consent_before_the_first_public_name(pyswarm, cluster, tmp_path, command, answer):
+@pytest.mark.parametrize(("command", "answer"), [("create", "n"), ("update", "y"), ("deploy", "y")])
+async def test_a_terminal_asks_for_consent_until_it_is_given(pyswarm, cluster, tmp_path, command, answer):
     (tmp_path / "stack.yml").write_text("services: {web: {image: nginx, x-routes: ['shop.example.com:80']}}")
+    await pyswarm("service", "create", "-d", "--no-resolve-image", "--name=web", "nginx")
     arguments = {
-        "service": ("create", "-d", "--no-resolve-image", "--route=shop.example.com:80", "nginx"),
-        "stack": ("deploy", "-d", "--resolve-image=never", f"-c={tmp_path}/stack.yml", "shop"),
+        "create": ("service", "create", "-d", "--no-resolve-image", "--route=shop.example.com:80", "nginx"),
+        "update": ("service", "update", "-d", "--route-add=shop.example.com:80", "web"),
+        "deploy": ("stack", "deploy", "-d", "--resolve-image=never", f"-c={tmp_path}/stack.yml", "shop"),
     }
-    async with pyswarm.on_a_terminal(command, *arguments[command]) as terminal:
+    async with pyswarm.on_a_terminal(*arguments[command]) as terminal:
         await terminal.shows(f"({LETS_ENCRYPT_TERMS})? [y/N]")
         terminal.press(f"{answer}\n".encode())
-        await eventually("the service exists", lambda: cluster.services)
+        await eventually("the route exists", lambda: cluster.store.find(Service, "host", "shop.example.com"))
     assert has_consent(settings_of(cluster)) == (answer == "y")
+    if answer == "y":
+        async with pyswarm.on_a_terminal("service", "update", "-d", "--route-add=b.example.com:80", "web"):
+            await eventually("no question delays it", lambda: cluster.store.find(Service, "host", "b.example.com"))

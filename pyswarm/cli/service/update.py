@@ -8,6 +8,7 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import COMMAND, CONFIG_NAME, ENV, LABEL, MOUNT, NETWORK_NAME, PUBLISH, SECRET_NAME
+from pyswarm.cli.router.acme import offer_consent
 from pyswarm.cli.service.change import change_spec, unmatched_removals
 from pyswarm.cli.service.flags import service_argument, shared_flags
 from pyswarm.cli.service.lists import add_and_remove, update_lists
@@ -58,6 +59,8 @@ def update(client: Client, /, service: str, **given: Any) -> None:
     headers = auth_headers(template["ContainerSpec"]["Image"]) if given["with_registry_auth"] else {}
     if given["image"] is not None and not given["no_resolve_image"]:
         warnings.append(pin_image(client, template, headers))
+    if given["route_add"]:
+        offer_consent(client, [current["Spec"]])
     send_update(client, current, Console(), rollback=given["rollback"], headers=headers)
     for warning in filter(None, warnings):
         print_text(warning, err=True)

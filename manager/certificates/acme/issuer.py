@@ -150,7 +150,8 @@ class AcmeIssuer:
         end = time.monotonic() + _ROUTER_TIMEOUT
         while any(service.id in self._pending_routes() for service in self._store.find(Service, "host", name)):
             if time.monotonic() > end:
-                raise Failure(Cause.WAITING, "the order waits for the routers: see `pyswarm explain pyswarm-router`")
+                advice = "see `pyswarm service explain pyswarm-router`"
+                raise Failure(Cause.WAITING, f"the order waits for the routers: {advice}")
             await asyncio.sleep(_FIRST_POLL)
 
     async def _complete(

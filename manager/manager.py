@@ -24,6 +24,7 @@ from manager.attachments import AttachmentsServicer
 from manager.backup import BlobData, write_copy
 from manager.ca import Authority, NodeCAService, authorize, bootstrap_server, only_root
 from manager.certificates.acme.issuer import AcmeIssuer
+from manager.certificates.acme.libraries import load_after_consent
 from manager.certificates.internal import InternalIssuer
 from manager.certificates.issuer import Issuer
 from manager.certificates.issuing import IssuingLoop
@@ -134,6 +135,7 @@ class Manager:
         self._servers: list[grpc.aio.Server] = []
         self._leading: asyncio.Task[None] | None = None
         self._announcing: asyncio.Task[None] | None = None
+        self._loading_acme: asyncio.Task[None] | None = None
         self._led = asyncio.Event()
         self._watch_cluster(self._follow_settings)
         self.store.watch(self._follow_size)
@@ -193,6 +195,7 @@ class Manager:
         """
         await self._serve()
         await self._raft.start()
+        self._loading_acme = asyncio.create_task(load_after_consent(self.store))
         if bootstrap is not None:
             await self._bootstrap(bootstrap)
         elif not self._raft.joined:
@@ -207,6 +210,7 @@ class Manager:
         """Stop this manager. Before a leader stops, it hands over its leadership."""
         self._unwatch()
         await _cancel(self._announcing)
+        await _cancel(self._loading_acme)
         await _cancel(self._leading)
         await self._raft.stop()
         await self.control.close()

@@ -34,8 +34,6 @@ _LOAD_DELAY = 60.0
 """In seconds."""
 _LATE_MODULES = (
     "manager.manager",
-    "manager.certificates.acme.authority",
-    "manager.certificates.acme.lookups",
     "pyswarm.daemon.api.routes",
     "pyswarm.daemon.metrics.certificates",
     "pyswarm.daemon.metrics.cluster",
@@ -85,7 +83,7 @@ async def load_remaining_modules(delay: float) -> None:
     """After `delay` seconds, import the modules that this node has not needed yet.
 
     Otherwise, the daemon could import them after an update of pyswarm's files, and mix modules of two versions
-    until its next restart.
+    until its next restart. `manager.certificates.acme.libraries` does the same for the large libraries of ACME.
     """
     await asyncio.sleep(delay)
     for module in _LATE_MODULES:

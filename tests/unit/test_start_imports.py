@@ -8,6 +8,7 @@ import grimp
 import pytest
 from structlog.testing import capture_logs
 
+from manager.certificates.acme.libraries import MODULES as ACME_MODULES
 from pyswarm.daemon import main as daemon
 from tests.packaging.wheel_contents import PACKAGES
 
@@ -54,13 +55,14 @@ def test_relay_loads_no_library_of_the_daemon() -> None:
     assert not loaded & {*LIBRARIES, "manager", "raft", "worker"}
 
 
-def test_daemon_loads_all_remaining_modules_later() -> None:
+def test_daemon_loads_all_remaining_modules_later_except_those_of_acme() -> None:
     loaded = subprocess.run([sys.executable, "-c", LOAD_REMAINING], capture_output=True, text=True, check=True)
     imports = grimp.build_graph(*PACKAGES, exclude_type_checking_imports=True, cache_dir=None)
     used = {"pyswarm.daemon.main"}
     used |= {module for user in used for module in imports.find_upstream_modules(user)}
     assert {"manager.recovery", "pyswarm.daemon.api.handlers.volumes"} <= used
-    assert sorted(used - set(loaded.stdout.split())) == []
+    assert used - set(loaded.stdout.split()) == set(ACME_MODULES)
+    assert not {"acme", "dns", "requests"} & set(loaded.stdout.split())
 
 
 async def test_daemon_logs_a_module_that_cannot_be_loaded_and_loads_the_next(monkeypatch) -> None:

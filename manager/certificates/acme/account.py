@@ -9,10 +9,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
 
 from core.acme import directory_of, has_consent
-from core.late_imports import import_late
 from core.model.router import AcmeAccount, AcmeSettings
 from identity.keys import key_pem, new_key
 from manager.certificates.acme.failure import Cause, Failure
+from manager.certificates.acme.libraries import load_libraries
 from manager.replicator import Replicator
 from manager.routing.settings import change_router, router_of
 from manager.store import Store, Transaction, View
@@ -92,7 +92,7 @@ class Account:
         return key
 
     async def _open(self, account: AcmeAccount) -> "Authority":
-        await import_late("manager.certificates.acme.authority")
+        await load_libraries()
         from manager.certificates.acme.authority import Authority
 
         return Authority(account.directory, self.settings.ca, account.key, account.url)

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 import aiohttp
 
 from core.acme import LETS_ENCRYPT, directory_of
-from core.late_imports import import_late
 from core.model.router import AcmeSettings
 from manager.certificates.acme.addresses import Response, check_records, check_responses
 from manager.certificates.acme.failure import Cause, Failure
+from manager.certificates.acme.libraries import load_libraries
 
 if TYPE_CHECKING:
     from manager.certificates.acme.lookups import Lookups
@@ -68,7 +68,7 @@ async def wait_for_record(settings: AcmeSettings, record: str, value: str) -> No
 
 
 async def _lookups(settings: AcmeSettings) -> "Lookups":
-    await import_late("manager.certificates.acme.lookups")
+    await load_libraries()
     from manager.certificates.acme.lookups import Lookups
 
     return Lookups(settings.resolvers)

@@ -1,20 +1,17 @@
-"""The ACME flags of `router update`, their lines in `router inspect`, and the question for consent."""
+"""The ACME flags of `router update`, and their lines in `router inspect`."""
 
-import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
 
 import click
 
 from core.acme import describe_terms, directory_of, has_consent
-from core.model.router import AcmeSettings
-from core.routes import AUTO, tls_of, valid_routes
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.options import Parsed, parse_command, parse_env
-from pyswarm.client.connection import Client, Json
+from pyswarm.cli.service.consent import consent_of
+from pyswarm.client.connection import Json
 from pyswarm.client.inputs.files import read_text
-from pyswarm.client.router import read_router, update_router
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -79,8 +76,8 @@ def acme_changes(given: Mapping[str, Any], current: Json) -> Json:
         changes["DNSCommand"] = values["dns-command"]
     if values["dns-check"] is not None:
         changes["SkipDNSCheck"] = not values["dns-check"]
-    directory = directory_of(_consent_of(current | changes))
-    if directory != directory_of(_consent_of(current)):
+    directory = directory_of(consent_of(current | changes))
+    if directory != directory_of(consent_of(current)):
         changes = dict.fromkeys(_OF_AUTHORITY, "") | changes
     if values["accept-terms"] is not None:
         changes["AcceptedDirectory"] = directory if values["accept-terms"] else ""
@@ -89,7 +86,7 @@ def acme_changes(given: Mapping[str, Any], current: Json) -> Json:
 
 def print_consent(acme: Json) -> None:
     """Say which terms the user has accepted, or still has to accept."""
-    settings = _consent_of(acme)
+    settings = consent_of(acme)
     if has_consent(settings):
         print_text(f"You have accepted {describe_terms(settings)}.")
     else:
@@ -98,7 +95,7 @@ def print_consent(acme: Json) -> None:
 
 def acme_lines(router: Json) -> Iterator[str]:
     acme, account = router["Spec"]["ACME"], router["ACMEAccount"]
-    settings = _consent_of(acme)
+    settings = consent_of(acme)
     yield "ACME:"
     yield f" Directory:\t{directory_of(settings)}"
     yield f" Terms:\t\t{'accepted' if has_consent(settings) else 'not accepted'}"
@@ -114,20 +111,3 @@ def acme_lines(router: Json) -> Iterator[str]:
         "Public addresses": ", ".join(acme["PublicAddresses"]),
     }
     yield from (f" {name}:\t{value}" for name, value in shown.items() if value)
-
-
-def offer_consent(client: Client, specs: Iterable[Json]) -> None:
-    """In a terminal, ask for consent to the authority's terms if a route in the services' `specs` needs it."""
-    routes = (route for spec in specs for route in valid_routes(spec.get("Labels") or {}))
-    name = next((host for route in routes for host in route.hosts if tls_of(route, host) == AUTO), None)
-    if name is None or not (sys.stdin.isatty() and sys.stderr.isatty()):
-        return
-    router = read_router(client)["Spec"]
-    settings = _consent_of(router["ACME"])
-    question = f"{name} needs a certificate. Do you accept {describe_terms(settings)}?"
-    if router["TLS"] and not has_consent(settings) and click.confirm(question, err=True):
-        update_router(client, {"ACME": {"AcceptedDirectory": directory_of(settings)}})
-
-
-def _consent_of(acme: Json) -> AcmeSettings:
-    return AcmeSettings(acme["Directory"], accepted_directory=acme["AcceptedDirectory"])

@@ -11,8 +11,8 @@ from pyswarm.cli.output.printing import print_once
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import ENV, ENV_FILE, LABEL, MOUNT, PUBLISH, Choice, mapping
-from pyswarm.cli.router.acme import offer_consent
 from pyswarm.cli.service.change import env_key
+from pyswarm.cli.service.consent import offer_consent
 from pyswarm.cli.service.explain import print_explanation
 from pyswarm.cli.service.flags import apply_shared, shared_flags
 from pyswarm.cli.service.lists import by_key, create_lists, set_lists

@@ -6,7 +6,7 @@ import click
 
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command
-from pyswarm.cli.router.acme import offer_consent
+from pyswarm.cli.service.consent import offer_consent
 from pyswarm.cli.stack.flags import deploy_options, files_options, options_of, read_stack, stack_argument
 from pyswarm.cli.volume.notes import print_problems_of
 from pyswarm.client.connection import Client

@@ -1,0 +1,29 @@
+"""The question for consent to the terms of the ACME authority."""
+
+import sys
+from collections.abc import Iterable
+
+import click
+
+from core.acme import describe_terms, directory_of, has_consent
+from core.model.router import AcmeSettings
+from core.routes import AUTO, tls_of, valid_routes
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.router import read_router, update_router
+
+
+def offer_consent(client: Client, specs: Iterable[Json]) -> None:
+    """In a terminal, ask for consent to the authority's terms if a route in the services' `specs` needs it."""
+    routes = (route for spec in specs for route in valid_routes(spec.get("Labels") or {}))
+    name = next((host for route in routes for host in route.hosts if tls_of(route, host) == AUTO), None)
+    if name is None or not (sys.stdin.isatty() and sys.stderr.isatty()):
+        return
+    router = read_router(client)["Spec"]
+    settings = consent_of(router["ACME"])
+    question = f"{name} needs a certificate. Do you accept {describe_terms(settings)}?"
+    if router["TLS"] and not has_consent(settings) and click.confirm(question, err=True):
+        update_router(client, {"ACME": {"AcceptedDirectory": directory_of(settings)}})
+
+
+def consent_of(acme: Json) -> AcmeSettings:
+    return AcmeSettings(acme["Directory"], accepted_directory=acme["AcceptedDirectory"])

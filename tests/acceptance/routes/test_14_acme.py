@@ -156,7 +156,29 @@ def test_15_wrong_dns_causes_no_order_and_explain_names_the_cause(cluster):
         assert pebble.orders == 1
 
 
-def test_16_a_wildcard_is_validated_by_a_job_which_a_new_leader_cleans_up(cluster):
+def test_15_a_new_leader_keeps_the_backoff_after_a_failed_validation(cluster):
+    def attempts(manager: str) -> tuple[int, str]:
+        certificate = cluster.api(manager).get(f"/pyswarm/certificates/{name}")
+        return certificate["Failures"], certificate["NextAttempt"]
+
+    name, leader, follower = "refused.example.com", cluster.host(cluster.leader()), cluster.follower()
+    with authority(cluster, f"--acme-public-address={MACHINE}") as pebble:
+        pebble.point(name, MACHINE)
+        pebble.point("next.example.com", cluster.host("w1").address)
+        assert "refused the validation" in " ".join(add_route(cluster, name, check=False).split())
+        before = attempts("m1")
+        leader.poweroff()
+        wait_for("a new leader", lambda: cluster.leader() != leader.name)
+        cluster.pyswarm(follower, "service", "update", "-d", "--route-add=next.example.com:80", "web")
+        wait_for_status(cluster.host("w1"), "https://next.example.com/", ca=pebble.root)
+        assert (attempts(follower), pebble.orders) == (before, 2)
+        pebble.point(name, cluster.host("w1").address)
+        assert "valid until" in cluster.pyswarm(follower, "cert", "renew", name)
+        power_on(cluster, leader)
+        cluster.pyswarm("m1", "router", "update", "--acme-public-address=none")
+
+
+def test_16_a_wildcard_is_validated_by_a_job_also_if_the_leader_dies_with_the_job(cluster):
     def jobs(manager: str) -> list[str]:
         names = [service["Spec"]["Name"] for service in cluster.api(manager).get("/services")]
         return [name for name in names if name.startswith("pyswarm-acme-")]
@@ -167,8 +189,13 @@ def test_16_a_wildcard_is_validated_by_a_job_which_a_new_leader_cleans_up(cluste
 
     def use_job(script: str) -> None:
         command = shlex.join(("sh", "-c", script, "job"))
-        flags = ("--acme-dns-image=busybox", "--acme-dns-secret=token", f"--acme-dns-command={command}")
-        cluster.pyswarm("m1", "router", "update", *flags)
+        flags = ("--acme-dns-image=busybox", "--acme-dns-secret=token", "--acme-dns-env=NODE={{.Node.Hostname}}")
+        cluster.pyswarm("m1", "router", "update", *flags, f"--acme-dns-command={command}")
+
+    def set_others(availability: str) -> None:
+        for host in cluster.hosts:
+            if host.name != leader.name:
+                cluster.pyswarm("m1", "node", "update", f"--availability={availability}", host.name)
 
     with authority(cluster) as pebble:
         assert "--acme-dns-image" in add_route(cluster, "*.example.org", check=False)
@@ -178,8 +205,10 @@ def test_16_a_wildcard_is_validated_by_a_job_which_a_new_leader_cleans_up(cluste
         wait_for("the failed job is removed", lambda: not jobs("m1"))
 
         leader, follower = cluster.host(cluster.leader()), cluster.follower()
-        use_job(f"grep -q s3cr3t /run/secrets/token && {{ {pebble.dns_script}; }} && sleep 3")
+        set_others("pause")
+        use_job(f'{pebble.dns_script}; [ "$NODE" != {leader.name} ] || sleep 600')
         wait_for("the record is set", records)
+        set_others("active")
         orders = pebble.orders
         leader.poweroff()
         wait_for_status(cluster.host("w1"), "https://any.example.org/", ca=pebble.root)

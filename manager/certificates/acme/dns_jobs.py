@@ -35,7 +35,7 @@ from core.text import printable
 from manager.certificates.acme.failure import Cause, Failure
 from manager.replicator import Replicator
 from manager.store import Commit, Store, Transaction
-from manager.tasks import is_dead, iteration_of
+from manager.tasks import ended_by_itself, is_dead, is_wanted, iteration_of
 
 _PREFIX = "pyswarm-acme-"
 _NAME = "pyswarm.acme.name"
@@ -184,7 +184,10 @@ class DnsJobs:
         return tuple(references)
 
     async def _outcome(self, job: Service) -> str:
-        """Wait for the end of the job's current run. Return why it has failed, or an empty string."""
+        """Wait for the end of the job's current run. Return why it has failed, or an empty string.
+
+        A run whose node is lost or drained is repeated. Raise the errors of the control API.
+        """
         state = "it has no task"
         with suppress(TimeoutError):
             async with asyncio.timeout(_TIMEOUT):
@@ -195,7 +198,9 @@ class DnsJobs:
                         if task.status.state is TaskState.COMPLETE:
                             return ""
                         state = task.status.err or f"its task is {task.status.state.name.lower()}"
-                        if is_dead(task):
+                        if not is_wanted(task) and not ended_by_itself(task):
+                            job = await self._services.update_service(job.id, job.meta.version, job.spec)
+                        elif is_dead(task):
                             return state + await self._output(job, task.id)
                     await asyncio.sleep(_POLL)
                 return "it was removed"

@@ -9,7 +9,7 @@ import pytest
 from aiohttp import web
 
 from core.clock import SECOND
-from core.model import Service, ServiceSpec
+from core.model import Service, ServiceSpec, TaskState
 from core.model.routes import Route
 from core.routes import route_labels
 from manager.certificates.acme.lookups import Lookups
@@ -284,6 +284,16 @@ async def test_a_failed_job_shows_its_output_without_secrets_and_is_removed(lead
         assert "non-zero exit (3); its output: present refused for token ***" in failure.message
         await eventually("the job is removed", lambda: not list(leader.store.services()))
     assert f"could not remove {RECORD}" in leader.certificate(WILDCARD).error
+
+
+async def test_a_job_whose_node_is_lost_runs_again_for_the_same_order(leader, tmp_path):
+    await leader.use_dns_job(f"mkdir {tmp_path}/first && exec sleep 600; {leader.pebble.dns_script}")
+    before, issuing = leader.pebble.orders, asyncio.create_task(leader.issue(WILDCARD))
+    await eventually("the job runs", (tmp_path / "first").exists)
+    [task] = leader.store.tasks()
+    await leader.change(lambda tx: tx.change(task, node_id="removed", desired_state=TaskState.SHUTDOWN))
+    await issuing
+    assert (leader.job_runs, leader.pebble.orders) == (leader.job_runs[:1] * 2, before + 1)
 
 
 async def test_new_settings_replace_a_job_that_hangs(leader):

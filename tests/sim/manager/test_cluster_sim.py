@@ -1,7 +1,7 @@
 """Whole clusters in simulated time. They must keep the rules in tests/support/cluster_sim during two minutes of random
 failures, and must settle afterwards.
 
-`CLUSTER_SEEDS=17,18` or `CLUSTER_SEEDS=0-999` selects the seeds, also of the runs with volumes and images.
+`CLUSTER_SEEDS=17,18` or `CLUSTER_SEEDS=0-999` selects the seeds, also of the runs with volumes, images and routes.
 A failure prints its seed.
 """
 
@@ -12,6 +12,7 @@ import pytest
 
 from core.model import TransferStep
 from tests.support.cluster_sim.image_run import ImageSimulation
+from tests.support.cluster_sim.route_run import RouteSimulation
 from tests.support.cluster_sim.run import ACTS, run_seed
 from tests.support.cluster_sim.volume_run import VolumeSimulation
 
@@ -19,6 +20,7 @@ pytestmark = pytest.mark.slow
 DEFAULT_SEEDS = "0-59"
 DEFAULT_VOLUME_SEEDS = "0-14"
 DEFAULT_IMAGE_SEEDS = "0-9"
+DEFAULT_ROUTE_SEEDS = "0-3"
 SEEDS_FOR_ALL_ACTIONS = 50
 DONE: Counter[str] = Counter()
 OUTCOMES: Counter[str] = Counter()
@@ -52,6 +54,12 @@ def test_cluster_with_images_keeps_all_rules_and_settles(seed: int) -> None:
     OUTCOMES.update(run_seed(seed, kind=ImageSimulation).outcomes)
 
 
+@pytest.mark.parametrize("seed", seeds(DEFAULT_ROUTE_SEEDS))
+def test_cluster_with_routes_keeps_all_rules_and_settles(seed: int) -> None:
+    print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k routes")
+    OUTCOMES.update(run_seed(seed, kind=RouteSimulation).outcomes)
+
+
 def test_seed_is_repeatable() -> None:
     assert run_seed(3) == run_seed(3)
     assert run_seed(3, 60, VolumeSimulation) == run_seed(3, 60, VolumeSimulation)
@@ -66,6 +74,9 @@ if len(seeds()) >= SEEDS_FOR_ALL_ACTIONS:
 
     def test_images_are_deleted_and_their_holders_replaced() -> None:
         assert {"image deleted", "holder replaced", "late holder replaced"} <= OUTCOMES.keys()
+
+    def test_canaries_end_in_each_way() -> None:
+        assert {"canary promoted", "canary with errors", "canary failed", "old task replaced"} <= OUTCOMES.keys()
 
     def test_volumes_are_moved_and_restored_with_failures_at_each_step() -> None:
         print(dict(OUTCOMES))

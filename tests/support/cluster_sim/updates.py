@@ -6,7 +6,8 @@ A slot is the number of a replica or, in a global service, the ID of a node.
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from core.model import Availability, Node, NodeState, Service, Task, TaskState, UpdateConfig, UpdateState
+from core.canary import valid_canary
+from core.model import Availability, Node, NodeState, Service, Task, TaskState, UpdateConfig, UpdateOrder, UpdateState
 from manager.orchestrator.ordered import is_ordered, waits_for_slot
 from manager.store import Event, EventKind, Slot, Store, slot_of
 from tests.support.cluster_sim.volume_rules import is_stopped_for_volume
@@ -16,7 +17,10 @@ _USABLE = (NodeState.READY, Availability.ACTIVE)
 
 
 def config_of(service: Service) -> UpdateConfig:
-    return (service.spec.rollback if _is_rollback(service) else service.spec.update) or UpdateConfig()
+    if _is_rollback(service):
+        return service.spec.rollback or UpdateConfig()
+    config = service.spec.update or UpdateConfig()
+    return replace(config, order=UpdateOrder.START_FIRST) if valid_canary(service.spec.labels) else config
 
 
 def _is_rollback(service: Service) -> bool:
@@ -97,7 +101,7 @@ def replacements(store: Store, service: Service, events: Iterable[Event]) -> Ite
 def _created_task(event: Event, service: Service) -> Task | None:
     task = event.object
     is_own = isinstance(task, Task) and event.kind is EventKind.CREATE and task.service_id == service.id
-    return task if is_own and isinstance(task, Task) else None
+    return task if is_own and isinstance(task, Task) and not task.is_canary else None
 
 
 def _replaced(store: Store, made: Task, changes: dict[str, Event]) -> list[Task]:

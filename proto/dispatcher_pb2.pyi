@@ -853,6 +853,7 @@ class RouteTraffic(_message.Message):
     FAILED_CONNECTIONS_FIELD_NUMBER: _builtins.int
     LATENCY_FIELD_NUMBER: _builtins.int
     REFUSING_FIELD_NUMBER: _builtins.int
+    ABORTS_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     route_key: _builtins.str
     is_canary: _builtins.bool
@@ -861,6 +862,7 @@ class RouteTraffic(_message.Message):
     server_errors: _builtins.int
     failed_connections: _builtins.int
     latency: _builtins.int
+    aborts: _builtins.int
     @_builtins.property
     def refusing(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -875,10 +877,11 @@ class RouteTraffic(_message.Message):
         failed_connections: _builtins.int = ...,
         latency: _builtins.int = ...,
         refusing: _abc.Iterable[_builtins.str] | None = ...,
+        aborts: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_errors", b"client_errors", "failed_connections", b"failed_connections", "is_canary", b"is_canary", "latency", b"latency", "refusing", b"refusing", "requests", b"requests", "route_key", b"route_key", "server_errors", b"server_errors", "service_id", b"service_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "client_errors", b"client_errors", "failed_connections", b"failed_connections", "is_canary", b"is_canary", "latency", b"latency", "refusing", b"refusing", "requests", b"requests", "route_key", b"route_key", "server_errors", b"server_errors", "service_id", b"service_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1076,11 +1079,13 @@ class RouteCounts(_message.Message):
     SERVER_ERRORS_FIELD_NUMBER: _builtins.int
     FAILED_CONNECTIONS_FIELD_NUMBER: _builtins.int
     SECONDS_FIELD_NUMBER: _builtins.int
+    ABORTS_FIELD_NUMBER: _builtins.int
     requests: _builtins.int
     client_errors: _builtins.int
     server_errors: _builtins.int
     failed_connections: _builtins.int
     seconds: _builtins.float
+    aborts: _builtins.int
     def __init__(
         self,
         *,
@@ -1089,10 +1094,11 @@ class RouteCounts(_message.Message):
         server_errors: _builtins.int = ...,
         failed_connections: _builtins.int = ...,
         seconds: _builtins.float = ...,
+        aborts: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_errors", b"client_errors", "failed_connections", b"failed_connections", "requests", b"requests", "seconds", b"seconds", "server_errors", b"server_errors"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "client_errors", b"client_errors", "failed_connections", b"failed_connections", "requests", b"requests", "seconds", b"seconds", "server_errors", b"server_errors"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -2122,6 +2122,8 @@ class CanaryStatus(_message.Message):
     ERRORS_FIELD_NUMBER: _builtins.int
     OLD_REQUESTS_FIELD_NUMBER: _builtins.int
     OLD_ERRORS_FIELD_NUMBER: _builtins.int
+    ABORTS_FIELD_NUMBER: _builtins.int
+    OLD_ABORTS_FIELD_NUMBER: _builtins.int
     old_version: _builtins.int
     step: _builtins.int
     share: _builtins.int
@@ -2130,6 +2132,8 @@ class CanaryStatus(_message.Message):
     errors: _builtins.int
     old_requests: _builtins.int
     old_errors: _builtins.int
+    aborts: _builtins.int
+    old_aborts: _builtins.int
     def __init__(
         self,
         *,
@@ -2141,10 +2145,12 @@ class CanaryStatus(_message.Message):
         errors: _builtins.int = ...,
         old_requests: _builtins.int = ...,
         old_errors: _builtins.int = ...,
+        aborts: _builtins.int = ...,
+        old_aborts: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "old_errors", b"old_errors", "old_requests", b"old_requests", "old_version", b"old_version", "requests", b"requests", "share", b"share", "step", b"step", "step_started_at", b"step_started_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborts", b"aborts", "errors", b"errors", "old_aborts", b"old_aborts", "old_errors", b"old_errors", "old_requests", b"old_requests", "old_version", b"old_version", "requests", b"requests", "share", b"share", "step", b"step", "step_started_at", b"step_started_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

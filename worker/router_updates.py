@@ -125,4 +125,5 @@ def _added(earlier: RouteTraffic, later: RouteTraffic) -> RouteTraffic:
         server_errors=earlier.server_errors + later.server_errors,
         failed_connections=earlier.failed_connections + later.failed_connections,
         latency=(earlier.latency * earlier.requests + later.latency * later.requests) // max(1, requests),
+        aborts=earlier.aborts + later.aborts,
     )

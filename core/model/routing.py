@@ -119,6 +119,8 @@ class RouteTraffic:
     """The mean response time (ns) of recent requests."""
     refusing: tuple[str, ...] = ()
     """The ids of the tasks that refuse connections. It is valid until the next report about the route."""
+    aborts: int = 0
+    """Requests whose client has left before the end of the response. `requests` has those whose response had begun."""
 
 
 @dataclass(frozen=True, slots=True)

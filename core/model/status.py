@@ -108,7 +108,11 @@ class CanaryStatus:
     errors: int = 0
     """How many of these requests had a 5xx response or a failed connection."""
     old_requests: int = 0
+    """A step with a share of 100% keeps the old tasks' counts from before it."""
     old_errors: int = 0
+    aborts: int = 0
+    """How often clients of the new tasks have left before the end of a response."""
+    old_aborts: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,8 @@ class RouteCounts:
     """Failed attempts to connect to a task, also if another task has then served the request."""
     seconds: float = 0.0
     """The sum of the requests' latencies."""
+    aborts: int = 0
+    """Requests whose client has left before the end of the response. `requests` has those whose response had begun."""
 
     def __add__(self, other: "RouteCounts") -> "RouteCounts":
         return self._combined(other, 1)
@@ -28,6 +30,7 @@ class RouteCounts:
             self.server_errors + sign * other.server_errors,
             self.failed_connections + sign * other.failed_connections,
             self.seconds + sign * other.seconds,
+            self.aborts + sign * other.aborts,
         )
 
 

@@ -27,7 +27,11 @@ _STORE_PERIOD = 3 * SECOND
 OPENING_TIME = 60 * SECOND
 """For how long (ns) a canary may refuse connections. Without a health check, a task runs before its port is open."""
 _STANDARD_ERRORS = 3
-"""How clearly the old tasks must do better if they exceed `max_errors` too."""
+"""How clearly the old tasks must do better where chance could explain a difference."""
+_MIN_ABORTS = 5
+"""Fewer aborts never cause a rollback, because clients also leave for their own reasons."""
+_REPORT_DELAY = 2 * SECOND
+"""The time (ns) within which routers report the end of a request."""
 
 Traffic = Callable[[str], ServiceTraffic]
 """Returns the sums of a service's requests. They never decrease, but each leader has its own."""
@@ -44,6 +48,7 @@ class _Observed:
     """The sums that the counts include."""
     refusing_since: dict[str, int]
     """Maps the ids of the canaries that refuse connections to the time (ns) at which they began to."""
+    stored_at: int
 
     def add(self, sums: ServiceTraffic, canaries: Sequence[Task], now: int) -> None:
         new, old = sums.canary - self.sums.canary, sums.stable - self.sums.stable
@@ -52,8 +57,8 @@ class _Observed:
         self.refusing_since = {task_id: self.refusing_since.get(task_id, now) for task_id in refusing}
         if any(now < task.meta.updated_at + OPENING_TIME for task in canaries):
             new = replace(new, failed_connections=0)
-        if self.status.share:  # else the requests went to the canaries of an earlier update
-            self.status = _with_counts(self.status, new, old)
+        # Without a share, the requests went to the canaries of an earlier update.
+        self.status = _with_counts(self.status, new if self.status.share else RouteCounts(), old)
 
 
 class CanarySupervisor:
@@ -96,11 +101,12 @@ class CanarySupervisor:
         canaries = [task for task in tx.tasks_of_service(service_id) if task.is_canary and is_wanted(task)]
         sums, seen = self._traffic(service_id), self._observed.get(service_id)
         if seen is None or seen.stored != service.canary:
-            seen = self._observed[service_id] = _Observed(service.canary, service.canary, sums, {})
+            seen = self._observed[service_id] = _Observed(service.canary, service.canary, sums, {}, now)
         seen.add(sums, canaries, now)
         status = seen.status
         self._timers.set(service_id, now + _PERIOD)
-        if failure := _failed_task(canaries, seen.refusing_since, now) or too_many_errors(status, settings):
+        failure = _failed_task(canaries, seen.refusing_since, now)
+        if failure := failure or too_many_errors(status, settings) or too_many_aborts(status, settings):
             fail(tx, service, failure, now)
             return
         running = sum(is_running(tx, task) for task in canaries)
@@ -116,10 +122,10 @@ class CanarySupervisor:
                 tx.create(replace(new_task(service, slot, "", self._ids, now, TaskState.RUNNING), is_canary=True))
         if tx.mark >= limit:
             self._timers.set(service_id, now)
-        if not status.step_started_at and 0 < needed <= running:
-            status = CanaryStatus(status.old_version, status.step, settings.steps[status.step], now)
-        if _store(tx, service, status, _message(service, status, settings, now), now):
-            seen.stored = seen.status = status
+        if not status.step_started_at and 0 < needed <= running and not _has_earlier_canaries(tx, service, now):
+            status = _started(status, settings.steps[status.step], now)
+        if _store(tx, service, status, _message(service, status, settings, now), seen.stored_at, now):
+            seen.stored, seen.status, seen.stored_at = status, status, now
 
 
 def tasks_for(settings: Canary, step: int, replicas: int) -> int:
@@ -132,22 +138,56 @@ def too_many_errors(status: CanaryStatus, settings: Canary) -> str:
     """Return why the counts require a rollback, or an empty string.
 
     If the old tasks exceed the limit too, for example because a database is down, then either side is worse by chance
-    half of the time. So the difference must pass a two-proportion z-test.
+    half of the time. So the new tasks must then be clearly worse.
     """
     if status.requests < MIN_REQUESTS:
         return ""
-    new, old = status.errors / status.requests, status.old_errors / max(1, status.old_requests)
     if 100 * status.errors <= settings.max_errors * status.requests:
         return ""
-    if 100 * status.old_errors > settings.max_errors * status.old_requests:
-        both = (status.errors + status.old_errors) / (status.requests + status.old_requests)
-        if new - old <= _STANDARD_ERRORS * sqrt(both * (1 - both) * (1 / status.requests + 1 / status.old_requests)):
-            return ""
+    old_tasks_fail = 100 * status.old_errors > settings.max_errors * status.old_requests
+    if old_tasks_fail and not _is_clearly_worse(status.errors, status.requests, status.old_errors, status.old_requests):
+        return ""
     compared = f", and {status.old_errors} of {status.old_requests} to the old tasks" if status.old_requests else ""
     return (
         f"{CANARY_FAILED}{status.errors} of {status.requests} requests to the new tasks failed "
-        f"({100 * new:.3g}%, max_errors is {settings.max_errors:g}%){compared}"
+        f"({100 * status.errors / status.requests:.3g}%, max_errors is {settings.max_errors:g}%){compared}"
     )
+
+
+def too_many_aborts(status: CanaryStatus, settings: Canary) -> str:
+    """Return why the clients that have left require a rollback, or an empty string. Tasks that hang cause no errors.
+
+    Some clients always leave, and all clients of an endless stream do. So the new tasks must be clearly worse.
+    """
+    total, old_total = status.requests + status.aborts, status.old_requests + status.old_aborts
+    if total < MIN_REQUESTS or status.aborts < _MIN_ABORTS or 100 * status.aborts <= settings.max_errors * total:
+        return ""
+    if old_total and not _is_clearly_worse(status.aborts, total, status.old_aborts, old_total):
+        return ""
+    compared = f", and on {status.old_aborts} of {old_total} to the old tasks" if old_total else ""
+    return (
+        f"{CANARY_FAILED}clients gave up on {status.aborts} of {total} requests to the new tasks "
+        f"({100 * status.aborts / total:.3g}%, max_errors is {settings.max_errors:g}%){compared}"
+    )
+
+
+def _is_clearly_worse(bad: int, total: int, old_bad: int, old_total: int) -> bool:
+    """Return whether the first rate is higher than the second by a two-proportion z-test."""
+    both = (bad + old_bad) / (total + old_total)
+    return bad / total - old_bad / old_total > _STANDARD_ERRORS * sqrt(both * (1 - both) * (1 / total + 1 / old_total))
+
+
+def _started(status: CanaryStatus, share: int, now: int) -> CanaryStatus:
+    """Return the status at the start of a step. If old tasks get no more requests, keep their counts to compare."""
+    if share == 100:
+        return replace(status, share=share, step_started_at=now, requests=0, errors=0, aborts=0)
+    return CanaryStatus(status.old_version, status.step, share, now)
+
+
+def _has_earlier_canaries(view: View, service: Service, now: int) -> bool:
+    """Return whether routers may still report requests of stopped canaries, which would count against the new ones."""
+    stopped = (task for task in view.tasks_of_service(service.id) if task.is_canary and not is_wanted(task))
+    return any(is_running(view, task) or now < task.meta.updated_at + _REPORT_DELAY for task in stopped)
 
 
 def _with_counts(status: CanaryStatus, new: RouteCounts, old: RouteCounts) -> CanaryStatus:
@@ -158,6 +198,8 @@ def _with_counts(status: CanaryStatus, new: RouteCounts, old: RouteCounts) -> Ca
         errors=status.errors + new.server_errors + new.failed_connections,
         old_requests=status.old_requests + old.requests + old.failed_connections,
         old_errors=status.old_errors + old.server_errors + old.failed_connections,
+        aborts=status.aborts + new.aborts,
+        old_aborts=status.old_aborts + old.aborts,
     )
 
 
@@ -207,21 +249,20 @@ def _message(service: Service, status: CanaryStatus, settings: Canary, now: int)
     if settings.is_manual and status.step + 1 == len(settings.steps):
         return f"{text}; waiting for `pyswarm service promote {name}`"
     if _is_over(status, settings, now) and not _has_passed(status, settings, now):
-        return f"{text}; waiting until they have had {MIN_REQUESTS}, or for `pyswarm service promote {name}`"
+        return f"{text}; waiting for {MIN_REQUESTS} responses, or for `pyswarm service promote {name}`"
     return f"{text} for {format_duration(settings.interval)}"
 
 
-def _store(tx: Transaction, service: Service, status: CanaryStatus, message: str, now: int) -> bool:
+def _store(tx: Transaction, service: Service, status: CanaryStatus, message: str, stored_at: int, now: int) -> bool:
     """Store the status if it has changed enough. Return whether it was stored.
 
-    Each write makes a concurrent update of the service fail. So counts must have grown by a tenth, which makes the
-    writes of a long step ever rarer.
+    Counts must have grown by a tenth, which makes the writes and events of a long step ever rarer.
     """
     stored, update = service.canary, service.update_status or UpdateStatus(UpdateState.UPDATING, now)
     assert stored is not None
     is_same = (status.step, status.step_started_at, message) == (stored.step, stored.step_started_at, update.message)
-    has_grown = 10 * status.requests > 11 * stored.requests and now >= service.meta.updated_at + _STORE_PERIOD
-    if is_same and not has_grown:
+    has_grown = 10 * (status.requests + status.aborts) > 11 * (stored.requests + stored.aborts)
+    if is_same and not (has_grown and now >= stored_at + _STORE_PERIOD):
         return False
     tx.update(replace(service, canary=status, update_status=replace(update, message=message)))
     return True

@@ -148,6 +148,7 @@ class TrafficTable:
 
 def _counts_of(report: RouteTraffic) -> RouteCounts:
     """Return the report's counts within limits, so that totals neither decrease nor overflow a message."""
-    numbers = (report.requests, report.client_errors, report.server_errors, report.failed_connections)
-    requests, client_errors, server_errors, failed = (min(max(0, number), _MAX_COUNT) for number in numbers)
-    return RouteCounts(requests, client_errors, server_errors, failed, requests * max(0, report.latency) / SECOND)
+    numbers = (report.requests, report.client_errors, report.server_errors, report.failed_connections, report.aborts)
+    requests, client_errors, server_errors, failed, aborts = (min(max(0, number), _MAX_COUNT) for number in numbers)
+    seconds = requests * max(0, report.latency) / SECOND
+    return RouteCounts(requests, client_errors, server_errors, failed, seconds, aborts)

@@ -100,7 +100,7 @@ class Store(View):
         before = self._tables.get(type(item), item.id)
         item = with_omitted_data(item, before)
         created_at = before.meta.created_at if before is not None else now
-        meta = before.meta if isinstance(before, Node) and _is_report(item, before) else _meta(index, created_at, now)
+        meta = before.meta if before is not None and _is_report(item, before) else _meta(index, created_at, now)
         stamped = changed(item, meta=meta)
         return Event(change.kind, stamped, self._tables.put(stamped))
 
@@ -109,11 +109,13 @@ class Store(View):
             watcher(commit)
 
 
-def _is_report(item: StoreObject, before: Node) -> bool:
-    """Return whether only a node's report on its volumes has changed.
+def _is_report(item: StoreObject, before: StoreObject) -> bool:
+    """Return whether only a node's report on its volumes has changed, or only the counts of a service's canary.
 
-    Such a change keeps the node's version. Reports are frequent, and would make users' updates fail as out of sequence.
+    Such a change keeps the version. Reports are frequent, and would make users' updates fail as out of sequence.
     """
-    if not isinstance(item, Node) or item.volumes == before.volumes:
+    if isinstance(item, Service) and isinstance(before, Service):
+        return item.canary != before.canary and changed(item, meta=before.meta, canary=before.canary) == before
+    if not (isinstance(item, Node) and isinstance(before, Node)) or item.volumes == before.volumes:
         return False
     return changed(item, meta=before.meta, volumes=before.volumes) == before

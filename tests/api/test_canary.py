@@ -104,13 +104,13 @@ async def test_deploy_shows_the_step_and_fails_with_the_canary(
         (task,) = (task for task in tx.tasks() if task.is_canary)
         tx.update(replace(task, status=TaskStatus(cluster.clock.now(), TaskState.FAILED, err="exit code 1")))
 
-    deploying = asyncio.create_task(shop.run("deploy", "new", "--detach=false"))
+    deploying = asyncio.create_task(shop.run("deploy", "new", **{"x-canary": {"steps": [10], "promote": "manual"}}))
     await eventually("the canary has begun", lambda: web(cluster).canary)
     reads = cluster.read_barriers
     await eventually("the command has read the progress", lambda: cluster.read_barriers > reads + 10)
     await (cluster.write(crash) if end == "crash" else pyswarm("service", "rollback", "-d", "shop_web"))
     result = await deploying
-    assert "shop_web: canary 1/2 at 10%: 0 of 0 requests failed" in result.stdout
+    assert "shop_web: canary 1/1 at 10%: 0 of 0 requests failed; waiting for `pyswarm service promote" in result.stdout
     assert error in result.stderr
     assert (result.exit, images(cluster)) == (1, ["old"])
 

@@ -24,6 +24,7 @@ class Counts(NamedTuple):
     client_errors: int = 0
     server_errors: int = 0
     failed_connections: int = 0
+    aborts: int = 0
 
 
 class Row(NamedTuple):
@@ -66,10 +67,10 @@ def rows_of(tables: str) -> dict[tuple[int, str], Row]:
 
 
 def increase(key: TrafficKey, old: Row, new: Row) -> RouteTraffic:
-    requests, client_errors, server_errors, failed = (
+    requests, client_errors, server_errors, failed, aborts = (
         max(0, b - a) for a, b in zip(old.counts, new.counts, strict=True)
     )
-    return RouteTraffic(*key, requests, client_errors, server_errors, failed, new.latency)
+    return RouteTraffic(*key, requests, client_errors, server_errors, failed, new.latency, aborts=aborts)
 
 
 def report(
@@ -82,7 +83,7 @@ def report(
         key: [] for key in (*refusing, *reported) if refusing.get(key) != reported.get(key)
     }
     for part in increases:
-        if part.requests or part.failed_connections:
+        if part.requests or part.failed_connections or part.aborts:
             parts.setdefault((part.service_id, part.route_key, part.is_canary), []).append(part)
     for key, found in parts.items():
         yield replace(_sum(key, found), refusing=refusing.get(key, ()))
@@ -96,6 +97,7 @@ def _server_row(row: Mapping[str, str]) -> Row:
         client_errors=int(row["hrsp_4xx"]),
         server_errors=int(row["hrsp_5xx"]) + failed,
         failed_connections=int(row["econ"]) + int(row["wretr"]) + int(row["wredis"]),
+        aborts=int(row["cli_abrt"]),
     )
     is_refusing = row["status"].startswith("DOWN") and "refused" in row["last_chk"]
     return Row(counts, int(row["scur"]), int(row["rtime"]) * _MILLISECOND, is_refusing)
@@ -110,4 +112,5 @@ def _sum(key: TrafficKey, parts: Sequence[RouteTraffic]) -> RouteTraffic:
         server_errors=sum(part.server_errors for part in parts),
         failed_connections=sum(part.failed_connections for part in parts),
         latency=sum(part.latency * part.requests for part in parts) // max(requests, 1),
+        aborts=sum(part.aborts for part in parts),
     )

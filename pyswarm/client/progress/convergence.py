@@ -102,7 +102,8 @@ class Convergence:
         if "Canary" not in service:
             return None
         self._canary, self._converged_at = template, None
-        return Report([Line(OVERALL, progress_of(service["Canary"]))])
+        _, waiting, awaited = (service.get("UpdateStatus") or {}).get("Message", "").partition("; waiting")
+        return Report([Line(OVERALL, progress_of(service["Canary"]) + waiting + awaited)])
 
     def _rolled_back(self, update: Json, tasks: Sequence[Json]) -> str:
         """Return why the managers have rolled back the change, once the rollback has ended; else an empty string."""

@@ -16,7 +16,8 @@ def progress_of(canary: Json) -> str:
     if not canary["Share"]:
         return f"{step} at 0%: new tasks run without requests"
     old = f" (old: {canary['OldErrors']} of {canary['OldRequests']})" if canary["OldRequests"] else ""
-    return f"{step} at {canary['Share']}%: {canary['Errors']} of {canary['Requests']} requests failed{old}"
+    aborts = f"; clients aborted {canary['Aborts']} (old: {canary['OldAborts']})" if canary["Aborts"] else ""
+    return f"{step} at {canary['Share']}%: {canary['Errors']} of {canary['Requests']} requests failed{old}{aborts}"
 
 
 def planned_steps(current: Json, desired: Json) -> Iterator[str]:

@@ -137,8 +137,10 @@ def _show_canary(status: CanaryStatus, spec: ServiceSpec) -> Json:
         **omit_zero(StepStartedAt=status.step_started_at and show_time(status.step_started_at)),
         "Requests": status.requests,
         "Errors": status.errors,
+        "Aborts": status.aborts,
         "OldRequests": status.old_requests,
         "OldErrors": status.old_errors,
+        "OldAborts": status.old_aborts,
     }
 
 

@@ -71,10 +71,10 @@ async def test_next_leader_gets_unsent_counts_and_the_refusing_servers(cluster, 
     first.fail(Unavailable("connection lost"))
     second = await open_session(cluster)
     for requests, latency in ((1, 100), (3, 20)):
-        proxy.on_traffic(RouterTraffic((RouteTraffic("web", "w/", False, requests, 1, 2, 3, latency),)))
+        proxy.on_traffic(RouterTraffic((RouteTraffic("web", "w/", False, requests, 1, 2, 3, latency, aborts=5),)))
     second.send(router_change=change)
     await second.until(traffic_of)
     assert traffic_of(second) == [
-        RouteTraffic("web", "w/", False, 4, 2, 4, 6, 40),
+        RouteTraffic("web", "w/", False, 4, 2, 4, 6, 40, aborts=10),
         RouteTraffic("api", "a/", refusing=("t1",)),
     ]

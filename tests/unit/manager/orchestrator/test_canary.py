@@ -32,7 +32,7 @@ from core.routes import route_labels, valid_routes
 from core.volumes import SHARING
 from manager.control.canaries import MAX_REPLICAS, check_canary, promote_service
 from manager.ingress_network import create_ingress_network
-from manager.orchestrator.canary import tasks_for, too_many_errors
+from manager.orchestrator.canary import tasks_for, too_many_aborts, too_many_errors
 from manager.orchestrator.ordered import ORDERED
 from manager.orchestrator.update_status import failure_of, state_of
 from manager.routing.traffic import ServiceTraffic
@@ -192,6 +192,39 @@ def test_errors_fail_a_canary_only_if_the_old_tasks_do_better(counts: tuple[int,
     assert bool(too_many_errors(CanaryStatus(1, 0, 10, 1, *counts), Canary((10,)))) == fails
 
 
+@pytest.mark.parametrize(
+    ("new", "old", "fails"),
+    [
+        ((0, 99), (900, 0), False),
+        ((0, 100), (900, 0), True),
+        ((0, 100), (0, 0), True),
+        ((96, 4), (900, 0), False),
+        ((95, 5), (900, 0), True),
+        ((95, 5), (882, 18), False),
+        ((990, 10), (9000, 0), False),
+        ((100, 100), (900, 900), False),
+    ],
+)
+def test_aborts_fail_a_canary_only_if_it_is_clearly_worse(
+    new: tuple[int, int], old: tuple[int, int], fails: bool
+) -> None:
+    status = CanaryStatus(requests=new[0], aborts=new[1], old_requests=old[0], old_aborts=old[1])
+    assert bool(too_many_aborts(status, Canary((10,)))) == fails
+
+
+@pytest.mark.parametrize(("old_aborts", "image"), [(0, "old"), (450, "new")])
+def test_blue_green_compares_aborts_with_those_before_the_switch(old_aborts: int, image: str) -> None:
+    shop = Shop(web("new", steps="0,100"))
+    shop.cluster.run_agents()
+    old = RouteCounts(900, aborts=old_aborts)
+    shop.cluster.traffic[shop.id] = ServiceTraffic(old)
+    shop.cluster.wait(61)
+    shop.cluster.traffic[shop.id] = ServiceTraffic(old, RouteCounts(100, aborts=50))
+    shop.cluster.wait(61)
+    assert ("clients gave up on 50 of 150 requests to the new tasks" in shop.message) == (image == "old")
+    shop.assert_ends_with(image, UpdateState.COMPLETED if image == "new" else UpdateState.ROLLBACK_COMPLETED)
+
+
 @pytest.mark.parametrize(("steps", "tasks"), [((10, 50), 2), ((0, 30), 4), ((0, 100), 11), ((0,), 11), ((1,), 1)])
 def test_first_step_has_enough_tasks(steps: tuple[int, ...], tasks: int) -> None:
     assert tasks_for(Canary(steps), 0, 11) == tasks
@@ -200,7 +233,7 @@ def test_first_step_has_enough_tasks(steps: tuple[int, ...], tasks: int) -> None
 def test_step_waits_for_100_requests_and_counts_them_across_leaders() -> None:
     shop = Shop(web("new", steps="10"))
     shop.serve(requests=60, seconds=3600)
-    assert "waiting until they have had 100" in shop.message
+    assert "waiting for 100 responses" in shop.message
     shop.cluster.change_leader()
     shop.cluster.settle()
     shop.serve(requests=39, seconds=10)
@@ -209,13 +242,15 @@ def test_step_waits_for_100_requests_and_counts_them_across_leaders() -> None:
     shop.assert_ends_with("new", UpdateState.COMPLETED)
 
 
-def test_long_step_seldom_writes_its_counts() -> None:
+def test_long_step_seldom_writes_its_counts_and_keeps_the_version_for_updates() -> None:
     shop = Shop(web("new", steps="10", promote="manual"))
-    versions = set()
+    versions, stored = set(), set()
     for _ in range(600):
         shop.serve(seconds=6)
         versions.add(shop.cluster.service(shop.id).meta.version)
-    assert len(versions) < 60
+        stored.add(shop.status)
+    assert len(versions) == 1
+    assert 10 < len(stored) < 60
 
 
 def test_manual_canary_waits_for_promotion() -> None:
@@ -296,6 +331,11 @@ def test_second_update_replaces_the_canary_and_keeps_the_old_spec_for_a_rollback
     shop.serve()
     shop.update(web("newer"))
     assert (shop.status.step, shop.status.share, shop.images(is_canary=True)) == (0, 0, ["newer"])
+    shop.cluster.report(shop.tasks(is_canary=True)[0].id, TaskState.RUNNING)
+    shop.cluster.wait(5)
+    assert shop.status.share == 0  # the first canary still runs, and its open requests may fail
+    shop.serve(errors=100, seconds=3)
+    assert (shop.status.share, shop.status.errors) == (10, 0)
     shop.serve(errors=50)
     shop.assert_rolled_back()
 

@@ -49,9 +49,9 @@ async def world() -> World:
 async def test_reports_of_all_routers_are_summed_and_latency_is_weighted(world: World) -> None:
     world.report("a", requests=9, server_errors=1, latency=10 * SECOND)
     world.report("b", requests=1, client_errors=1, latency=100 * SECOND)
-    world.report("b", is_canary=True, requests=2, failed_connections=3)
-    assert world.table.totals("web") == ServiceTraffic(RouteCounts(10, 1, 1, 0, 190), RouteCounts(2, 0, 0, 3, 0))
-    assert world.status().recent == RouteCounts(12, 1, 1, 3, 190)
+    world.report("b", is_canary=True, requests=2, failed_connections=3, aborts=4)
+    assert world.table.totals("web") == ServiceTraffic(RouteCounts(10, 1, 1, 0, 190), RouteCounts(2, 0, 0, 3, 0, 4))
+    assert world.status().recent == RouteCounts(12, 1, 1, 3, 190, 4)
 
 
 async def test_only_nodes_with_a_router_can_report(world: World) -> None:

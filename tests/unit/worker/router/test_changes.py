@@ -204,6 +204,17 @@ async def test_traffic_separates_canaries_and_includes_the_routers_own_errors(no
     assert node.traffic[-1].latency > SECOND // 100
 
 
+async def test_request_that_the_client_gives_up_counts_only_as_an_abort(node: RouterNode, haproxy: HAProxy):
+    backend = await node.backend("task")
+    await node.apply(service("web", [ROUTE], backend))
+    _, writer = await asyncio.open_connection("127.0.0.1", haproxy.http)
+    writer.write(b"GET /hold HTTP/1.1\r\nHost: a.test\r\n\r\n")
+    await backend.holding.wait()
+    writer.close()
+    await eventually("the report", lambda: node.traffic)
+    assert [(part.requests, part.server_errors, part.aborts) for part in node.traffic] == [(0, 0, 1)]
+
+
 async def test_wrong_port_is_reported_without_any_request(node: RouterNode, haproxy: HAProxy):
     wrong = Backend("task", free_port())
     await node.apply(service("web", [ROUTE], wrong))

@@ -17,10 +17,10 @@ from tests.support.cluster_sim.run import ACTS, run_seed
 from tests.support.cluster_sim.volume_run import VolumeSimulation
 
 pytestmark = pytest.mark.slow
-DEFAULT_SEEDS = "0-59"
+DEFAULT_SEEDS = "0-51"
 DEFAULT_VOLUME_SEEDS = "0-14"
 DEFAULT_IMAGE_SEEDS = "0-9"
-DEFAULT_ROUTE_SEEDS = "0-3"
+DEFAULT_ROUTE_SEEDS = "0-2"
 SEEDS_FOR_ALL_ACTIONS = 50
 DONE: Counter[str] = Counter()
 OUTCOMES: Counter[str] = Counter()

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from core import proxy_protocol, routes, socket_mounts, volumes
+from core import canary, proxy_protocol, routes, socket_mounts, volumes
 from manager.orchestrator.ordered import ORDERED
 from scripts.reference import compose
 from scripts.reference.__main__ import FOLDER, PAGES, page
@@ -45,4 +45,5 @@ def test_page_of_labels_has_exactly_the_labels_of_the_code() -> None:
     labels |= {value for value in vars(volumes).values() if isinstance(value, str) and value.startswith(volumes.PREFIX)}
     assert {ORDERED, proxy_protocol.LABEL, socket_mounts.LABEL, volumes.BACKUP} <= labels
     shown = re.findall(r"`((?:io\.pyswarm|com\.docker|pyswarm)\.[\w.-]*\w)`", (FOLDER / "labels.md").read_text())
+    labels |= {canary.PREFIX + key for key in canary.KEYS}
     assert set(shown) == labels - {volumes.PREFIX} | {f"{routes.PREFIX}NAME.KEY"}

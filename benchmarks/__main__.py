@@ -26,6 +26,7 @@ PROGRAMS = {
     "etcd": "etcd-server",
     "haproxy": "haproxy",
     "nginx": "nginx-light",
+    "pebble": "pebble",
     "pgbench": "postgresql",
     "sshd": "openssh-server",
     "wrk": "wrk",
@@ -48,6 +49,7 @@ RUNS = {
     "volumes": "volumes --link 1000",
     "stacks": "stacks",
     "images": "images --rounds 3",
+    "routes": "routes",
     "execs": "execs",
     "logs": "logs --rounds 3 --lines 200000",
 }

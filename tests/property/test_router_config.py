@@ -106,9 +106,7 @@ EXPECTED = shapes(RouterState()) | shapes(
 )
 
 
-@pytest.mark.slow
-@given(STATES)
-def test_no_value_adds_a_directive_or_a_map_entry(state: RouterState):
+def check_files(state: RouterState) -> None:
     assert shapes(state) <= EXPECTED
     entries = lines_of(config.files_of(layout_of(state, {}))[config.MAP])
     assert unexpected(entries, ENTRY) == []
@@ -116,8 +114,7 @@ def test_no_value_adds_a_directive_or_a_map_entry(state: RouterState):
     assert {entry.partition(":")[0] for entry in entries if ":" in entry} <= names
 
 
-@given(STATES)
-def test_no_value_adds_a_command(state: RouterState):
+def check_commands(state: RouterState) -> None:
     empty, layout = layout_of(RouterState(), {}), layout_of(state, {})
     commands = [*config.starting_commands(empty, layout, ()), *config.stopping_commands(layout, empty)]
     server = rf"route\d+/{NAME}"
@@ -125,6 +122,31 @@ def test_no_value_adds_a_command(state: RouterState):
     for entry in certificates.entries_of(state).values():
         assert unexpected([entry.filters], rf"{HOST}( !{HOST})*") == []
         assert unexpected(lines_of(entry.text()), r"-----[A-Z ]+-----|[A-Za-z0-9+/=]+") == []
+
+
+@pytest.mark.slow
+@given(STATES)
+def test_no_value_adds_a_directive_a_map_entry_or_a_command(state: RouterState):
+    check_files(state)
+    check_commands(state)
+
+
+def test_no_special_character_in_any_field_adds_anything():
+    """Random states seldom have a given character in a given field of an otherwise valid route."""
+    for insert in _INSERTS:
+        host = f"a{insert}b.test"
+        routes = (
+            Route(host, port=80),
+            Route("b.test", f"/a{insert}b", 80, sticky=True, allow=(f"fe80::1%a{insert}b",)),
+            Route("c.test", port=80, redirects=(host,)),
+        )
+        servers = (RouteServer(f"a{insert}b", "10.0.0.1"), RouteServer("task", f"10.0.0.2{insert}"))
+        options = RouterSettings(trusted_proxies=(f"fe80::1%a{insert}b",), acme_thumbprint=f"a{insert}b")
+        state = RouterState(
+            1, options, (RoutedService("id", "web", routes, servers),), (RouteCertificate("id", (host,), b""),)
+        )
+        check_files(state)
+        check_commands(state)
 
 
 @given(st.integers(1, 300), st.integers(1, 300), st.integers(1, 99))

@@ -2,7 +2,8 @@
 
 It answers each HTTP request with JSON about itself and the request. `/ws` echoes WebSocket messages. The parameters or
 environment variables `status` and `delay` (seconds) change the response. The variable `version` is reported, and
-`grpc` starts a gRPC server, whose methods echo bytes after the task's id. `PORT` replaces port 80.
+`grpc` starts a gRPC server, whose methods return the task's id, and then the message or (`Client`) the client's
+address. `PORT` replaces port 80.
 """
 
 import asyncio
@@ -50,7 +51,11 @@ async def start_grpc():
         async for message in messages:
             yield await once(message, context)
 
+    async def client(_message, context):
+        return await once(dict(context.invocation_metadata())["x-forwarded-for"].encode(), context)
+
     methods = {
+        "Client": grpc.unary_unary_rpc_method_handler(client),
         "Once": grpc.unary_unary_rpc_method_handler(once),
         "Stream": grpc.stream_stream_rpc_method_handler(stream),
     }

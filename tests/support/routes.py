@@ -1,4 +1,4 @@
-"""Services with routes on the lab's hosts, and requests to them with curl.
+"""Services with routes on the lab's hosts, and requests to them with curl and gRPC.
 
 The tasks run `route_backend.py` with this machine's Python, which they mount, so no image has to be built.
 """
@@ -9,6 +9,8 @@ import sys
 import sysconfig
 from pathlib import Path
 from typing import Any, NamedTuple
+
+import grpc
 
 from pyswarm.tools.dev import Host
 from tests.support.lab import Cluster
@@ -94,6 +96,14 @@ def curl_response(stdout: bytes, stderr: bytes) -> Response:
     status, version, error = first.split(" ", 2)
     found = {name: ", ".join(values) for name, values in json.loads(headers).items()}
     return Response(int(status), found, stdout.decode(errors="replace"), version, error)
+
+
+def grpc_channel(node: Host, name: str, ca: Path, port: int = 443) -> grpc.Channel:
+    """Return a channel through `node` to the host name `name`, which verifies the certificate and repeats no call."""
+    options = {"grpc.ssl_target_name_override": name, "grpc.enable_http_proxy": 0, "grpc.enable_retries": 0}
+    return grpc.secure_channel(
+        f"{node.address}:{port}", grpc.ssl_channel_credentials(ca.read_bytes()), list(options.items())
+    )
 
 
 def wait_for_status(node: Host, url: str, *flags: str, status: int = 200, ca: Path | None = None) -> Response:

@@ -8,14 +8,23 @@ from typing import Any
 import pytest
 
 from core.routes import ROUTER_NAME
+from pyswarm.tools.dev import Host
 from tests.support.lab import Cluster, new_hosts
-from tests.support.routes import compose_backend, curl, wait_for_status
+from tests.support.route_load import route_load
+from tests.support.routes import compose_backend, curl, grpc_channel, wait_for_status
+from tests.support.waiting import wait_for
 
 
 def deploy(cluster: Cluster, folder: Path, stack: str, check: bool = True, **services: Any) -> str:
     file = folder / f"{stack}.yml"
     file.write_text(json.dumps({"services": services}))
     return cluster.pyswarm("m1", "stack", "deploy", "--resolve-image=never", "-c", str(file), stack, check=check)
+
+
+def grpc_client_address(node: Host, root: Path) -> str:
+    with grpc_channel(node, "grpc.test", root) as channel:
+        forged = [("x-forwarded-for", "192.0.2.1")]
+        return channel.unary_unary("/test.Echo/Client")(b"", timeout=30, metadata=forged).decode().split()[1]
 
 
 def on_workers(service: dict[str, Any]) -> dict[str, Any]:
@@ -35,7 +44,8 @@ def cluster() -> Iterator[Cluster]:
 def root(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Deploy the stack `shop`, and return the file with the root of its certificates."""
     folder = tmp_path_factory.mktemp("shop")
-    web = compose_backend({"host": "shop.test", "port": 80, "sticky": True, "redirect": "www"})
+    rpc = {"host": "grpc.test", "port": 50051, "protocol": "grpc"}
+    web = compose_backend({"host": "shop.test", "port": 80, "sticky": True, "redirect": "www"}, rpc, grpc=1)
     api = compose_backend({"host": "shop.test", "path": "/api", "port": 80, "allow": [cluster.host("w2").address]})
     output = deploy(cluster, folder, "shop", web=on_workers(web), api=api)
     assert {"Available at https://shop.test/", "Available at https://shop.test/api"} <= set(output.splitlines())
@@ -65,6 +75,8 @@ def test_18_tasks_see_the_address_of_the_client(cluster: Cluster, root: Path) ->
         assert (found["headers"]["x-forwarded-for"], found["headers"]["x-forwarded-proto"]) == (client.address, "https")
         assert curl(node, "https://shop.test/api/v1", ca=root).status == 403
         assert curl(node, "https://shop.test/apis", ca=root).json["service"] == "shop_web"
+        this_machine = curl(node, "https://shop.test/", ca=root).json["headers"]["x-forwarded-for"]
+        assert grpc_client_address(node, root) == this_machine == str(cluster.lab.config.subnet[1])
 
 
 def test_18_http_and_www_redirect(cluster: Cluster, root: Path) -> None:
@@ -90,9 +102,21 @@ def test_18_sticky_client_keeps_its_task_through_any_node(cluster: Cluster, root
 def test_route_ls_shows_the_routes(cluster: Cluster, root: Path) -> None:
     template = "{{.URL}} {{.Service}} {{.Tasks}} {{.State}}"
     assert cluster.pyswarm("m2", "route", "ls", "--format", template).splitlines() == [
+        "https://grpc.test/ shop_web 2 ready",
         "https://shop.test/ shop_web 2 ready",
         "https://shop.test/api shop_api 1 ready",
     ]
+
+
+def test_wrong_route_of_another_stack_costs_no_request(cluster: Cluster, root: Path, tmp_path: Path) -> None:
+    with route_load("shop.test", [cluster.host("w1").address]) as load:
+        output = deploy(cluster, tmp_path, "blog", False, web=compose_backend({"host": "blog.test", "port": 81}))
+        assert "port 81" in output
+        wait_for_status(cluster.host("w1"), "https://blog.test/", status=503, ca=root)
+        cluster.pyswarm("m1", "stack", "rm", "blog")
+        wait_for_status(cluster.host("w1"), "https://blog.test/", status=0)
+        load.wait_for_more()
+    assert not load.failures
 
 
 def test_18_routes_work_while_all_managers_are_off(cluster: Cluster, root: Path) -> None:
@@ -104,3 +128,15 @@ def test_18_routes_work_while_all_managers_are_off(cluster: Cluster, root: Path)
         tasks.add(wait_for_status(node, "https://shop.test/", ca=root).json["task"])
     assert len(tasks) == 2
     assert [curl(node, "https://shop.test/", ca=root).status for node in 10 * workers] == 20 * [200]
+
+    with route_load("shop.test", [node.address for node in workers]) as load:
+        cluster.stop_daemon("w1")
+        load.wait_for_more()
+        cluster.start_daemons("w1")
+        wait_for("w1 has read its state", lambda: "Swarm: active" in cluster.pyswarm("w1", "info", check=False))
+        load.wait_for_more(1000)
+    assert not load.failures
+    assert set(load.tasks) == tasks
+    for node in workers:
+        assert grpc_client_address(node, root) == str(cluster.lab.config.subnet[1])
+        assert curl(node, "http://www.shop.test/").headers["location"] == "https://shop.test/"

@@ -146,7 +146,7 @@ class RelayPorts:
         if (delay := seconds_to_next_start(ages)) is not None:
             self._timer = loop.call_later(delay, self._forward_soon)
         unbound = {error.binding for error in self._unbound}
-        found = targets(self._state, self._network, ages)
+        found = targets(self._state, self._network, ages, self._credentials.identity.node_id)
         starting = {self._network.tasks.get(task, "") for task, age in ages.items() if age < START_TIME} - {""}
         await self.kernel.apply(
             {port: tasks for port, tasks in found.items() if port not in unbound}, self._network, starting

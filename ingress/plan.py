@@ -104,7 +104,7 @@ START_TIME = 5.0
 """Seconds that a new task may take until it accepts connections."""
 
 
-def targets(state: IngressState, network: IngressNetwork, ages: Mapping[str, float]) -> Targets:
+def targets(state: IngressState, network: IngressNetwork, ages: Mapping[str, float], node_id: str) -> Targets:
     """Return the published ports whose connections the kernel can forward. The relay serves the other ports.
 
     The kernel writes no PROXY headers, and reaches only tasks in the ingress network. SCTP ports are always
@@ -112,6 +112,8 @@ def targets(state: IngressState, network: IngressNetwork, ages: Mapping[str, flo
 
     `ages` maps task IDs to seconds. A task younger than START_TIME gets no connections yet if the port has a
     task that is more than START_TIME older.
+
+    A node with a router uses only its own, because it does not learn of lost nodes while all managers are down.
     """
     found: dict[Binding, tuple[Target, ...]] = {}
     others = set()
@@ -121,8 +123,9 @@ def targets(state: IngressState, network: IngressNetwork, ages: Mapping[str, flo
         if port.protocol is not Protocol.SCTP and (port.proxy_protocol or len(reached) < len(port.backends)):
             others.add(key)
         limit = min(START_TIME, max((ages[backend.task_id] for backend in reached), default=0) - START_TIME)
-        ready = (backend for backend in reached if ages[backend.task_id] >= limit)
-        tasks = ((network.tasks[backend.task_id], backend.target_port) for backend in ready)
+        ready = [backend for backend in reached if ages[backend.task_id] >= limit]
+        own_routers = [backend for backend in ready if backend.proxy_port and backend.node_id == node_id]
+        tasks = ((network.tasks[backend.task_id], backend.target_port) for backend in own_routers or ready)
         found[key] = (*found.get(key, ()), *tasks)
     return {key: tasks for key, tasks in found.items() if key not in others}
 

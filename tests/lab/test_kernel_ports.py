@@ -79,7 +79,7 @@ class Mesh:
         """Forward connections of all protocols to exactly these tasks."""
         backends = tuple(Backend(task, f"node{TASKS[task]}", target_port=80) for task in tasks)
         ports = tuple(PublishedPort("web", protocol, PORT, backends, host_ip=host_ip) for protocol in Protocol)
-        wanted = targets(IngressState(1, ports), self.network, dict.fromkeys(tasks, 60.0))
+        wanted = targets(IngressState(1, ports), self.network, dict.fromkeys(tasks, 60.0), "")
         for number, host in self.hosts.items():
             host.call(self.ports[number].change, wanted, self.network)
 

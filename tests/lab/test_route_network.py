@@ -7,6 +7,7 @@ from core.routes import HTTP_PORT, ROUTER_NAME
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.lab import Cluster
 from tests.support.routes import create_backend, curl, wait_for_status
+from tests.support.waiting import wait_for
 
 
 def ingress_address(task: dict) -> str:
@@ -24,18 +25,19 @@ def test_only_routers_reach_routed_tasks_and_pass_the_clients_address(cluster: C
     )
     routers, (web,) = cluster.wait_running(ROUTER_NAME, 5), cluster.wait_running("web", 1)
     w1, w2 = cluster.host("w1"), cluster.host("w2")
+    hostnames = {node["ID"]: name for name, node in cluster.nodes().items()}
 
-    clients = set()
-    while len(clients) < len(routers):  # the routers on w1 and on the other nodes
-        clients.add(wait_for_status(w1, "http://web.test/").json["client"])
-    assert clients == set(map(ingress_address, routers))
+    for task in routers:
+        node, router = cluster.host(hostnames[task["NodeID"]]), ingress_address(task)
+        wait_for(
+            f"{node.name} uses its own router",
+            lambda node=node, router=router: wait_for_status(node, "http://web.test/").json["client"] == router,
+        )
 
     # The relay accepts these connections.
     assert curl(w2, "http://web.test/", client=w1).json["headers"]["x-forwarded-for"] == w1.address
     over_ipv6 = w2.run("curl", "-qsS", "--noproxy", "*", "-H", "Host: web.test", "http://[::1]/").stdout
     assert b'"x-forwarded-for": "::1"' in over_ipv6
-
-    hostnames = {node["ID"]: name for name, node in cluster.nodes().items()}
 
     def reached(task: dict, *targets: tuple[str, int]) -> list[str]:
         script = " ".join(f"(nc -w 1 {address} {port} -e /bin/true && echo {address}) &" for address, port in targets)

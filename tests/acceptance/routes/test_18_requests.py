@@ -123,11 +123,12 @@ def test_18_routes_work_while_all_managers_are_off(cluster: Cluster, root: Path)
     cluster.wait_running(ROUTER_NAME, 5)
     for name in ("m1", "m2", "m3"):
         cluster.host(name).poweroff()
-    workers, tasks = [cluster.host("w1"), cluster.host("w2")], set()
-    for node in 10 * workers:
-        tasks.add(wait_for_status(node, "https://shop.test/", ca=root).json["task"])
+    workers = [cluster.host("w1"), cluster.host("w2")]
+    reports = [curl(node, "https://shop.test/", ca=root).json for node in 10 * workers]
+    tasks = {report["task"] for report in reports}
     assert len(tasks) == 2
-    assert [curl(node, "https://shop.test/", ca=root).status for node in 10 * workers] == 20 * [200]
+    # Each worker uses its own router. An attempt to reach a lost one would cost the client a second.
+    assert [report["client"] for report in reports] == 10 * [report["client"] for report in reports[:2]]
 
     with route_load("shop.test", [node.address for node in workers]) as load:
         cluster.stop_daemon("w1")

@@ -70,14 +70,11 @@ async def test_18_lost_manager_with_a_task_and_a_restarted_daemon_cost_no_reques
         return found["client"], found["task"]
 
     addresses = {network["IPAddress"] for network in router["NetworkSettings"]["Networks"].values()}
-    while True:  # find a connection to the router on w1
-        async with aiohttp.ClientSession(headers={"Host": "web.test"}) as session:
-            if (await ask(session))[0] not in addresses:
-                continue
-            assert len({await ask(session) for _ in range(10)}) == 2  # the router now has idle connections to both
-            cluster.host("m1").poweroff()
-            assert len({await ask(session) for _ in range(10)}) == 1  # like a browser, aiohttp repeats a GET once
-            break
+    wait_for("w1 uses its own router", lambda: curl(w1, "https://web.test/").json["client"] in addresses)
+    async with aiohttp.ClientSession(headers={"Host": "web.test"}) as session:
+        assert len({await ask(session) for _ in range(10)}) == 2  # the router now has idle connections to both
+        cluster.host("m1").poweroff()
+        assert len({await ask(session) for _ in range(10)}) == 1  # like a browser, aiohttp repeats a GET once
     await asyncio.to_thread(cluster.stop_daemon, "w1")
     assert curl(w1, "https://web.test/").status == 200
     w1.start_daemon()

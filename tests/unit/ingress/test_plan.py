@@ -54,7 +54,11 @@ def test_relay_sends_a_proxy_header_to_routers_while_the_kernel_forwards_without
     assert ([route.port for route in found.listeners[TCP]], found.proxied) == ([81, 81], {TCP: 2})
     assert set(found.exports) == {("task1", 80), ("task1", 81)}
     network = IngressNetwork("", "", {"task1": "10.255.0.1", "task2": "10.255.0.2"}, {"node1": "", "node2": ""})
-    assert targets(routers, network, {"task1": 9, "task2": 9}) == {TCP: (("10.255.0.1", 80), ("10.255.0.2", 80))}
+    ages, first, second = {"task1": 9, "task2": 9}, ("10.255.0.1", 80), ("10.255.0.2", 80)
+    assert targets(routers, network, ages, "node3") == {TCP: (first, second)}
+    assert targets(routers, network, ages, "node1") == {TCP: (first,)}, "a node prefers its own router"
+    assert targets(routers, network, ages | {"task1": 0}, "node1") == {TCP: (second,)}, "unless it is still starting"
+    assert targets(state(OWN, OTHER), network, ages, "node1") == {TCP: (first, second)}
 
 
 def test_node_without_tasks_serves_the_port() -> None:
@@ -198,7 +202,7 @@ def published(*tasks: str, port: int = 80, node: str = "node1", **fields: Any) -
 
 def test_kernel_forwards_ports_to_addresses_in_the_ingress_network() -> None:
     ports = (published("a", "b"), published(port=81), published("a", port=82, protocol=Protocol.UDP))
-    assert targets(IngressState(1, ports), NETWORK, OLD) == {
+    assert targets(IngressState(1, ports), NETWORK, OLD, "node1") == {
         Binding(Protocol.TCP, 80): (("10.255.0.2", 8000), ("10.255.0.3", 8000)),
         Binding(Protocol.TCP, 81): (),
         Binding(Protocol.UDP, 82): (("10.255.0.2", 8000),),
@@ -214,14 +218,16 @@ def test_kernel_forwards_ports_to_addresses_in_the_ingress_network() -> None:
     ],
 )
 def test_relay_serves_ports_that_the_kernel_cannot_forward(port: PublishedPort) -> None:
-    assert targets(IngressState(1, (port,)), NETWORK, OLD) == {}
+    assert targets(IngressState(1, (port,)), NETWORK, OLD, "node1") == {}
     shared = published("a", protocol=port.protocol)
-    assert targets(IngressState(1, (port, shared)), NETWORK, OLD) == {}
+    assert targets(IngressState(1, (port, shared)), NETWORK, OLD, "node1") == {}
 
 
 def test_kernel_forwards_sctp_ports_to_all_tasks_that_it_reaches() -> None:
     ports = (published("a", "old", protocol=Protocol.SCTP),)
-    assert targets(IngressState(1, ports), NETWORK, OLD) == {Binding(Protocol.SCTP, 80): (("10.255.0.2", 8000),)}
+    assert targets(IngressState(1, ports), NETWORK, OLD, "node1") == {
+        Binding(Protocol.SCTP, 80): (("10.255.0.2", 8000),)
+    }
 
 
 @pytest.mark.parametrize(
@@ -234,7 +240,7 @@ def test_kernel_forwards_sctp_ports_to_all_tasks_that_it_reaches() -> None:
     ],
 )
 def test_new_task_gets_no_connections_while_a_much_older_one_serves(ages: dict[str, float], served: set[str]) -> None:
-    (found,) = targets(IngressState(1, (published("a", "b"),)), NETWORK, ages).values()
+    (found,) = targets(IngressState(1, (published("a", "b"),)), NETWORK, ages, "node1").values()
     assert {address for address, _ in found} == served
 
 

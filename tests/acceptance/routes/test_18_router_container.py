@@ -54,7 +54,7 @@ def test_router_stops_by_itself_and_leaves_no_files(cluster: Cluster) -> None:
     cluster.wait_running(ROUTER_NAME, 2)
     ended = [task["Status"] for task in cluster.tasks(ROUTER_NAME) if task["Status"]["State"] == "shutdown"]
     assert {status["ContainerStatus"]["ExitCode"] for status in ended if "ContainerStatus" in status} == {0}
-    assert "All workers exited" in cluster.pyswarm("m1", "service", "logs", ROUTER_NAME)
+    assert b"All workers exited" in cluster.host("m1").run("pyswarm", "service", "logs", ROUTER_NAME).stderr
 
 
 async def test_18_lost_manager_with_a_task_and_a_restarted_daemon_cost_no_request(cluster: Cluster) -> None:

@@ -104,6 +104,8 @@ def _contents(name: str, files: Sequence[bytes]) -> tuple[list[x509.Certificate]
 def _blocks(name: str, data: bytes) -> Iterator[tuple[str, bytes]]:
     if len(data) > MAX_SIZE:
         raise InvalidArgument(f"{name} is larger than {MAX_SIZE >> 10} KiB: keep only the key and its chain")
+    if not data.strip():
+        raise InvalidArgument(f"{name} has an empty file: give the certificate and its key in PEM")
     is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # PowerShell's `>` writes this
     parts = _BEGIN.split(data.decode("utf-16" if is_utf16 else "latin-1", errors="replace"))
     if len(parts) == 1:

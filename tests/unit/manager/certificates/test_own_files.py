@@ -67,6 +67,7 @@ def test_rsa_and_ec_keys_are_read_unless_encrypted(key: rsa.RSAPrivateKey, form:
     [
         (FILES.chain, "has no private key"),
         (FILES.key, "has no certificate"),
+        (b"\n", "has an empty file"),
         (FILES.chain + AUTHORITY.issue("a").key, "does not match"),
         (FILES.both + AUTHORITY.issue("a").key, "has 2 private keys"),
         (FILES.both[:-40], "incomplete or damaged"),

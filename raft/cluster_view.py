@@ -74,7 +74,7 @@ class ClusterView:
     def no_response(self) -> PyswarmError:
         """Return why a read was not confirmed in time."""
         self.check_running()
-        if self.status.is_leader or self.count_reachable() < self.configuration.quorum():
+        if self.count_reachable() < self.configuration.quorum():
             return self.no_quorum()
         if not self.status.leader:
             return self.no_leader()

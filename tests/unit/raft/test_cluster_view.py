@@ -87,6 +87,11 @@ def test_error_of_an_unanswered_read_states_the_cause() -> None:
     assert error.message == "the leader, b:2377, does not answer; try again in a moment"
 
 
+def test_slow_leader_does_not_report_a_lost_quorum() -> None:
+    """That error would advise `init --force-new-cluster`."""
+    assert type(leading("abcde", unresponsive="e").no_response()) is Unavailable
+
+
 def test_stopped_member_reports_the_reason_for_its_stop() -> None:
     state = leading("abcde")
     state.failure = ShuttingDown()

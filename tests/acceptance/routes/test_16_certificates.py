@@ -157,11 +157,15 @@ def test_16_no_private_key_is_in_a_response_of_the_api(cluster: Cluster, folder:
 
 def test_16_no_private_key_is_in_a_log_or_in_a_file_that_users_can_read(cluster: Cluster, folder: Path) -> None:
     assert b"PRIVATE KEY" not in cluster.host("m1").run("sh", "-c", "pyswarm service logs pyswarm-router 2>&1").stdout
-    find = ("grep", "-rlsE", "-D", "skip", "BEGIN [A-Z ]*PRIVATE KEY", "/var/lib/pyswarm", "/run", "/var/log")
+    grep = ("grep", "-rls", "-D", "skip", "/var/lib/pyswarm", "/run", "/var/log")
+    any_key = "--regexp=BEGIN [A-Z ]*PRIVATE KEY"
+    own_keys = [f"--regexp={files.key.splitlines()[2].decode()}" for files in (FIRST, SECOND)]
     as_nobody = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")
     for host in cluster.hosts:
-        assert host.run(*find, check=False).stdout, "root finds the node's own key"
-        assert not host.run(*as_nobody, *find, check=False).stdout
+        assert b"placeholder.pem" in host.run(*grep, any_key, check=False).stdout, "root searches the router's folder"
+        if host.name == "w1":
+            assert not host.run(*grep, *own_keys, check=False).stdout, "only HAProxy's memory has the key"
+        assert not host.run(*as_nobody, *grep, *own_keys, any_key, check=False).stdout
         logs = [*host.disk.glob("*.log"), *host.path("/var/log").glob("pyswarm*")]
         assert any(b"this manager leads" in log.read_bytes() for log in logs) == (host.name == "m1")
         assert [log for log in logs if b"PRIVATE KEY" in log.read_bytes()] == []

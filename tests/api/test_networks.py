@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from core.errors import NotLeader
 from core.model import NetworkPeer, NetworkReference, NetworkService, NetworkSettings, Subnet
 from pyswarm.daemon.node_api import InitRequest, JoinRequest
 from pyswarm.daemon.proxy import engine_networks
@@ -238,6 +239,12 @@ async def test_verbose_inspect_on_a_worker_shows_services_and_tasks(docker, work
 
 async def test_worker_cannot_remove_a_network_of_the_cluster(docker, worker):
     assert "This node is not a swarm manager" in (await docker.run("network", "rm", "back")).stderr
+
+
+async def test_removal_without_a_leader_does_not_say_that_the_network_is_missing(docker, cluster):
+    await docker("network", "create", "--driver", "overlay", "back")
+    cluster.error = NotLeader()
+    assert "the cluster has no leader" in (await docker.run("network", "rm", "back")).stderr
 
 
 async def test_prune_removes_unused_networks_of_engine_and_cluster(docker, cluster, engine: FakeEngine):

@@ -181,8 +181,8 @@ async def _find_in_cluster(request: web.Request, ref: str) -> Network:
     """Return the network of the cluster. If the cluster's state cannot be read, search only the networks that this node
     uses.
 
-    Raise NotFound or InvalidArgument. Without a leader, a search for a service's network (`?scope=swarm`) raises
-    Unavailable instead of NotFound, because the network may exist.
+    Raise NotFound or InvalidArgument. Without a leader, a search for a service's network (`?scope=swarm`) or the
+    removal of a network that the engine lacks raises Unavailable instead of NotFound, because the network may exist.
     """
     try:
         return await control(request).get_object(Network, ref)
@@ -190,7 +190,8 @@ async def _find_in_cluster(request: web.Request, ref: str) -> Network:
         try:
             return find_network_in((network.as_object() for network in request.app[NODE].networks()), ref)
         except NotFound:
-            if request.query.get("scope") == "swarm" and not isinstance(error, NotManager):
+            is_removal = request.method == "DELETE" and await find_engine_network(request, ref) is None
+            if (is_removal or request.query.get("scope") == "swarm") and not isinstance(error, NotManager):
                 raise error from None
             raise
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from core.model import Service, TaskState, TaskStatus
+from core.model import Service, Task, TaskState, TaskStatus
 from manager.store import Transaction
 from tests.support.docker_cli import DockerCli, Result
 from tests.support.memory_cluster import MemoryCluster
@@ -24,10 +24,12 @@ def web(cluster: MemoryCluster) -> Service:
     return service
 
 
+def running(cluster: MemoryCluster) -> list[Task]:
+    return [task for task in cluster.store.tasks_of_service(web(cluster).id) if task.status.state is TaskState.RUNNING]
+
+
 def images(cluster: MemoryCluster) -> list[str]:
-    tasks = cluster.store.tasks_of_service(web(cluster).id)
-    running = (task for task in tasks if task.status.state is TaskState.RUNNING)
-    return sorted(task.spec.container.image.removesuffix(":latest") for task in running)
+    return sorted(task.spec.container.image.removesuffix(":latest") for task in running(cluster))
 
 
 class Shop:
@@ -113,6 +115,21 @@ async def test_deploy_shows_the_step_and_fails_with_the_canary(
     assert "shop_web: canary 1/1 at 10%: 0 of 0 requests failed; waiting for `pyswarm service promote" in result.stdout
     assert error in result.stderr
     assert (result.exit, images(cluster)) == (1, ["old"])
+
+
+async def test_stack_rollback_after_a_failed_canary_keeps_the_last_good_version(
+    shop: Shop, pyswarm: PyswarmCli, cluster: MemoryCluster
+) -> None:
+    await shop.run("deploy", "good", "-d")
+    await pyswarm("service", "promote", "-d", "shop_web")
+    deploying = asyncio.create_task(shop.run("deploy", "good", environment={"BAD": "1"}))
+    await eventually("the canary has begun", lambda: any(task.is_canary for task in running(cluster)))
+    await pyswarm("service", "rollback", "-d", "shop_web")
+    error = (await deploying).stderr
+    assert "All services have the specs from before this deployment" in error
+    assert "stack rollback" not in error
+    assert "in its earlier state already" in (await pyswarm("stack", "rollback", "-d", "shop")).stdout
+    assert images(cluster) == ["good"]
 
 
 @pytest.mark.parametrize("flags", [(), ("--force",)])

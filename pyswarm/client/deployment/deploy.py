@@ -1,13 +1,13 @@
 """Deploys a stack, and returns to its earlier state if the deployment fails."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from core.errors import PyswarmError
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
-from pyswarm.client.deployment.history import Specs, read_record, recorded_deployment, write_record
+from pyswarm.client.deployment.history import Specs, read_record, recorded_deployment, specs_of, write_record
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.removal import SUPPORTING_COLLECTIONS, remove_objects
 from pyswarm.client.deployment.reporter import Reporter
@@ -57,6 +57,9 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
                     reporter.info(f"--rollback-on-failure no longer applies. If the services do not come up, {advice}")
     except PyswarmError as error:
         hints = "".join(f"\n{hint}" for hint in builds.hints)
+        if not may_undo and (former is None or former.is_finished) and _has_specs(client, stack, before):
+            advice = "All services have the specs from before this deployment. Correct the cause and deploy again"
+            raise OperationFailed(f"{error.message}\n{advice}{hints}") from None
         with _advice_in_errors(stack, bool(before), hints):
             if not may_undo:
                 raise
@@ -65,6 +68,13 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
             write_record(client, stack, former)
         end = "its earlier state is back" if before else "all its new objects are removed"
         raise OperationFailed(f"{stack} was not deployed: {end}{hints}") from None
+
+
+def _has_specs(client: Client, stack: str, services: Mapping[str, Json]) -> bool:
+    """Return whether the stack is known to have exactly these services, and at least one."""
+    with suppress(PyswarmError):
+        return bool(services) and specs_of(services_by_name(client, stack)) == specs_of(services)
+    return False
 
 
 def _warn_of_rights(desired: DesiredStack, existing: Mapping[str, Json], reporter: Reporter) -> None:

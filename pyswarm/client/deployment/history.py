@@ -52,10 +52,15 @@ def recorded_deployment(
         yield
     except PyswarmError:
         with suppress(PyswarmError):
-            if specs_of(services_by_name(client, stack)) == specs_of(existing):
+            if _specs_and_updates(services_by_name(client, stack)) == _specs_and_updates(existing):
                 write_record(client, stack, former)
         raise
     write_record(client, stack, Record(specs) if leaves_services(existing, specs) else None)
+
+
+def _specs_and_updates(services: Mapping[str, Json]) -> dict[str, tuple[Json, str | None]]:
+    """Return each service's spec and the start of its last update, which shows an update that was rolled back."""
+    return {name: (item["Spec"], (item.get("UpdateStatus") or {}).get("StartedAt")) for name, item in services.items()}
 
 
 def leaves_services(existing: Mapping[str, Json], specs: Specs) -> bool:

@@ -157,7 +157,10 @@ def parse_route(fields: Fields) -> Route:
         raise InvalidArgument("the route has no host: add one, such as shop.example.com")
     host = values["host"]
     if "port" not in values:
-        raise InvalidArgument(f"the route for {host} has no port: add the port on which the containers listen")
+        raise InvalidArgument(
+            f"the route for {host} has no port: add the port on which the containers listen, with the key port or as "
+            "in HOST:PORT/PATH"
+        )
     redirects = values.pop("redirect", ())
     if redirects and is_wildcard(host):
         raise InvalidArgument(f"no name can redirect to the wildcard {host}: leave out redirect")

@@ -1,9 +1,10 @@
-"""Warnings about published ports whose host address may keep them from answering."""
+"""Warnings about published ports whose host address may keep them from answering, or that bypass a route."""
 
 from collections.abc import Iterator
 
 from core.host_addresses import SINCE, is_loopback, is_wildcard
-from core.model import PublishMode, ServiceSpec
+from core.model import Protocol, PublishMode, ServiceSpec
+from core.routes import valid_routes
 from manager.store import View
 
 
@@ -28,3 +29,14 @@ def address_warnings(view: View, spec: ServiceSpec) -> Iterator[str]:
                 f"tasks of {spec.name} fail on nodes without the address {address}: add a placement constraint, or "
                 "publish the port in mode ingress"
             )
+
+
+def bypass_warnings(spec: ServiceSpec) -> Iterator[str]:
+    """Yield a warning for each port that is published to other hosts, although its route has `allow`."""
+    limited = {route.port: route for route in valid_routes(spec.labels) if route.allow}
+    ports = (port for port in (spec.endpoint.ports if spec.endpoint else ()) if port.protocol is Protocol.TCP)
+    for target in sorted(limited.keys() & {port.target_port for port in ports if not is_loopback(port.host_ip)}):
+        yield (
+            f"{spec.name} publishes its port {target}, where `allow` of the route {limited[target].key} does not "
+            "apply, so any client can connect: stop publishing the port, which the route does not need"
+        )

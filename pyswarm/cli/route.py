@@ -7,14 +7,16 @@ import click
 from pyswarm.cli.output.printing import Listing, print_listing, print_warnings
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import Group, command
-from pyswarm.cli.parsing.options import filter_option, filters_of, format_option
+from pyswarm.cli.parsing.options import filter_option, filters_of, format_option, no_trunc_option
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import OperationFailed, unless_not_found
-from pyswarm.client.formatting import duration_in_words, natural_sort_key, seconds_of
+from pyswarm.client.formatting import duration_in_words, ellipsis, natural_sort_key, seconds_of
 from pyswarm.client.texts.findings import PROGRESS, problems_in
 
-_HEADINGS = {name: name.upper() for name in ("URL", "Service", "Port", "Tasks", "Certificate", "State")}
-_OTHERS = {name: name.upper() for name in ("Key", "Host", "Path", "Stack", "TLS", "Protocol", "Redirects", "Allow")}
+_LISTS = ("Redirects", "Allow")
+_LIST_WIDTH = 30
+_HEADINGS = {name: name.upper() for name in ("URL", "Service", "Port", "Tasks", "Certificate", "State", *_LISTS)}
+_OTHERS = {name: name.upper() for name in ("Key", "Host", "Path", "Stack", "TLS", "Protocol")}
 _LISTING = Listing(
     _HEADINGS | _OTHERS,
     raw={name.lower(): name for name in _HEADINGS},
@@ -32,24 +34,28 @@ route = Group(
 @command("ls", "List the routes of all services. TASKS counts the healthy tasks.")
 @filter_option
 @format_option
+@no_trunc_option
 @click.option("-q", "--quiet", is_flag=True, help="Only display URLs.")
 @click.pass_obj
-def list_routes(client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool) -> None:
+def list_routes(
+    client: Client, filters: tuple[tuple[str, str], ...], template: str, no_trunc: bool, quiet: bool
+) -> None:
     found = unless_not_found(client.get, "/pyswarm/routes", {"filters": filters_of(filters)})
     if found is None:
         raise OperationFailed(f"the daemon at {client.host} has no routes: update pyswarm, and restart the daemon")
     found.sort(key=lambda item: natural_sort_key(item["Key"]))
-    now = time.time()
-    print_listing(_LISTING, [_row(item, now) for item in found], template, quiet)
+    now, is_short = time.time(), _LISTING.is_table(template, quiet) and not no_trunc
+    print_listing(_LISTING, [_row(item, now, is_short) for item in found], template, quiet)
     if not quiet:
         problems = (problem for item in found for problem in problems_in(item["Findings"]))
         print_warnings("; ".join(filter(None, (item["Message"], item.get("Remedy")))) for item in problems)
 
 
-def _row(item: Json, now: float) -> Row:
+def _row(item: Json, now: float, is_short: bool) -> Row:
+    lists = {name: ",".join(item[name]) for name in _LISTS}
     return Row(
         **{name: item[name] for name in ("URL", "Key", "Host", "Path", "Stack", "Port", "TLS", "Protocol")},
-        **{name: ",".join(item[name]) for name in ("Redirects", "Allow")},
+        **{name: ellipsis(text, _LIST_WIDTH) if is_short else text for name, text in lists.items()},
         Service=item["ServiceName"],
         Tasks=item["Servers"],
         Certificate=_certificate(item.get("Certificate"), now),

@@ -11,7 +11,20 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition
-from core.model import NetworkError, NodeState, NodeStatus, PortError, Protocol, ServiceDependency, TaskState
+from core.model import (
+    ContainerSpec,
+    NetworkError,
+    NodeState,
+    NodeStatus,
+    PortError,
+    Protocol,
+    ServiceDependency,
+    Task,
+    TaskSpec,
+    TaskState,
+)
+from manager.control.findings.containers import with_facts
+from manager.control.findings.finding import Finding, Kind, Severity
 from proto.streams_pb2 import ContainerFacts, HealthResult, ListeningSocket
 from pyswarm.client.progress.stack import ServiceProgress, warnings_of
 from pyswarm.client.texts.findings import findings_of, lines_of
@@ -358,8 +371,16 @@ async def test_task_explain_shows_the_health_check_and_the_output(world: Breakag
     failed = next(task for task in world.cluster.tasks.values() if task.status.state is TaskState.FAILED)
     assert (await world.pyswarm("task", "explain", failed.id)).stdout.splitlines()[1:] == [
         "    health check: curl -f localhost",
-        "    its last run ended with exit code 7:",
+        "    the last check ended with exit code 7:",
         "    | connection refused",
         "    last output of the task:",
         "    | cannot reach db",
     ]
+
+
+@pytest.mark.parametrize(("image", "is_pulled"), [("app", True), ("pyswarm.invalid/shop/web@sha256:0", False)])
+def test_pull_is_advised_only_for_the_image_of_a_registry(image: str, is_pulled: bool):
+    task = Task(spec=TaskSpec(container=ContainerSpec(image=image)))
+    (found,) = with_facts(Finding(Kind.STARTING, Severity.WARNING, "slow", task=task), ContainerFacts(lacks_image=True))
+    assert "its image" in found.message
+    assert ("docker pull" in found.remedy) == is_pulled

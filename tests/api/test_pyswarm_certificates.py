@@ -89,6 +89,9 @@ async def test_own_certificate_is_checked_and_replaced_without_a_restart(pyswarm
     assert (served(cluster, "secret:shop"), list(cluster.store.tasks())) == (SECOND.chain, tasks)
     assert f"web, as the certificate of {HOST}" in await refusal(pyswarm, "secret", "rm", "shop")
     assert "your own certificate" in await refusal(pyswarm, "cert", "renew", "secret:shop")
+    assert "secret:shop is your own certificate" in await refusal(pyswarm, "cert", "renew", HOST)
+    assert (await pyswarm("cert", "inspect", "--format", "{{.Name}}", HOST)).stdout == "secret:shop\n"
+    assert (await pyswarm("cert", "ls")).lines[1].split()[:2] == ["secret:shop", HOST]
     cluster.clock.advance(300 * 24 * HOUR)
     await pyswarm("service", "scale", "-d", "web=2")
     assert (await pyswarm("cert", "ls", "--format", "{{.State}}")).stdout == "expired\n"

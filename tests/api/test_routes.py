@@ -136,6 +136,7 @@ async def test_route_ls_lists_and_filters_routes(stacks: Stacks, pyswarm: Pyswar
         "http://b.test/ shop_web 2 0 www.b.test",
         "https://c.test/ blog_web 3 0",
     ]
+    assert (await pyswarm("route", "ls")).lines[2].endswith(" www.b.test")
     assert "ready" not in (await pyswarm("route", "ls")).stdout, "these tasks have no addresses"
     for wanted, url in (
         ("stack=blog", "https://c.test/"),
@@ -144,3 +145,45 @@ async def test_route_ls_lists_and_filters_routes(stacks: Stacks, pyswarm: Pyswar
     ):
         assert (await pyswarm("route", "ls", "-q", f"--filter={wanted}")).lines == [url]
     assert "valid filters: host, service, stack" in (await pyswarm.run("route", "ls", "--filter=a=b")).stderr
+
+
+async def test_deployment_names_the_routes_that_the_stack_loses(stacks: Stacks) -> None:
+    await stacks.deploy("shop", one=["a.test:1", "b.test:1/api"], two=["c.test:1"], three=["d.test:1"])
+    for flags, line in (((), "b.test/api of service shop_one"), (("--prune",), "d.test/ of service shop_three")):
+        result = await stacks.run("deploy", "shop", *flags, one=[], two=["c.test:2", "a.test:1"])
+        assert [text for text in result.lines if "route" in text] == [f"Removing route {line}"]
+
+
+@pytest.mark.parametrize(
+    ("correct", "mistaken", "loss"),
+    [
+        ("x-routes: [a.test:1]", "x-route: [a.test:1]", "the route a.test/"),
+        ("x-routes: [a.test:1]", "deploy: {x-routes: [a.test:1]}", "the route a.test/"),
+        (
+            "x-routes: [a.test:1], x-canary: {steps: [10]}",
+            "x-routes: [a.test:1], deploy: {x-canary: {steps: [10]}}",
+            "the canary settings",
+        ),
+    ],
+)
+async def test_mistaken_key_is_refused_only_if_the_service_would_lose_its_settings(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, correct: str, mistaken: str, loss: str
+) -> None:
+    async def deploy(keys: str) -> Result:
+        text = f"services: {{web: {{image: nginx, {keys}}}}}"
+        return await pyswarm.run("stack", "deploy", "-d", "--resolve-image=never", "-c-", "shop", stdin=text)
+
+    assert [(await deploy(keys)).exit for keys in (mistaken, mistaken, correct)] == [0, 0, 0]
+    index = cluster.store.index
+    refused = await deploy(mistaken)
+    assert (refused.exit, cluster.store.index) == (1, index)
+    assert f"the deployment would remove {loss}" in refused.stderr
+
+
+async def test_published_port_that_bypasses_allow_gets_a_warning(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:
+    routes = ("--route=host=a.test,port=80,allow=10.0.0.0/8", "--route=b.test:81")
+    ports = ("-p=8001:81", "-p=8002:80/udp", "-p=127.0.0.1:8003:80")
+    assert "allow" not in (await pyswarm(*CREATE, "--name=web", *routes, *ports, "nginx")).stderr
+    updated = await pyswarm("service", "update", "--detach", "--publish-add=8000:80", "web")
+    assert "WARNING: web publishes its port 80, where `allow` of the route a.test/ does not apply" in updated.stderr
+    assert (await pyswarm("route", "ls")).lines[1].endswith(" 10.0.0.0/8")

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from ipaddress import ip_address
 
+from core.images import is_cluster_image
 from core.model import PortConfig, Protocol, Task, TaskState
 from core.words import pluralize, shortened
 from manager.control.findings.finding import START_TIME, Finding, Kind, Severity
@@ -39,6 +40,8 @@ def with_facts(finding: Finding, facts: ContainerFacts) -> list[Finding]:
 
 
 def _why_starting(finding: Finding, task: Task, facts: ContainerFacts) -> Finding:
+    if facts.lacks_image and is_cluster_image(task.spec.container.image):
+        return replace(finding, message=f"{finding.message}: the node has not received its image from the cluster yet")
     if facts.lacks_image:
         image = task.spec.container.image.partition("@")[0]
         advice = f"if this takes too long, run `docker pull {image}` on the node to see the progress"
@@ -65,7 +68,7 @@ def _last_check(facts: ContainerFacts) -> tuple[str, ...]:
     command = f"health check: {shortened(' '.join(words) if kind == 'CMD-SHELL' else shlex.join(words), _MAX_LINE)}"
     if not facts.HasField("last_check"):
         return (command,)
-    result = f"its last run ended with exit code {facts.last_check.exit_code}"
+    result = f"the last check ended with exit code {facts.last_check.exit_code}"
     return (command, *(quoted(result, facts.last_check.output) or (f"{result}, without output",)))
 
 

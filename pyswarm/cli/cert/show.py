@@ -21,8 +21,9 @@ from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.formatting import ago, duration_in_words, ellipsis, local_time, seconds_of
 
 CERTIFICATES = "/pyswarm/certificates"
-_USERS_WIDTH = 40
-_HEADINGS = {**{name: name.upper() for name in ("Name", "Issuer", "State", "Expires", "Renews")}, "UsedBy": "USED BY"}
+_LIST_WIDTH = 40
+_HEADINGS = {name: name.upper() for name in ("Name", "Hosts", "Issuer", "State", "Expires", "Renews")}
+_HEADINGS["UsedBy"] = "USED BY"
 _LISTING = Listing(_HEADINGS, raw={name.lower(): name for name in _HEADINGS}, quiet="{{.Name}}")
 _TIMES = {"NotBefore": "Valid from", "NotAfter": "Expires", "RenewAt": "Renews", "NextAttempt": "Next attempt"}
 
@@ -52,7 +53,7 @@ def list_certificates(
 
 
 def _row(certificate: Json, now: float, is_short: bool) -> Row:
-    users = ", ".join(certificate["UsedBy"]) or "-"
+    lists = {name: ", ".join(certificate[name]) or "-" for name in ("Hosts", "UsedBy")}
     renews = max(filter(None, map(certificate.get, ("RenewAt", "NextAttempt"))), key=seconds_of, default=None)
     return Row(
         ID=certificate["ID"],
@@ -61,7 +62,7 @@ def _row(certificate: Json, now: float, is_short: bool) -> Row:
         State=certificate["State"],
         Expires=_relative(certificate.get("NotAfter"), now),
         Renews="now" if renews and seconds_of(renews) <= now else _relative(renews, now),
-        UsedBy=ellipsis(users, _USERS_WIDTH) if is_short else users,
+        **{name: ellipsis(text, _LIST_WIDTH) if is_short else text for name, text in lists.items()},
     )
 
 

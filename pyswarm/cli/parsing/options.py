@@ -205,7 +205,7 @@ quiet_option = click.option("-q", "--quiet", is_flag=True, help="Only display id
 no_trunc_option = click.option("--no-trunc", is_flag=True, help="Do not truncate output.")
 no_resolve_option = click.option("--no-resolve", is_flag=True, help="Do not map ids to names.")
 filter_option = click.option(
-    "-f", "--filter", "filters", type=FILTER, multiple=True, help="Filter the output, like name=web; repeatable."
+    "-f", "--filter", "filters", type=FILTER, multiple=True, help="Filter the output, by KEY=VALUE; repeatable."
 )
 
 

@@ -12,7 +12,9 @@ from jsonschema import Draft202012Validator
 from jsonschema.exceptions import ValidationError, best_match
 from jsonschema.validators import extend
 
+from pyswarm.client.compose.canary import KEY as CANARY_KEY
 from pyswarm.client.compose.document import Items, Place, StackError, Table
+from pyswarm.client.compose.routes import KEY as ROUTES_KEY
 
 _KINDS = {
     "object": "a mapping",
@@ -82,7 +84,8 @@ def _explained(error: ValidationError, unknown: Sequence[str]) -> str:
 def _explained_key(key: str, value: Any, known: Sequence[str]) -> str:
     if not known:
         return "the name may only have letters, digits, `.`, `_` and `-`"
-    if similar := get_close_matches(key, known, 1):
+    is_service = "deploy" in known
+    if similar := get_close_matches(key, [*known, ROUTES_KEY, CANARY_KEY] if is_service else known, 1):
         return f"unknown key; did you mean {similar[0]}?"
     if "services" in known and isinstance(value, dict) and value.keys() & {"image", "build"}:
         return "unknown key; a service belongs below `services:`"

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from core.volumes import own_labels
+from pyswarm.client.compose.canary import KEY as CANARY_KEY
 from pyswarm.client.compose.document import StackError, Table
 from pyswarm.client.compose.fixed_addresses import ignored_addresses
 from pyswarm.client.compose.implied_mounts import OF_CONTAINER
@@ -17,6 +18,7 @@ from pyswarm.client.compose.networks import (
     links_of,
     networks_of,
 )
+from pyswarm.client.compose.routes import KEY as ROUTES_KEY
 from pyswarm.client.compose.run_options import ignored_namespaces, run_options
 from pyswarm.client.compose.section import Section
 
@@ -69,7 +71,8 @@ def check(stack: Stack) -> Iterator[str]:
             used.setdefault(key, []).append(str(service.places[key]))
         yield from _ignored_values(service, f"services.{name}", stack)
         yield from run_options(Section(service, f"services.{name}"), stack).warnings
-        yield from _misplaced_routes(Section(service, f"services.{name}"))
+        for meant in (ROUTES_KEY, CANARY_KEY):
+            yield from (_ignored(*mistake) for mistake in mistaken_keys(Section(service, f"services.{name}"), meant))
         yield from _ignored_sharing(Section(service, f"services.{name}"))
         yield from _ignored_network_keys(Section(service, f"services.{name}"), stack)
     for definition in (definition_of(stack, key) for key in stack.networks):
@@ -130,14 +133,17 @@ def _ignored_network_keys(service: Section, stack: Stack) -> Iterator[str]:
             yield _ignored(service, "links", f"{alias} also stands for another service: use the name {target}")
 
 
-def _misplaced_routes(service: Section) -> Iterator[str]:
-    """Yield warnings for likely mistakes, because the schema accepts any key that begins with `x-`."""
-    if "x-route" in service:
-        yield _ignored(service, "x-route", "the key is called x-routes")
-    deploy = service.section("deploy")
-    for section, key in ((deploy, "x-routes"), (deploy, "x-canary"), (deploy.section("update_config"), "x-canary")):
-        if key in section:
-            yield _ignored(section, key, "it belongs to the service, outside `deploy`")
+def mistaken_keys(service: Section, meant: str) -> Iterator[tuple[Section, str, str]]:
+    """Yield the section and name of each key that probably stands for the key `meant`, and why it has no effect.
+
+    The schema accepts any key that begins with `x-`.
+    """
+    deploy, outside = service.section("deploy"), "it belongs to the service, outside `deploy`"
+    candidates = {
+        ROUTES_KEY: [(service, "x-route", f"the key is called {ROUTES_KEY}"), (deploy, ROUTES_KEY, outside)],
+        CANARY_KEY: [(deploy, CANARY_KEY, outside), (deploy.section("update_config"), CANARY_KEY, outside)],
+    }
+    return ((section, key, reason) for section, key, reason in candidates[meant] if key in section)
 
 
 def _ignored_sharing(service: Section) -> Iterator[str]:

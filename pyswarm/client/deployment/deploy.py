@@ -12,6 +12,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.removal import SUPPORTING_COLLECTIONS, remove_objects
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.rollback import plan_restoration, restore, wait_until_restored
+from pyswarm.client.deployment.routes import removed_routes
 from pyswarm.client.deployment.sending import Headers, prepare_services, send_services
 from pyswarm.client.deployment.waiting import wait_for_services
 from pyswarm.client.errors import OperationFailed, fail_if
@@ -42,6 +43,7 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
         _create_objects(client, desired, reporter)
         earlier = _earlier_specs(client, desired, before, options.prune)
         with recorded_deployment(client, stack, before, former, earlier):
+            _report_removed_routes(desired, earlier, reporter)
             fail_if(
                 remove_objects(
                     client, "services", _obsolete_services(desired, before) if options.prune else [], reporter
@@ -87,6 +89,12 @@ def _warn_of_rights(desired: DesiredStack, existing: Mapping[str, Json], reporte
         heading = "! WARNING: these services gain access to their nodes, beyond that of a usual container:"
         rule = "!" * len(heading)
         reporter.warn("\n".join(["", rule, heading, *lines, rule, ""]))
+
+
+def _report_removed_routes(desired: DesiredStack, earlier: Specs, reporter: Reporter) -> None:
+    """Report the routes that the stack loses. A route that moves to another service is not lost."""
+    for key, name in removed_routes(filter(None, earlier.values()), desired.services).items():
+        reporter.info(f"Removing route {key} of service {name}")
 
 
 def _how_to_undo(stack: str, existed: bool) -> str:

@@ -4,9 +4,11 @@ from collections.abc import Callable, Mapping, Sequence
 from copy import deepcopy
 from typing import NamedTuple
 
+from core.canary import valid_canary
 from core.errors import InvalidArgument
 from core.host_addresses import PortHolders, with_address
 from core.labels import STACK
+from pyswarm.client.compose.canary import KEY as CANARY_KEY
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.implied_mounts import with_implied_mounts
 from pyswarm.client.compose.load import Stack
@@ -16,6 +18,7 @@ from pyswarm.client.compose.objects import file_bodies
 from pyswarm.client.compose.routes import KEY as ROUTES_KEY
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import service_body
+from pyswarm.client.compose.unsupported import mistaken_keys
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.existing_networks import check_networks
 from pyswarm.client.deployment.node_paths import label_paths
@@ -23,7 +26,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.port_order import port_holders, published_ports
 from pyswarm.client.deployment.project_paths import convert_project_paths
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.routes import check_routes
+from pyswarm.client.deployment.routes import check_routes, removed_routes
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
 from pyswarm.client.errors import DAEMON_PREFIX, NOT_FOUND, ApiError
 from pyswarm.client.project_files.mounts import Copied
@@ -154,7 +157,7 @@ def _external(definitions: Mapping[str, Table], section: str, stack: str) -> dic
 
 
 def _check_existing(stack: Stack, desired: DesiredStack, existing: Sequence[Json]) -> None:
-    """Raise StackError if a service's name is taken outside the stack, or if a service's mode would change."""
+    """Raise StackError if a service's name is taken outside the stack, or if its change is refused."""
     name = desired.name
     specs = {service["Spec"]["Name"]: service["Spec"] for service in existing}
     for key, body in zip(stack.services, desired.services, strict=True):
@@ -166,6 +169,17 @@ def _check_existing(stack: Stack, desired: DesiredStack, existing: Sequence[Json
             section.fail("", f"service {body['Name']} exists already and does not belong to the stack {name}; {remove}")
         if spec["Mode"].keys() != body["Mode"].keys():
             section.fail("deploy", f"the mode of service {body['Name']} cannot be changed; {remove}")
+        _check_mistaken_keys(section, spec, body)
+
+
+def _check_mistaken_keys(service: Section, current: Json, desired: Json) -> None:
+    """Raise StackError if the service would lose routes or its canary settings, and has a mistaken key for them."""
+    routes = list(removed_routes([current], [desired]))
+    loses_canary = valid_canary(current["Labels"]) and not valid_canary(desired["Labels"])
+    losses = {ROUTES_KEY: routes and f"the route {routes[0]}", CANARY_KEY: loses_canary and "the canary settings"}
+    for meant, loss in losses.items():
+        for section, key, reason in mistaken_keys(service, meant) if loss else ():
+            section.fail(key, f"{reason}. Correct or delete it: the deployment would remove {loss}")
 
 
 def _check_ports(stack: Stack, name: str, prune: bool, existing: Sequence[Json]) -> None:

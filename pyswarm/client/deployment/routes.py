@@ -1,4 +1,4 @@
-"""Lets a manager check the routes of a whole stack before a deployment or rollback changes anything."""
+"""Checks the routes of a whole stack before a deployment or rollback changes anything."""
 
 from collections.abc import Iterable, Sequence
 
@@ -21,3 +21,13 @@ def check_routes(client: Client, specs: Sequence[Json], removed: Sequence[str], 
     used = {name for spec in specs for route in valid_routes(spec.get("Labels") or {}) for name in route.secrets}
     body = {"Services": specs, "Removed": removed, "Secrets": [item for item in secrets if item["Name"] in used]}
     unless_not_found(client.post, "/pyswarm/routes/check", body)  # `check_known_fields` refuses earlier daemons
+
+
+def removed_routes(current: Iterable[Json], desired: Iterable[Json]) -> dict[str, str]:
+    """Return the routes that only the `current` specs have. The result maps each host and path to a service's name."""
+    kept = _owners(desired)
+    return {key: name for key, name in _owners(current).items() if key not in kept}
+
+
+def _owners(specs: Iterable[Json]) -> dict[str, str]:
+    return {route.key: spec["Name"] for spec in specs for route in valid_routes(spec.get("Labels") or {})}

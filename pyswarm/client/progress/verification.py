@@ -103,7 +103,9 @@ class Verification:
                 # Output can differ in each task, for example by a time or an id.
                 is_output = text.lstrip().startswith("|")
                 key = re.sub(r"\d[\dhms]*|s\b", "", finding["Message"] if is_output else text), position
-                lines.append(Line(WARNING, text, logged=self._first_texts.setdefault(key, before.get(key, text))))
+                # Logs get only the lines that have changed, so a detail may appear without its message.
+                logged = prefix + text if position else text
+                lines.append(Line(WARNING, text, logged=self._first_texts.setdefault(key, before.get(key, logged))))
         return lines
 
     def _refresh(self, has_ended: bool, now: float) -> None:

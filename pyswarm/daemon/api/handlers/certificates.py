@@ -2,8 +2,10 @@
 
 from aiohttp import web
 
-from core.model import Certificate, CertificateSpec
+from core.model import Certificate, CertificateSpec, Service
 from core.model.certificates import ROOT
+from core.routes import valid_routes
+from manager.certificates.choice import name_for
 from manager.certificates.keeper import names_needed_by
 from manager.store import View
 from pyswarm.common.http import json_response
@@ -22,8 +24,11 @@ async def list_certificates(request: web.Request) -> web.StreamResponse:
 
 
 async def inspect(request: web.Request) -> web.Response:
-    """Return the certificate with this name or id. The root of the cluster's own authority has the name `@root`."""
-    found = await control(request).get_object(Certificate, request.match_info["ref"])
+    """Return the certificate with this name or id, or that of the route with this host name.
+
+    The root of the cluster's own authority has the name `@root`.
+    """
+    found = await control(request).get_object(Certificate, await _reference(request))
     view, now = await control(request).read_state()
     return json_response(show_certificate(found, _users(view).get(found.spec.name, ()), now))
 
@@ -36,15 +41,25 @@ async def create_root(request: web.Request) -> web.Response:
 
 async def renew(request: web.Request) -> web.Response:
     """Request a new certificate and key at once, also during a backoff."""
-    spec = CertificateSpec(request.match_info["ref"])
+    spec = CertificateSpec(await _reference(request))
     await control(request).create_object(Certificate(spec=spec), new_request_id())
     return done(204)
 
 
 async def remove(request: web.Request) -> web.Response:
     """Delete a certificate that no route uses."""
-    await control(request).remove_object(Certificate, request.match_info["ref"])
+    await control(request).remove_object(Certificate, await _reference(request))
     return done(204)
+
+
+async def _reference(request: web.Request) -> str:
+    """Return the name or id in the path. For the host name of a route, return the name of the route's certificate."""
+    ref = request.match_info["ref"]
+    view, _ = await control(request).read_state()
+    if view.named(Certificate, ref) is not None:
+        return ref
+    routes = (route for service in view.find(Service, "host", ref) for route in valid_routes(service.spec.labels))
+    return next((name_for(ref, route.tls) for route in routes if ref in route.hosts), "") or ref
 
 
 def _users(view: View) -> dict[str, list[str]]:

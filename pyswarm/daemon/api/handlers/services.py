@@ -11,7 +11,7 @@ from core.levels import COMPLETE_SPEC_HEADER, WITH_STACK_HEADER
 from core.model import MountType, Service, ServiceSpec
 from core.socket_mounts import service_notes
 from manager.control import TaskCounts, ambiguous_names
-from manager.control.address_warnings import address_warnings
+from manager.control.address_warnings import address_warnings, bypass_warnings
 from manager.control.canaries import check_canary
 from manager.control.fixed_addresses import check_fixed_addresses
 from manager.control.validation import validate_service_spec
@@ -125,7 +125,7 @@ def _warnings(request: web.Request, spec: ServiceSpec) -> list[str]:
         if view is not None
         else ()
     )
-    return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in of_cluster)]
+    return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in (*of_cluster, *bypass_warnings(spec)))]
 
 
 def _socket_notes(spec: ServiceSpec) -> list[str]:

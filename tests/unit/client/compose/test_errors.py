@@ -29,6 +29,8 @@ def error_of(text: str) -> str:
     ("service", "message"),
     [
         ("enviroment: {A: b}", "web.enviroment: unknown key; did you mean environment?"),
+        ("routes: [a.test]", "web.routes: unknown key; did you mean x-routes?"),
+        ("canary: {steps: [10]}", "web.canary: unknown key; did you mean x-canary?"),
         ("colour: red", "web.colour: unknown key"),
         ("ports: 80", "web.ports: must be a list, not 80"),
         ("ports: ['80:80', '80:http']", "web.ports[1]: invalid port 'http': write it like 8080:80"),

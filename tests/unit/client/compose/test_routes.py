@@ -75,6 +75,7 @@ def test_later_file_replaces_a_route_with_the_same_host_and_path(
         ("host: b.test\n        allow: []", r"7: .*allow: invalid allow"),
         ("host: b.test\n        sticky:", r"7: .*sticky: invalid sticky"),
         ("host: ${UNSET}\n        port: 80", r"6: .*host: invalid host name ''"),
+        ("b.test/api:8000", "6: .*has no port: .* HOST:PORT/PATH"),
         ("host: b.test", r"6: services.web.x-routes\[1\]: the route for b.test has no port"),
         ("{host: b.test, port: 1, tls: 'secret:cert'}", r"6: .*tls: undefined secret 'cert'"),
         ("A.test:81", "6: .*the route a.test/ is listed twice"),

@@ -58,6 +58,14 @@ def test_log_gets_the_current_count_when_a_failure_is_shown_again():
     assert [logged(2), logged(3), logged(), logged(33)] == [["2 tasks failed"]] * 2 + [[], ["33 tasks failed"]]
 
 
+def test_changed_detail_names_its_service_in_a_log():
+    verification, display = Verification(list), PlainLines()
+    for detail in ("no result", "the last check ended"):
+        verification.findings = [{"Kind": "starting", "Severity": "warning", "Message": "slow", "Details": [detail]}]
+        written = display.text_of(verification.shown(is_up=False, prefix="shop_web: "))
+    assert written == "warning: shop_web:     the last check ended\n"
+
+
 def of_route(kind: str, severity: str, message: str, **fields: Any) -> dict[str, Any]:
     return {
         "Kind": kind,

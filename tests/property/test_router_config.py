@@ -70,7 +70,7 @@ STATES = st.builds(
 )
 
 HOST, URL_PATH, NAME = r"[a-z0-9.*-]+", r"/[\w./~@:+=-]*", r"[\w-]+\.[0-9a-f]{8}"
-OPTIONS = rf"[1-9][\d.]+:\d+ weight \d+ {config._CHECKS}( proto h2)?"
+OPTIONS = rf"[1-9][\d.]+:\d+ weight \d+ {config._POOL} {config._CHECKS}( proto h2)?"
 ENTRY = (
     rf"({HOST}):: \1:|{HOST}:no-acme 1|{HOST}:https?: route\d+"
     rf"|{HOST}:normal({URL_PATH}) \2|[0-9a-f]{{32}}_(8|32)_[0-9A-F]* 1"

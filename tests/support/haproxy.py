@@ -57,8 +57,10 @@ class Backend:
     status: int = 200
     holding: asyncio.Event = field(default_factory=asyncio.Event)
     release: asyncio.Event = field(default_factory=asyncio.Event)
+    connections: set[object] = field(default_factory=set)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        self.connections.add(request.transport)
         if request.path == "/ws":
             socket = web.WebSocketResponse()
             await socket.prepare(request)

@@ -27,6 +27,8 @@ _MIN_SPARE_BACKENDS = 50
 _MIN_REMOVED_SERVERS = 2_000
 _MAX_TRUSTED_HOPS = 3
 _THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{1,128}")
+_POOL = "pool-max-conn -1 pool-purge-delay 5s"
+"""HAProxy's defaults. Version 2.6 lacks them after `add server`, and would open a connection for each request."""
 _CHECKS = "check inter 30s fastinter 1s downinter 1s fall 3 rise 1 observe layer4 error-limit 1"
 """Failed connections count as failed checks, so regular checks can be rare."""
 _ERRORS = {
@@ -240,7 +242,7 @@ def _server_path(key: tuple[int, str]) -> str:
 
 
 def _server_options(server: Server) -> str:
-    return f"{server.address} weight {server.weight} {_CHECKS}{' proto h2' * server.is_h2c}"
+    return f"{server.address} weight {server.weight} {_POOL} {_CHECKS}{' proto h2' * server.is_h2c}"
 
 
 def _challenge_rules(settings: RouterSettings) -> Iterator[str]:

@@ -50,6 +50,15 @@ async def load(haproxy: HAProxy) -> AsyncIterator[Counter[int]]:
         stop.set()
 
 
+async def test_server_added_at_run_time_keeps_its_connections(node: RouterNode, haproxy: HAProxy):
+    backend = await node.backend("task")
+    await node.apply(service("web", [ROUTE], backend))
+    async with load(haproxy) as statuses:
+        await eventually("100 responses", lambda: statuses[200] >= 100)
+    assert haproxy.reloads == 0
+    assert len(backend.connections) < 20
+
+
 async def test_changes_and_reloads_lose_no_request_and_no_count(node: RouterNode, haproxy: HAProxy):
     backends = [await node.backend(f"task{number}") for number in range(3)]
     await node.apply(service("web", [ROUTE], backends[0]))

@@ -28,6 +28,7 @@ COMMANDS: Lazy = {
     "unlock": ("pyswarm.cli.cluster.unlock", "unlock", "Unlock this manager"),
     "unlock-key": ("pyswarm.cli.cluster.unlock", "unlock_key", "Manage the unlock key"),
     "swarm": ("pyswarm.cli.cluster.swarm", "swarm", "Manage the cluster (init, join, leave, update, ca and more)"),
+    "migrate": ("pyswarm.cli.migrate", "migrate", "Migrate from a Docker Swarm on the same machines"),
     "context": ("pyswarm.cli.context", "context", "Manage contexts, which name remote clusters"),
     "node": ("pyswarm.cli.node", "node", "Manage nodes"),
     "network": ("pyswarm.cli.network", "network", "Manage networks"),

@@ -1,0 +1,24 @@
+"""What the commands of `migrate` share."""
+
+from collections.abc import Callable
+from functools import wraps
+from typing import Any
+
+import click
+
+from pyswarm.client.connection import Client
+from pyswarm.client.migration.clusters import connect
+
+
+def pass_clusters(function: Callable[..., None]) -> Callable[..., None]:
+    """Add the flag --engine to a command, and pass the `Clusters` as its first argument."""
+
+    @click.option(
+        "--engine", default="unix:///var/run/docker.sock", show_default=True, help="The Docker Engine's socket."
+    )
+    @click.pass_obj
+    @wraps(function)
+    def with_clusters(client: Client, /, engine: str, **arguments: Any) -> None:
+        function(connect(client, engine), **arguments)
+
+    return with_clusters

@@ -1,0 +1,99 @@
+"""Connects to Swarm and to pyswarm, and reads their objects."""
+
+from typing import NamedTuple
+
+from core.errors import FailedPrecondition
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.errors import CannotConnect
+from pyswarm.client.lookups import name_of
+from pyswarm.client.migration.state import ClusterState, State
+from pyswarm.client.unix_http import UnixConnection
+
+SINCE = 5
+"""The first feature level (core.levels) whose daemons work beside Swarm."""
+READER_LABEL = "pyswarm.secret-reader"
+"""Marks the service in Swarm through which secrets are read. It is no part of the state."""
+
+
+class EngineClient(Client):
+    """A client of the Docker Engine. It uses the engine's newest API version, so that specs have all their fields."""
+
+    def _check_engine(self) -> None:
+        if self._is_checked:
+            return
+        response = self._fetch("GET", "/_ping")[0]
+        version = response.getheader("Api-Version")
+        if not version or not response.getheader("Server", "").startswith("Docker/"):
+            raise FailedPrecondition(f"{self.host} is not the socket of a Docker Engine: correct --engine")
+        self._version, self._is_checked = f"v{version}", True
+
+    def _connect(self) -> UnixConnection:
+        try:
+            return super()._connect()
+        except CannotConnect:
+            raise CannotConnect(
+                f"Cannot connect to the Docker Engine at {self.host}: start it, or name its socket with --engine"
+            ) from None
+
+
+class Clusters(NamedTuple):
+    swarm: Client
+    """The Docker Engine of this machine."""
+    own: Client
+
+
+def connect(client: Client, engine: str) -> Clusters:
+    """Return the clients of both clusters. `engine` is the URL of the Docker Engine's socket.
+
+    Raises FailedPrecondition unless both are on this machine. Secrets are read through its /proc.
+    """
+    if client.is_remote:
+        raise FailedPrecondition(
+            "`pyswarm migrate` must run on a machine that is a manager of both clusters: use "
+            f"`{client.remote_addresses[0].ssh_command} pyswarm migrate ...`"
+        )
+    if not engine.startswith("unix:///"):
+        raise FailedPrecondition(f"cannot use the engine {engine!r}: write it like unix:///var/run/docker.sock")
+    if client.feature_level() < SINCE:
+        raise FailedPrecondition(f"the daemon at {client.host} is too old to work beside Swarm: update and restart it")
+    return Clusters(EngineClient(engine), client)
+
+
+def read_state(clusters: Clusters) -> State:
+    """Return the objects of both clusters. Raises FailedPrecondition unless this machine is a manager of both."""
+    swarm, own = (client.get("/info")["Swarm"] for client in clusters)
+    _require_manager(swarm, "a Docker Swarm", "docker", "there is nothing to migrate")
+    _require_manager(
+        own, "a cluster of pyswarm", "pyswarm", "run `pyswarm init` here, and `pyswarm join` on the others"
+    )
+    return State(_read(clusters.swarm, swarm["NodeID"]), _read(clusters.own, own["NodeID"]))
+
+
+def _require_manager(membership: Json, cluster: str, program: str, advice: str) -> None:
+    if membership["LocalNodeState"] == "inactive":
+        raise FailedPrecondition(f"this machine is not part of {cluster}: {advice}")
+    if membership["LocalNodeState"] == "locked":
+        raise FailedPrecondition(f"this manager of {cluster} is locked: run `{program} swarm unlock`")
+    if not membership["ControlAvailable"]:
+        raise FailedPrecondition(
+            f"this machine is not a manager of {cluster}: run `pyswarm migrate` on a manager of both clusters, or "
+            f"promote this node with `{program} node promote`"
+        )
+
+
+def _read(client: Client, node_id: str) -> ClusterState:
+    def by_name(items: list[Json]) -> dict[str, Json]:
+        return {name_of(item): item for item in sorted(items, key=name_of)}
+
+    services = [item for item in client.get("/services") if READER_LABEL not in (item["Spec"].get("Labels") or {})]
+    networks = [item for item in client.get("/networks") if item["Scope"] == "swarm"]
+    networks += [client.get(f"/networks/{name}", {"scope": "swarm"}) for name in ("bridge", "host")]
+    return ClusterState(
+        node_id,
+        client.get("/nodes"),
+        by_name(networks),
+        by_name(client.get("/secrets")),
+        by_name(client.get("/configs")),
+        by_name(services),
+        client.get("/tasks"),
+    )

@@ -1,0 +1,43 @@
+"""Finds the node of pyswarm that runs on the same machine as a node of Swarm."""
+
+from collections.abc import Callable, Sequence
+
+from pyswarm.client.migration.state import Json, State
+
+
+def hostname(node: Json) -> str:
+    return str((node.get("Description") or {}).get("Hostname") or node["ID"])
+
+
+def is_ready(node: Json) -> bool:
+    return bool(node["Status"]["State"] == "ready")
+
+
+def _address(node: Json) -> str:
+    """Return the node's address. Swarm can report 0.0.0.0 or 127.0.0.1 in the status of a manager."""
+    address = node["Status"].get("Addr", "")
+    if address in ("", "0.0.0.0", "127.0.0.1"):  # noqa: S104
+        address = (node.get("ManagerStatus") or {}).get("Addr", "").rpartition(":")[0].strip("[]")
+    return str(address)
+
+
+def matching_nodes(state: State) -> dict[str, Json]:
+    """Return pyswarm's node for each node of Swarm that has one. The keys are Swarm's ids.
+
+    The hostname decides, and among equal hostnames the address. An address alone does not, because machines behind one
+    NAT share it. Ready nodes go first, because a machine that has joined again leaves a node that is down.
+    """
+    found = {state.swarm.node_id: next(node for node in state.own.nodes if node["ID"] == state.own.node_id)}
+    keys: Sequence[Callable[[Json], object]] = (lambda node: (hostname(node), _address(node)), hostname)
+    for only_ready in (True, False):
+        for key in keys:
+            taken = {node["ID"] for node in found.values()}
+            originals = [node for node in state.swarm.nodes if node["ID"] not in found]
+            candidates = [node for node in state.own.nodes if node["ID"] not in taken]
+            if only_ready:
+                originals, candidates = list(filter(is_ready, originals)), list(filter(is_ready, candidates))
+            for node in originals:
+                same = [other for other in candidates if key(other) == key(node)]
+                if len(same) == 1 and sum(key(other) == key(node) for other in originals) == 1:
+                    found[node["ID"]] = same[0]
+    return found

@@ -1,0 +1,70 @@
+"""What a migration knows about the two clusters, and what follows from it."""
+
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+from typing import Any, NamedTuple
+
+from core.labels import STACK
+from pyswarm.client.migration.stopping import is_stopped
+
+Json = Any
+
+
+class ClusterState(NamedTuple):
+    """The objects of one cluster, as its API lists them. The keys of the mappings are names."""
+
+    node_id: str
+    """The node of this machine."""
+    nodes: Sequence[Json] = ()
+    networks: Mapping[str, Json] = {}
+    """Only those of the cluster, and `host` and `bridge` with the ids by which services refer to them."""
+    secrets: Mapping[str, Json] = {}
+    configs: Mapping[str, Json] = {}
+    services: Mapping[str, Json] = {}
+    tasks: Sequence[Json] = ()
+
+    @property
+    def network_names(self) -> dict[str, str]:
+        """The networks' names. The keys are their ids."""
+        return {network["Id"]: name for name, network in self.networks.items()}
+
+    def tasks_of(self, name: str) -> list[Json]:
+        """Return the tasks of the service `name`, also those that have ended."""
+        return [task for task in self.tasks if task.get("ServiceID") == self.services[name]["ID"]]
+
+
+class Phase(StrEnum):
+    """The progress of a service's migration."""
+
+    NOT_COPIED = "not copied"
+    COPIED = "copied"
+    """It is active in Swarm, and stopped in pyswarm."""
+    IN_BOTH = "active in both"
+    IN_NEITHER = "stopped in both"
+    MOVED = "moved"
+    """It is active in pyswarm, and stopped or removed in Swarm."""
+    REMOVED = "removed from Swarm"
+    """Only its stopped copy remains."""
+
+
+class State(NamedTuple):
+    swarm: ClusterState
+    own: ClusterState
+
+    def phase(self, name: str) -> Phase:
+        """Return the phase of a service that at least one cluster has."""
+        original, copy = self.swarm.services.get(name), self.own.services.get(name)
+        if copy is None:
+            return Phase.NOT_COPIED
+        is_active_in_swarm = original is not None and not is_stopped(original["Spec"])
+        if not is_stopped(copy["Spec"]):
+            return Phase.IN_BOTH if is_active_in_swarm else Phase.MOVED
+        if original is None:
+            return Phase.REMOVED
+        return Phase.COPIED if is_active_in_swarm else Phase.IN_NEITHER
+
+
+def stack_of(service: Json) -> str:
+    """Return the name of the service's stack. A service without a stack counts as a stack with the service's name."""
+    spec = service["Spec"]
+    return str((spec.get("Labels") or {}).get(STACK) or spec["Name"])

@@ -1,0 +1,103 @@
+"""The spec of a stopped service, which is the same in Swarm and in pyswarm.
+
+A stopped service has no tasks, published ports or routes. One label holds what was removed from its spec, so a single
+update stops or resumes it, and a migration needs no other stored state.
+"""
+
+import json
+from copy import deepcopy
+from typing import Any
+
+from core.errors import FailedPrecondition
+
+Json = Any
+
+LABEL = "pyswarm.stopped"
+NO_NODE = "node.id==stopped-by-pyswarm-migrate"
+"""The constraint that stops a global service or job, which has no number of tasks."""
+_OWN_LABELS = "pyswarm."
+"""These labels can refer to published ports, or start the router."""
+_COUNTS = {"Replicated": "Replicas", "ReplicatedJob": "TotalCompletions"}
+
+
+def is_stopped(spec: Json) -> bool:
+    """Return whether `stopped` has made this spec, and nobody has started the service since."""
+    return LABEL in (spec.get("Labels") or {}) and not _wants_tasks(spec)
+
+
+def is_job(spec: Json) -> bool:
+    return bool(spec["Mode"].keys() & {"ReplicatedJob", "GlobalJob"})
+
+
+def stopped(spec: Json) -> Json:
+    """Return the spec without tasks, published ports and pyswarm's labels. It may be stopped already."""
+    spec = resumed(spec)
+    labels = spec.get("Labels") or {}
+    saved = {
+        "Mode": deepcopy(spec["Mode"]),
+        "Ports": (spec.get("EndpointSpec") or {}).pop("Ports", None),
+        "Labels": {key: value for key, value in labels.items() if key.startswith(_OWN_LABELS)},
+    }
+    text = json.dumps({key: value for key, value in saved.items() if value}, separators=(",", ":"), sort_keys=True)
+    spec["Labels"] = {key: value for key, value in labels.items() if key not in saved["Labels"]} | {LABEL: text}
+    mode = next(iter(spec["Mode"]))
+    if mode in _COUNTS:
+        spec["Mode"][mode][_COUNTS[mode]] = 0
+    else:
+        _set_constraints(spec, [*_constraints(spec), NO_NODE])
+    return spec
+
+
+def resumed(spec: Json) -> Json:
+    """Return a copy of the spec with what `stopped` has removed. Replicas, ports and labels that were set since stay.
+
+    Raises FailedPrecondition if the label is damaged.
+    """
+    spec = deepcopy(spec)
+    if LABEL not in (spec.get("Labels") or {}):
+        return spec
+    saved = _saved(spec)
+    del spec["Labels"][LABEL]
+    spec["Labels"] = saved.get("Labels", {}) | spec["Labels"]
+    if not _wants_tasks(spec):
+        spec["Mode"] = saved["Mode"]
+    if NO_NODE in _constraints(spec):
+        _set_constraints(spec, [item for item in _constraints(spec) if item != NO_NODE])
+    endpoint = spec.get("EndpointSpec") or {}
+    if saved.get("Ports") and not endpoint.get("Ports"):
+        spec["EndpointSpec"] = {**endpoint, "Ports": saved["Ports"]}
+    return spec
+
+
+def _saved(spec: Json) -> Json:
+    try:
+        saved = json.loads(spec["Labels"][LABEL])
+        is_valid = (
+            saved["Mode"].keys() == spec["Mode"].keys()
+            and all(isinstance(item, dict) for item in (*saved["Mode"].values(), saved.get("Labels", {})))
+            and all(isinstance(port, dict) for port in saved.get("Ports", ()))
+        )
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        is_valid = False
+    if not is_valid:
+        raise FailedPrecondition(
+            f"the label {LABEL} of service {spec['Name']} is damaged: deploy the service again, or remove the label "
+            "and set its replicas and ports with `service update`"
+        )
+    return saved
+
+
+def _wants_tasks(spec: Json) -> bool:
+    mode = next(iter(spec["Mode"]))
+    return spec["Mode"][mode].get(_COUNTS[mode]) != 0 if mode in _COUNTS else NO_NODE not in _constraints(spec)
+
+
+def _constraints(spec: Json) -> list[str]:
+    return (spec["TaskTemplate"].get("Placement") or {}).get("Constraints") or []
+
+
+def _set_constraints(spec: Json, constraints: list[str]) -> None:
+    placement = spec["TaskTemplate"]["Placement"] = spec["TaskTemplate"].get("Placement") or {}
+    placement["Constraints"] = constraints
+    if not constraints:
+        del placement["Constraints"]

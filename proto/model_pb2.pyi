@@ -1410,6 +1410,7 @@ class ClusterSpec(_message.Message):
     HEARTBEAT_TICK_FIELD_NUMBER: _builtins.int
     VOLUME_PLACEMENT_FIELD_NUMBER: _builtins.int
     IMAGE_CACHE_FIELD_NUMBER: _builtins.int
+    ENCRYPT_NETWORKS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     task_history_limit: _builtins.int
     heartbeat_period: _builtins.int
@@ -1423,6 +1424,7 @@ class ClusterSpec(_message.Message):
     heartbeat_tick: _builtins.int
     volume_placement: _builtins.str
     image_cache: _builtins.str
+    encrypt_networks: _builtins.bool
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -1445,10 +1447,11 @@ class ClusterSpec(_message.Message):
         heartbeat_tick: _builtins.int = ...,
         volume_placement: _builtins.str = ...,
         image_cache: _builtins.str = ...,
+        encrypt_networks: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["log_driver", b"log_driver"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_lock", b"auto_lock", "election_tick", b"election_tick", "force_rotate", b"force_rotate", "heartbeat_period", b"heartbeat_period", "heartbeat_tick", b"heartbeat_tick", "image_cache", b"image_cache", "keep_old_snapshots", b"keep_old_snapshots", "labels", b"labels", "log_driver", b"log_driver", "log_entries_for_slow_followers", b"log_entries_for_slow_followers", "name", b"name", "node_cert_expiry", b"node_cert_expiry", "snapshot_interval", b"snapshot_interval", "task_history_limit", b"task_history_limit", "volume_placement", b"volume_placement"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_lock", b"auto_lock", "election_tick", b"election_tick", "encrypt_networks", b"encrypt_networks", "force_rotate", b"force_rotate", "heartbeat_period", b"heartbeat_period", "heartbeat_tick", b"heartbeat_tick", "image_cache", b"image_cache", "keep_old_snapshots", b"keep_old_snapshots", "labels", b"labels", "log_driver", b"log_driver", "log_entries_for_slow_followers", b"log_entries_for_slow_followers", "name", b"name", "node_cert_expiry", b"node_cert_expiry", "snapshot_interval", b"snapshot_interval", "task_history_limit", b"task_history_limit", "volume_placement", b"volume_placement"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1804,6 +1807,7 @@ class NodeDescription(_message.Message):
     HOST_ROUTES_FIELD_NUMBER: _builtins.int
     DAEMON_ERRORS_FIELD_NUMBER: _builtins.int
     ENGINE_FEATURES_FIELD_NUMBER: _builtins.int
+    ENCRYPTION_PROBLEM_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_version: _builtins.str
     engine_error: _builtins.str
@@ -1813,6 +1817,7 @@ class NodeDescription(_message.Message):
     """Agents send the fields below again to each new leader, so it does not need the values from the log."""
     data_path_addr: _builtins.str
     version: _builtins.str
+    encryption_problem: _builtins.str
     @_builtins.property
     def platform(self) -> Global___Platform: ...
     @_builtins.property
@@ -1857,10 +1862,11 @@ class NodeDescription(_message.Message):
         host_routes: _abc.Iterable[_builtins.str] | None = ...,
         daemon_errors: _abc.Iterable[_builtins.str] | None = ...,
         engine_features: _abc.Iterable[_builtins.str] | None = ...,
+        encryption_problem: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "platform", b"platform", "plugins", b"plugins", "resources", b"resources", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "encryption_problem", b"encryption_problem", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "platform", b"platform", "plugins", b"plugins", "resources", b"resources", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1985,6 +1991,8 @@ class Node(_message.Message):
     NETWORK_ERRORS_FIELD_NUMBER: _builtins.int
     VOLUMES_FIELD_NUMBER: _builtins.int
     ROUTE_ERRORS_FIELD_NUMBER: _builtins.int
+    TUNNEL_FIELD_NUMBER: _builtins.int
+    UNREACHABLE_PEERS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _builtins.int
     certificate_expires_at: _builtins.int
@@ -2009,6 +2017,10 @@ class Node(_message.Message):
     def volumes(self) -> Global___NodeVolumes: ...
     @_builtins.property
     def route_errors(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteError]: ...
+    @_builtins.property
+    def tunnel(self) -> Global___Tunnel: ...
+    @_builtins.property
+    def unreachable_peers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -2027,14 +2039,73 @@ class Node(_message.Message):
         network_errors: _abc.Iterable[Global___NetworkError] | None = ...,
         volumes: Global___NodeVolumes | None = ...,
         route_errors: _abc.Iterable[Global___RouteError] | None = ...,
+        tunnel: Global___Tunnel | None = ...,
+        unreachable_peers: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "meta", b"meta", "spec", b"spec", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "meta", b"meta", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "volumes", b"volumes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "description", b"description", "id", b"id", "manager", b"manager", "meta", b"meta", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_due", b"certificate_due", "certificate_expires_at", b"certificate_expires_at", "certificate_issuer", b"certificate_issuer", "description", b"description", "id", b"id", "manager", b"manager", "meta", b"meta", "network_errors", b"network_errors", "never_manager", b"never_manager", "port_errors", b"port_errors", "role", b"role", "route_errors", b"route_errors", "spec", b"spec", "status", b"status", "tunnel", b"tunnel", "unreachable_peers", b"unreachable_peers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Node: _TypeAlias = Node  # noqa: Y015
+
+@_typing.final
+class Tunnel(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    NEXT_KEY_FIELD_NUMBER: _builtins.int
+    NEXT_ADDRESS_FIELD_NUMBER: _builtins.int
+    MAY_SWITCH_FIELD_NUMBER: _builtins.int
+    key: _builtins.bytes
+    address: _builtins.str
+    next_key: _builtins.bytes
+    next_address: _builtins.str
+    may_switch: _builtins.bool
+    def __init__(
+        self,
+        *,
+        key: _builtins.bytes = ...,
+        address: _builtins.str = ...,
+        next_key: _builtins.bytes = ...,
+        next_address: _builtins.str = ...,
+        may_switch: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "key", b"key", "may_switch", b"may_switch", "next_address", b"next_address", "next_key", b"next_key"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Tunnel: _TypeAlias = Tunnel  # noqa: Y015
+
+@_typing.final
+class TunnelReport(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    NEXT_KEY_FIELD_NUMBER: _builtins.int
+    UNREACHABLE_FIELD_NUMBER: _builtins.int
+    key: _builtins.bytes
+    next_key: _builtins.bytes
+    @_builtins.property
+    def unreachable(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        key: _builtins.bytes = ...,
+        next_key: _builtins.bytes = ...,
+        unreachable: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "next_key", b"next_key", "unreachable", b"unreachable"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TunnelReport: _TypeAlias = TunnelReport  # noqa: Y015
 
 @_typing.final
 class NetworkAddress(_message.Message):
@@ -4101,6 +4172,7 @@ class NetworkPeer(_message.Message):
     NAMES_FIELD_NUMBER: _builtins.int
     SERVING_FIELD_NUMBER: _builtins.int
     IS_ROUTER_FIELD_NUMBER: _builtins.int
+    TUNNEL_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     node_addr: _builtins.str
@@ -4111,6 +4183,8 @@ class NetworkPeer(_message.Message):
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def tunnel(self) -> Global___Tunnel: ...
     def __init__(
         self,
         *,
@@ -4122,10 +4196,11 @@ class NetworkPeer(_message.Message):
         names: _abc.Iterable[_builtins.str] | None = ...,
         serving: _builtins.bool = ...,
         is_router: _builtins.bool = ...,
+        tunnel: Global___Tunnel | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["tunnel", b"tunnel"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id", "tunnel", b"tunnel"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4262,18 +4337,22 @@ class NetworkAck(_message.Message):
 
     VERSION_FIELD_NUMBER: _builtins.int
     ERRORS_FIELD_NUMBER: _builtins.int
+    TUNNEL_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     @_builtins.property
     def errors(self) -> _containers.RepeatedCompositeFieldContainer[Global___NetworkError]: ...
+    @_builtins.property
+    def tunnel(self) -> Global___TunnelReport: ...
     def __init__(
         self,
         *,
         version: _builtins.int = ...,
         errors: _abc.Iterable[Global___NetworkError] | None = ...,
+        tunnel: Global___TunnelReport | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["tunnel", b"tunnel"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "tunnel", b"tunnel", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from hashlib import sha256
 
+from core.model.tunnels import Tunnel, TunnelReport
+
 ENCRYPTED = "encrypted"
 """The network option that encrypts the packets between nodes."""
 MTU = "com.docker.network.driver.mtu"
@@ -94,6 +96,8 @@ class NetworkPeer:
     """Whether new connections to the service may go to this container."""
     is_router: bool = False
     """Whether the container may open connections in the ingress network."""
+    tunnel: Tunnel | None = None
+    """The tunnel of the peer's node, only in encrypted networks. There, a peer without a tunnel gets no packets."""
 
     @property
     def is_ingress_endpoint(self) -> bool:
@@ -150,6 +154,8 @@ class NetworkAck:
 
     version: int = 0
     errors: tuple[NetworkError, ...] = ()
+    tunnel: TunnelReport | None = None
+    """None if the node has no key."""
 
 
 def is_encrypted(options: Mapping[str, str]) -> bool:

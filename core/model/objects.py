@@ -32,6 +32,7 @@ from core.model.status import (
     TaskStatus,
     UpdateStatus,
 )
+from core.model.tunnels import Tunnel
 from core.model.volumes import (
     BackupSnapshot,
     BackupTargetSpec,
@@ -79,6 +80,10 @@ class Node:
     """None until the node has reported its volumes."""
     route_errors: tuple[RouteError, ...] = ()
     """What the node's router cannot serve."""
+    tunnel: Tunnel | None = None
+    """None until the node has had an encrypted network."""
+    unreachable_peers: tuple[str, ...] = ()
+    """The ids of the nodes with which the tunnel's handshakes fail."""
 
 
 @dataclass(frozen=True, slots=True)

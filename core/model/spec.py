@@ -228,6 +228,8 @@ class ClusterSpec:
     """The default `core.volumes.Policy`. Empty in clusters that an earlier version created; this means `prefer`."""
     image_cache: str = ""
     """`on` if the cluster keeps copies of the images that tasks pull from registries; else `off` or empty."""
+    encrypt_networks: bool = False
+    """Whether new networks are encrypted, unless they have the option `encrypted=false`."""
 
 
 @dataclass(frozen=True, slots=True)

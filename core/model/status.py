@@ -51,6 +51,8 @@ class NodeDescription:
     """Failures of the daemon's background work."""
     engine_features: tuple[str, ...] = ()
     """The runtimes and the kinds of devices that the node's engine offers (see core.run_options)."""
+    encryption_problem: str = ""
+    """Why the node lacks the network feature `wireguard`, with advice. It matters only for encrypted networks."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,8 @@ from pyswarm.cli.parsing.commands import Group
 migrate = Group(
     "migrate",
     {
+        "plan": (f"{__name__}.copy", "plan", "Show what carries over from Swarm, and what does not"),
+        "copy": (f"{__name__}.copy", "copy", "Copy Swarm's objects, without starting a task"),
         "status": (f"{__name__}.status", "status", "Show in which cluster each service runs"),
     },
     help="Migrate from a Docker Swarm on the same machines.",

@@ -6,7 +6,7 @@ from core.errors import FailedPrecondition
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import CannotConnect
 from pyswarm.client.lookups import name_of
-from pyswarm.client.migration.state import ClusterState, State
+from pyswarm.client.migration.state import ClusterState, State, labels_of
 from pyswarm.client.unix_http import UnixConnection
 
 SINCE = 5
@@ -66,7 +66,7 @@ def read_state(clusters: Clusters) -> State:
     _require_manager(
         own, "a cluster of pyswarm", "pyswarm", "run `pyswarm init` here, and `pyswarm join` on the others"
     )
-    return State(_read(clusters.swarm, swarm["NodeID"]), _read(clusters.own, own["NodeID"]))
+    return State(_read(clusters.swarm, swarm), _read(clusters.own, own))
 
 
 def _require_manager(membership: Json, cluster: str, program: str, advice: str) -> None:
@@ -81,19 +81,20 @@ def _require_manager(membership: Json, cluster: str, program: str, advice: str) 
         )
 
 
-def _read(client: Client, node_id: str) -> ClusterState:
+def _read(client: Client, membership: Json) -> ClusterState:
     def by_name(items: list[Json]) -> dict[str, Json]:
         return {name_of(item): item for item in sorted(items, key=name_of)}
 
-    services = [item for item in client.get("/services") if READER_LABEL not in (item["Spec"].get("Labels") or {})]
+    services = [item for item in client.get("/services") if READER_LABEL not in labels_of(item)]
     networks = [item for item in client.get("/networks") if item["Scope"] == "swarm"]
     networks += [client.get(f"/networks/{name}", {"scope": "swarm"}) for name in ("bridge", "host")]
     return ClusterState(
-        node_id,
+        membership["NodeID"],
         client.get("/nodes"),
         by_name(networks),
         by_name(client.get("/secrets")),
         by_name(client.get("/configs")),
         by_name(services),
         client.get("/tasks"),
+        membership.get("Cluster"),
     )

@@ -22,6 +22,8 @@ class ClusterState(NamedTuple):
     configs: Mapping[str, Json] = {}
     services: Mapping[str, Json] = {}
     tasks: Sequence[Json] = ()
+    settings: Json = None
+    """The field `Cluster` of `/info`."""
 
     @property
     def network_names(self) -> dict[str, str]:
@@ -64,7 +66,11 @@ class State(NamedTuple):
         return Phase.COPIED if is_active_in_swarm else Phase.IN_NEITHER
 
 
+def labels_of(item: Json) -> Mapping[str, str]:
+    """Return the labels of a node, network, secret, config or service."""
+    return item.get("Spec", item).get("Labels") or {}
+
+
 def stack_of(service: Json) -> str:
     """Return the name of the service's stack. A service without a stack counts as a stack with the service's name."""
-    spec = service["Spec"]
-    return str((spec.get("Labels") or {}).get(STACK) or spec["Name"])
+    return labels_of(service).get(STACK) or str(service["Spec"]["Name"])

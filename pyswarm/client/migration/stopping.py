@@ -29,12 +29,21 @@ def is_job(spec: Json) -> bool:
     return bool(spec["Mode"].keys() & {"ReplicatedJob", "GlobalJob"})
 
 
-def stopped(spec: Json) -> Json:
-    """Return the spec without tasks, published ports and pyswarm's labels. It may be stopped already."""
-    spec = resumed(spec)
+def origin_of(spec: Json) -> str:
+    """Return the `origin` with which the spec was stopped, or an empty string."""
+    return str(_saved(spec).get("Origin", "")) if LABEL in (spec.get("Labels") or {}) else ""
+
+
+def stopped(spec: Json, origin: str = "") -> Json:
+    """Return the spec without tasks, published ports and pyswarm's labels. It may be stopped already.
+
+    For a copy, `origin` identifies the spec in Swarm to which it corresponds.
+    """
+    origin, spec = origin or origin_of(spec), resumed(spec)
     labels = spec.get("Labels") or {}
     saved = {
         "Mode": deepcopy(spec["Mode"]),
+        "Origin": origin,
         "Ports": (spec.get("EndpointSpec") or {}).pop("Ports", None),
         "Labels": {key: value for key, value in labels.items() if key.startswith(_OWN_LABELS)},
     }

@@ -75,6 +75,11 @@ def holds_data(path: str) -> bool:
     return not _is_below(path, _NO_DATA_BELOW)
 
 
+def is_data(path: str) -> bool:
+    """Return whether the path can hold an application's data, which other nodes lack."""
+    return holds_data(path) and not is_everywhere(path)
+
+
 def may_be_created(path: str) -> bool:
     """Return False where a folder would take the place of a device, a socket or a file of the system."""
     return not _is_below(path, _NEVER_CREATED_BELOW)

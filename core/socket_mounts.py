@@ -17,6 +17,10 @@ def wants_engine(labels: Mapping[str, str]) -> bool:
     return labels.get(LABEL) == ENGINE
 
 
+def is_engine_socket(path: str) -> bool:
+    return normal_path(path) == _ENGINE_SOCKET
+
+
 def normal_path(path: str) -> str:
     """Return an absolute path without `.`, `..` and the symbolic link /var/run."""
     normal = posixpath.normpath("/" + path.lstrip("/"))

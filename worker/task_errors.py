@@ -19,3 +19,7 @@ class UnhealthyError(TaskError):
 
 class TemporaryError(Exception):
     """The engine does not answer or is busy. The same call may succeed later."""
+
+
+class BlockedError(TemporaryError):
+    """Something keeps the task from starting. The next call waits for its end, so it can follow at once."""

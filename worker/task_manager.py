@@ -9,10 +9,11 @@ from core.logs import logger
 from core.model import Task, TaskState, TaskStatus
 from worker import machine
 from worker.executor import Controller
-from worker.task_errors import TaskError, TemporaryError, UnhealthyError
+from worker.task_errors import BlockedError, TaskError, TemporaryError, UnhealthyError
 
 RETRY_DELAY = 1.0
 """Seconds between a temporary error and the next attempt."""
+_BLOCKED_DELAY = 0.02
 RELEASE_LIMIT = 2.0
 """Before a task stops, nodes have at most this time, in seconds, to remove their routes to the task."""
 
@@ -137,7 +138,7 @@ class TaskManager:
                 await self._call(step.call)
         except TemporaryError as error:
             self._report_delay(step, str(error))
-            await asyncio.sleep(RETRY_DELAY)
+            await asyncio.sleep(_BLOCKED_DELAY if isinstance(error, BlockedError) else RETRY_DELAY)
             return
         except TaskError as error:
             self._set_status(machine.failed(self.status, str(error), self.controller.observed, self._clock.now()))

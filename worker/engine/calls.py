@@ -80,6 +80,10 @@ class Engine:
         """Stop the container with its own stop signal and grace period. Return when the container has stopped."""
         await self._call("POST", f"/containers/{_quoted(container_id)}/stop")
 
+    async def wait(self, container_id: str) -> None:
+        """Return when the container does not run."""
+        await self._call("POST", f"/containers/{_quoted(container_id)}/wait")
+
     async def remove(self, container_id: str, force: bool = True) -> None:
         """Remove the container and its unnamed volumes; with `force`, even if it runs."""
         await self._call("DELETE", f"/containers/{_quoted(container_id)}", {"force": force, "v": True})
@@ -95,6 +99,10 @@ class Engine:
     async def containers_of_volume(self, name: str) -> Sequence[Object]:
         """Return the containers that mount the volume, including stopped containers."""
         return await self._containers(volume=[name])
+
+    async def live_containers_with(self, sources: Sequence[str]) -> Sequence[Object]:
+        """Return the running and paused containers that mount one of these volumes or paths, and maybe others."""
+        return await self._containers(volume=sources, status=["running", "paused", "restarting"])
 
     async def containers_with_label(self, label: str) -> Sequence[Object]:
         """Return the containers that have the label, including stopped containers."""

@@ -36,6 +36,7 @@ from worker.executor.docker.images import Images, ignore_error
 from worker.executor.docker.pull_policy import PullPolicy, may_pull
 from worker.executor.docker.run_options import is_about_tuning
 from worker.executor.docker.sockets import SocketMounts, has_binds
+from worker.executor.docker.swarm_writers import SwarmWriters
 from worker.executor.docker.templates import Templates
 from worker.machine import Observed
 from worker.network import Attachment, Networks
@@ -83,6 +84,7 @@ class DockerController:
         self._shared = shared
         self._task = task
         self._templates = Templates(shared.engine, task)
+        self._swarm_writers = SwarmWriters(shared.engine)
         self._image = engine_name(task.spec.container.image)
         self._options = task.spec.container.run_options or RunOptions()
         self._attachments: tuple[Attachment, ...] = ()
@@ -311,8 +313,10 @@ class DockerController:
         await self._run_change(lambda: self._create(task))
 
     async def _start_on_volumes(self) -> None:
+        await self._swarm_writers.wait()
         release = await self._shared.volume_guard.before_start(self._task)
         try:
+            await self._swarm_writers.check(await self._templates.task())
             if (project := self._project()) and (container := await self._find()):
                 user = (await self._shared.engine.inspect(container.id))["Config"]["User"]
                 await project.before_start(self._task, await self._shared.engine.container_root(), user)

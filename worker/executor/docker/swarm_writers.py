@@ -1,0 +1,56 @@
+"""Keeps a task from starting while a container of Docker Swarm on this node writes to the same data."""
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from typing import Any
+
+from core.model import MountType, Task
+from core.paths import is_data
+from core.socket_mounts import normal_path
+from worker.engine.calls import Engine, EngineError
+from worker.executor.docker.containers import task_of
+from worker.task_errors import BlockedError
+
+_SWARM_TASK, _SWARM_SERVICE = "com.docker.swarm.task.id", "com.docker.swarm.service.name"
+
+
+class SwarmWriters:
+    """The guard of one task. Its methods may raise EngineGone and EngineError."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._blocker = ""
+        """The id of the container that the last check has found."""
+
+    async def check(self, task: Task) -> None:
+        """Raise BlockedError if a container of Swarm writes to the task's data. Expand the task's templates first."""
+        sources = _written_by(task)
+        for entry in await self._engine.live_containers_with(sources) if sources else ():
+            labels = entry["Labels"] or {}
+            if _SWARM_TASK in labels and not task_of(entry) and (source := _common(entry, sources)):
+                self._blocker, service = entry["Id"], labels.get(_SWARM_SERVICE, "")
+                raise BlockedError(
+                    f"Docker Swarm's service {service} writes to {source} on this node, and two writers would damage "
+                    "the data. Move that service with `pyswarm migrate`, or stop it in Swarm"
+                )
+
+    async def wait(self) -> None:
+        """Wait until the container that the last check has found has stopped."""
+        if self._blocker:
+            with suppress(EngineError):  # the container was removed
+                await self._engine.wait(self._blocker)
+            self._blocker = ""
+
+
+def _written_by(task: Task) -> list[str]:
+    """Return the names of the volumes and the paths of the node to which the task may write."""
+    mounts = [mount for mount in task.spec.container.mounts if mount.source and not mount.read_only]
+    paths = [mount.source for mount in mounts if mount.type is MountType.BIND and is_data(mount.source)]
+    volumes = [mount.source for mount in mounts if mount.type is MountType.VOLUME]
+    return sorted({*volumes, *paths, *map(normal_path, paths)})
+
+
+def _common(entry: Mapping[str, Any], sources: Collection[str]) -> str:
+    """Return one of `sources` that the listed container mounts writable, or an empty string."""
+    written = (mount.get("Name") or mount["Source"] for mount in entry["Mounts"] or () if mount["RW"])
+    return next((source for source in written if source in sources), "")

@@ -6,6 +6,7 @@ from core.ids import ID_LENGTH, base36
 from core.model import Network, NetworkSpec, Service, Task, TaskSpec
 from core.routes import SINCE as ROUTES_SINCE
 from core.routes import is_router, valid_routes
+from manager.encryption import with_default_encryption
 from manager.store import Transaction, View
 
 NETWORKS_SINCE = 3
@@ -14,7 +15,7 @@ NETWORKS_SINCE = 3
 
 def create_ingress_network(tx: Transaction, network_id: str) -> None:
     """Create the cluster's ingress network. The allocator then assigns its subnet."""
-    tx.create(Network(id=network_id, spec=NetworkSpec(name="ingress", ingress=True)))
+    tx.create(Network(id=network_id, spec=with_default_encryption(tx, NetworkSpec(name="ingress", ingress=True))))
 
 
 def needs_route_address(spec: TaskSpec) -> bool:

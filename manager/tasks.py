@@ -32,6 +32,7 @@ _LATER = 2**63
 """Stands for the creation time of a task that is not stored yet."""
 UNMET_CONSTRAINTS = "assigned node no longer meets constraints"
 LOST_RESOURCES = "assigned node no longer has the reserved resources"
+LOST_ENCRYPTION = "assigned node can no longer encrypt networks"
 _END_OF_STREAK = 600 * SECOND
 """A task that fails after it has run for this time (ns) begins a new streak of failures."""
 _BY_ITSELF = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
@@ -75,7 +76,11 @@ def host_of(view: View, task: Task) -> str:
 
 def was_evicted(task: Task) -> bool:
     """Return whether a manager has rejected the task. Its container may still run."""
-    return task.status.state is TaskState.REJECTED and task.status.message in (UNMET_CONSTRAINTS, LOST_RESOURCES)
+    return task.status.state is TaskState.REJECTED and task.status.message in (
+        UNMET_CONSTRAINTS,
+        LOST_RESOURCES,
+        LOST_ENCRYPTION,
+    )
 
 
 def was_placed(task: Task) -> bool:

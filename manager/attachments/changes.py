@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from core.errors import FailedPrecondition, PermissionDenied
 from core.model import AttachedContainer, Network, Node
 from core.model.network import is_encrypted
+from manager.encryption import encryption_problem
 from manager.store import Transaction, View, lookup
 
 
@@ -124,11 +125,11 @@ def _keep_networks(tx: Transaction, item: AttachedContainer, kept: Collection[st
 
 def _check_support(node: Node | None, network: Network) -> None:
     description = node.description if node is not None else None
-    features = description.network_features if description is not None else ()
-    for feature in ("overlay", *(("encrypted",) if is_encrypted(network.spec.options) else ())):
-        if feature not in features:
-            problems = "; ".join(description.network_problems) if description is not None else ""
-            raise FailedPrecondition(
-                f"this node does not support the network {network.spec.name}: "
-                f"{problems or f'its kernel lacks the feature {feature}'}"
-            )
+    problem = ""
+    if node is None or description is None or "overlay" not in description.network_features:
+        problems = description.network_problems if description is not None else ()
+        problem = "; ".join(problems) or "its kernel lacks the feature overlay"
+    elif is_encrypted(network.spec.options):
+        problem = encryption_problem(node)
+    if problem:
+        raise FailedPrecondition(f"this node does not support the network {network.spec.name}: {problem}")

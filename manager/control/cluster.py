@@ -40,6 +40,7 @@ def update_cluster(tx: Transaction, version: int, spec: ClusterSpec, rotations: 
         raise OutOfSequence
     spec = replace(  # Docker's clients omit these settings
         spec,
+        encrypt_networks=cluster.spec.encrypt_networks,
         volume_placement=spec.volume_placement or cluster.spec.volume_placement,
         image_cache="" if spec.image_cache == OFF else spec.image_cache or cluster.spec.image_cache,
     )

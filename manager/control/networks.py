@@ -5,15 +5,16 @@ from dataclasses import replace
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument
-from core.model import Network, NetworkSpec, PublishMode, Service, ServiceSpec
+from core.model import Network, NetworkSpec, PublishMode, Service, ServiceSpec, tunnels
 from core.model.network import is_encrypted
 from core.routes import valid_routes
 from manager.control import objects
 from manager.control.overlaps import overlapping
+from manager.encryption import can_encrypt, encryption_problem, with_default_encryption
 from manager.orchestrator.update_status import is_under_way
 from manager.store import Transaction, View, lookup
-
-_ENCRYPTED_FEATURE = "encrypted"
+from manager.store.level import level_of
+from manager.volumes.homes import hostname_of
 
 
 def create_network(tx: Transaction, network_id: str, spec: NetworkSpec) -> None:
@@ -25,7 +26,7 @@ def create_network(tx: Transaction, network_id: str, spec: NetworkSpec) -> None:
     Raise AlreadyExists for a name in use or a second ingress network, and InvalidArgument for a subnet in use. Raise
     FailedPrecondition for an encrypted network if no node supports it.
     """
-    objects.create(tx, Network, network_id, spec, check_new_network)
+    objects.create(tx, Network, network_id, with_default_encryption(tx, spec), check_new_network)
 
 
 def check_new_network(view: View, spec: NetworkSpec) -> None:
@@ -36,7 +37,7 @@ def check_new_network(view: View, spec: NetworkSpec) -> None:
         for other in view.networks():
             if other.spec.ingress and not other.removed:
                 raise AlreadyExists(f"ingress network ({other.spec.name}) is already present: remove it first")
-    if is_encrypted(spec.options):
+    if is_encrypted(with_default_encryption(view, spec).options):
         _check_encryption(view)
     for subnet in spec.subnets:
         if subnet.subnet:
@@ -120,11 +121,12 @@ def _publishes_on_all_nodes(spec: ServiceSpec) -> bool:
 
 
 def _check_encryption(view: View) -> None:
-    if not any(_ENCRYPTED_FEATURE in node.description.network_features for node in view.nodes() if node.description):
-        raise FailedPrecondition(
-            "no node of the cluster supports encrypted networks, because pyswarm does not encrypt packets between "
-            "nodes yet: create the network without the option encrypted, and connect the nodes by a private link"
-        )
+    advice = "For a network without encryption, set its option encrypted=false"
+    if level_of(view) < tunnels.SINCE:
+        raise FailedPrecondition(f"encrypted networks need a newer version of pyswarm on all managers. {advice}")
+    if not any(map(can_encrypt, view.nodes())):
+        example = min((f" ({hostname_of(node)}: {encryption_problem(node)})" for node in view.nodes()), default="")
+        raise FailedPrecondition(f"no node of the cluster supports encrypted networks{example}. {advice}")
 
 
 def _check_overlaps(view: View, wanted: IPv4Network | IPv6Network) -> None:

@@ -53,7 +53,15 @@ def cluster_info(view: View, members: Iterable[Member], times: ClusterTiming) ->
 def session_info(cluster: ClusterInfo, node: Node) -> pb.SessionInfo:
     """Return the information for the session of `node`, without what the node itself has reported."""
     sent = replace(
-        node, meta=Meta(), description=None, status=NodeStatus(), port_errors=(), network_errors=(), volumes=None
+        node,
+        meta=Meta(),
+        description=None,
+        status=NodeStatus(),
+        port_errors=(),
+        network_errors=(),
+        volumes=None,
+        tunnel=None,
+        unreachable_peers=(),
     )
     return pb.SessionInfo(
         node=encode(sent),

@@ -28,6 +28,7 @@ from core.model import (
 from core.model.routing import RouteError, RouterAck, RouterTraffic
 from core.volumes import HOMES, SINCE
 from identity.model import NodeIdentity
+from manager.allocator import tunnels
 from manager.dispatcher import nodes
 from manager.dispatcher.hold import AssignmentHold
 from manager.dispatcher.image_downloads import Downloader, ImageDownloads
@@ -101,6 +102,8 @@ class LeaderTerm:
         self._certificates = NodeWriter(store, self._writes)
         self._port_errors = NodeWriter(store, self._writes)
         self._network_errors = NodeWriter(store, self._writes)
+        self._tunnels = NodeWriter(store, self._writes)
+        self._switches = NodeWriter(store, self._writes)
         self._route_errors = NodeWriter(store, self._writes)
         self._volumes = NodeWriter(store, self._writes)
         self._states = NodeWriter(store, self._writes)
@@ -113,7 +116,7 @@ class LeaderTerm:
         call_later = asyncio.get_running_loop().call_later
         self._drain = AckTimer(clock, call_later, GRACE, self._touch_task)
         """Delays the stop of tasks until no node sends new connections to their published ports."""
-        self.networks = NetworkSync(store, clock, call_later, sessions, self._touch_task)
+        self.networks = NetworkSync(store, clock, call_later, sessions, self._touch_task, self._allow_switch)
         self.routers = RouterSync(store, sessions, self._touch_task)
         self._on_traffic = on_traffic
         self._monitor = LivenessMonitor(self.liveness, self._writes, clock, catch_up, self._heartbeats_missed)
@@ -271,9 +274,15 @@ class LeaderTerm:
         self._port_errors.update(node_id, partial(nodes.with_port_errors, errors=errors))
 
     def _receive_network_ack(self, node_id: str, ack: NetworkAck) -> None:
+        if ack.tunnel is not None:
+            tunnels.check_report(self._store, node_id, ack.tunnel)
+        self._tunnels.update_with_view(node_id, partial(tunnels.with_report, report=ack.tunnel))
         self.networks.acked(node_id, ack.version)
         errors = [error for error in ack.errors if self._store.network(error.network_id) is not None]
         self._network_errors.update(node_id, partial(nodes.with_network_errors, errors=errors))
+
+    def _allow_switch(self, node_id: str, next_key: bytes) -> None:
+        self._switches.update(node_id, partial(tunnels.with_switch, next_key=next_key))
 
     def _receive_router_ack(self, node_id: str, ack: RouterAck) -> None:
         if self.routers.has_router(node_id):

@@ -14,7 +14,7 @@ from manager.dispatcher import nodes
 from manager.dispatcher.reports import record_statuses, size_of
 from manager.dispatcher.session import AgentSession
 from manager.replicator import Replicator
-from manager.store import Store, Transaction
+from manager.store import Store, Transaction, View
 
 MAX_SIZE = 96 << 10
 """The maximum estimated size of several changes that are written together, in bytes."""
@@ -137,10 +137,14 @@ class NodeWriter:
         self._store = store
         self._writes = writes
         self._writing: set[str] = set()
-        self._waiting: dict[str, Callable[[Node], Node]] = {}
+        self._waiting: dict[str, Callable[[View, Node], Node]] = {}
 
     def update(self, node_id: str, change: Callable[[Node], Node]) -> None:
         """Write the result of `change`. After a failure, the node reports the change again in its next session."""
+        self.update_with_view(node_id, lambda _, node: change(node))
+
+    def update_with_view(self, node_id: str, change: Callable[[View, Node], Node]) -> None:
+        """Like `update`, for a change that depends on other objects."""
         self._waiting[node_id] = change
         if node_id not in self._writing:
             self._write(node_id)
@@ -148,10 +152,13 @@ class NodeWriter:
     def _write(self, node_id: str) -> None:
         change = self._waiting.pop(node_id, None)
         node = self._store.node(node_id)
-        if change is None or node is None or (changed := change(node)) == node:
+        if change is None or node is None or (changed := change(self._store, node)) == node:
             return
         self._writing.add(node_id)
-        decide = partial(nodes.update, node_id=node_id, change=change)
+
+        def decide(tx: Transaction) -> None:
+            nodes.update(tx, node_id, partial(change, tx))
+
         write = self._writes.submit(decide, encode(changed).ByteSize(), urgent=True)
         write.add_done_callback(partial(self._written, node_id))
 

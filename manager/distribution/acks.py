@@ -5,6 +5,7 @@ connections. Each change has a version, and a node that acknowledges a version h
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Protocol
@@ -41,7 +42,8 @@ class Acks:
     def __init__(self, grace: int) -> None:
         self._grace = grace
         self._rounds: list[_Round] = []
-        self._waiting: set[str] = set()
+        self._waiting: Counter[str] = Counter()
+        """Maps task ids to the number of rounds in which the task waits."""
 
     def begin(self, version: int, task_ids: Iterable[str], nodes: Iterable[str], now: int) -> None:
         """Make the tasks wait until `nodes` have acknowledged `version`.
@@ -79,7 +81,10 @@ class Acks:
                     examples=sorted(round_.nodes)[:3],
                 )
         released = [task_id for round_ in due for task_id in round_.tasks]
-        self._waiting.difference_update(released)
+        for task_id in released:
+            self._waiting[task_id] -= 1
+            if not self._waiting[task_id]:
+                del self._waiting[task_id]
         return released
 
     def next_due(self) -> int | None:

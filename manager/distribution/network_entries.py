@@ -20,8 +20,10 @@ from core.model import (
     Task,
     TaskState,
 )
+from core.model.tunnels import Tunnel
 from core.routes import is_router
 from core.task_template import hostname_of
+from manager.encryption import can_encrypt
 
 SHORT_ID = 12
 """The length of a container's short id, which Docker uses as hostname."""
@@ -129,6 +131,11 @@ def reach_of(node: Node) -> tuple[str, bool, str]:
     addr = node.description.data_path_addr if node.description is not None else ""
     hostname = node.description.hostname if node.description is not None else ""
     return addr or node.status.addr, node.status.state is NodeState.DOWN, hostname
+
+
+def tunnel_of(node: Node) -> Tunnel | None:
+    """Return the node's tunnel; None if it has no key, or cannot use it."""
+    return node.tunnel if can_encrypt(node) else None
 
 
 def _without_prefix(address: str) -> str:

@@ -27,6 +27,7 @@ class NetworkLog:
 
     def __init__(self) -> None:
         self.settings: NetworkSettings | None = None
+        self.is_encrypted = False
         self.set_at = -1
         """The version of the last change of `settings`."""
         self.peers: Log[NetworkPeer] = Log()
@@ -38,7 +39,8 @@ class NetworkLog:
         """Maps node ids to the number of the network's containers on the node."""
         self._samples: set[str] = set()
         """The two lowest ids in `endpoints`. With them, every node knows another node before any task runs, and can
-        check its firewall and its link to the other nodes."""
+        check its firewall and its link to the other nodes. An encrypted network has none, because every node would be
+        a peer of their tunnels."""
         self._encoded: dict[tuple[int, int | None], list[bytes]] = {}
         """A cache for `changes_since`, because many nodes receive the same changes."""
         self._encoded_endpoints: dict[str, bytes] = {}
@@ -113,7 +115,7 @@ class NetworkLog:
         return node_id in self.users or node_id in self._samples
 
     def _choose_samples(self, candidates: set[str], version: int) -> None:
-        before, self._samples = self._samples, set(nsmallest(2, candidates))
+        before, self._samples = self._samples, set(nsmallest(0 if self.is_encrypted else 2, candidates))
         for node_id in sorted(before ^ self._samples):
             self._update_sharing(node_id, version)
 

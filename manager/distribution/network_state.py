@@ -5,7 +5,7 @@ which clients reach published ports.
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from core.codec import dump
 from core.model import (
@@ -20,9 +20,18 @@ from core.model import (
     Task,
     TaskState,
 )
+from core.model.network import is_encrypted
 from core.routes import is_router
-from manager.distribution.network_entries import entries_of, peers_of, peers_of_container, reach_of, settings_of
+from manager.distribution.network_entries import (
+    entries_of,
+    peers_of,
+    peers_of_container,
+    reach_of,
+    settings_of,
+    tunnel_of,
+)
 from manager.distribution.network_log import NetworkLog
+from manager.encryption import can_encrypt
 from manager.store import Event, EventKind, View
 
 FEATURE = "overlay"
@@ -58,6 +67,12 @@ class NetworkTable:
         """Ids of ingress networks."""
         self._nodes: set[str] = set()
         """Ids of nodes with FEATURE."""
+        self._encrypting: set[str] = set()
+        """Ids of those of them that receive encrypted networks."""
+        self._without_key: set[str] = set()
+        """Ids of tasks and attached containers that are in an encrypted network, while their node has no key."""
+        self.tunnel_versions: dict[str, int] = {}
+        """Maps the ids of nodes with a tunnel to the version of its last change."""
         self._peers: dict[str, dict[str, NetworkPeer]] = {}
         """The outer keys are ids of tasks and attached containers. The inner keys are network ids."""
         self._services: dict[str, dict[str, NetworkService]] = {}
@@ -90,7 +105,7 @@ class NetworkTable:
             item = event.object
             deleted = event.kind is EventKind.DELETE
             if isinstance(item, Node):
-                tasks = self._update_node(event, item, view)
+                tasks = self._update_node(event, item, view, version)
                 changed |= self._set_endpoints(item, version, effect)
                 for task in tasks:
                     changed |= self._update_task(task, view, version, effect)
@@ -107,7 +122,8 @@ class NetworkTable:
             effect.nodes |= self._users_of(changed - self._ingress)
             for network_id in changed & self._ingress:
                 network = self._networks[network_id]
-                concerned = self._nodes if network.shared_at == version else self._nodes & network.users.keys()
+                able = self._able(network_id)
+                concerned = able if network.shared_at == version else able & network.users.keys()
                 effect.others |= concerned - effect.nodes
         for network_id in changed:
             if self._networks[network_id].is_unused:
@@ -118,7 +134,7 @@ class NetworkTable:
     def nodes_of(self, network_ids: Iterable[str]) -> set[str]:
         """Return the nodes that receive changes of these networks."""
         found = [network_id for network_id in network_ids if self._is_ready(network_id)]
-        return self._users_of(found) & self._nodes
+        return self._users_of(found)
 
     def has_networks(self, node_id: str) -> bool:
         """Return whether the node supports networks."""
@@ -126,7 +142,19 @@ class NetworkTable:
 
     def networks_of(self, node_id: str) -> list[str]:
         used = self._ingress | self._used.get(node_id, set())
-        return [network_id for network_id in sorted(used) if self._is_ready(network_id)]
+        return [key for key in sorted(used) if self._is_ready(key) and node_id in self._able(key)]
+
+    def encrypted_networks_of(self, node_id: str) -> dict[str, bool]:
+        """Return the node's encrypted networks. The values tell whether it has containers in them."""
+        return {key: node_id in self._networks[key].users for key in self._encrypted(self.networks_of(node_id))}
+
+    def tunnel_peers(self, network_id: str, is_user: bool) -> set[str]:
+        """Return the nodes that receive a node's keys with this network. `is_user`: the node has containers in it."""
+        return self.nodes_of([network_id]) if is_user else self._encrypting & self._networks[network_id].users.keys()
+
+    def waits_for_key(self, peer_id: str) -> bool:
+        """Return whether the task or attached container needs a key that its node has not reported yet."""
+        return peer_id in self._without_key
 
     def needs_endpoints(self, node_id: str, network_id: str) -> bool:
         """Return whether the node receives all endpoints of the network."""
@@ -146,18 +174,23 @@ class NetworkTable:
         network = self._networks.get(network_id)
         return network is not None and network.settings is not None
 
+    def _able(self, network_id: str) -> set[str]:
+        """Return the nodes that may receive the network. The others would carry an encrypted one in clear."""
+        network = self._networks.get(network_id)
+        return self._encrypting if network is not None and network.is_encrypted else self._nodes
+
     def _users_of(self, network_ids: Iterable[str]) -> set[str]:
         found: set[str] = set()
         for network_id in network_ids:
-            if network_id in self._ingress:
-                return set(self._nodes)
-            found |= self._networks[network_id].users.keys()
+            able = self._able(network_id)
+            found |= able if network_id in self._ingress else able.intersection(self._networks[network_id].users)
         return found
 
     def _update_network(self, item: Network, view: View, version: int, effect: Effect) -> set[str]:
         """Return the network's id if its settings have changed."""
         deleted = view.network(item.id) is None
         network = self._network(item.id)
+        network.is_encrypted = is_encrypted(item.spec.options)
         effect.nodes |= self._users_of([item.id]) if deleted else set()
         if item.spec.ingress and not deleted:
             self._ingress.add(item.id)
@@ -171,12 +204,18 @@ class NetworkTable:
         network.changed()
         return {item.id}
 
-    def _update_node(self, event: Event, node: Node, view: View) -> Iterable[Task]:
+    def _update_node(self, event: Event, node: Node, view: View, version: int) -> Iterable[Task]:
         """Return the tasks whose peers may have changed."""
         description = node.description
         supported = description is not None and FEATURE in description.network_features
         (self._nodes.add if supported and event.kind is not EventKind.DELETE else self._nodes.discard)(node.id)
-        if event.kind is EventKind.UPDATE and isinstance(event.old, Node) and reach_of(event.old) == reach_of(node):
+        (self._encrypting.add if node.id in self._nodes and can_encrypt(node) else self._encrypting.discard)(node.id)
+        old = event.old if event.kind is EventKind.UPDATE and isinstance(event.old, Node) else None
+        if event.kind is EventKind.DELETE or tunnel_of(node) is None:
+            self.tunnel_versions.pop(node.id, None)
+        elif old is None or tunnel_of(old) != tunnel_of(node):
+            self.tunnel_versions[node.id] = version
+        if old is not None and (reach_of(old), tunnel_of(old)) == (reach_of(node), tunnel_of(node)):
             return ()
         return tuple(view.tasks_of_node(node.id))
 
@@ -197,7 +236,7 @@ class NetworkTable:
         if not task.addresses and task.id not in self._peers:
             return set()
         node = view.node(task.node_id) if view is not None else None
-        peers = peers_of(task, node, self._ingress) if node is not None else {}
+        peers = self._with_tunnel(peers_of(task, node, self._ingress), node) if node is not None else {}
         self._note_progress(task, self._peers.get(task.id, {}), peers, effect)
         return self._set_peers(task.id, task.node_id, peers, version, effect)
 
@@ -206,7 +245,7 @@ class NetworkTable:
     ) -> set[str]:
         """Return the ids of changed networks. Without `view`, remove the container's peers."""
         node = view.node(container.node_id) if view is not None else None
-        peers = peers_of_container(container, node) if node is not None else {}
+        peers = self._with_tunnel(peers_of_container(container, node), node) if node is not None else {}
         new = tuple(sorted(peers.keys() - self._peers.get(container.id, {}).keys()))
         if new:
             effect.starting.setdefault(new, []).append(container.id)
@@ -217,18 +256,39 @@ class NetworkTable:
 
         Clients can connect to published ports through any node.
         """
-        supported = node.id in self._nodes
-        endpoint = NetworkPeer(node.id, node_id=node.id, node_addr=reach_of(node)[0]) if supported else None
-        changed = {key for key in self._ingress if self._network(key).set_endpoint(node.id, endpoint, version)}
+        endpoint = NetworkPeer(node.id, node_id=node.id, node_addr=reach_of(node)[0])
+        own = self._with_tunnel({key: endpoint for key in self._ingress if node.id in self._able(key)}, node)
+        changed = {key for key in self._ingress if self._network(key).set_endpoint(node.id, own.get(key), version)}
         for network_id in changed:
             self._networks[network_id].changed()
             effect.nodes.add(node.id)
         return changed
 
+    def _with_tunnel(self, peers: dict[str, NetworkPeer], node: Node) -> dict[str, NetworkPeer]:
+        """Add the node's tunnel to its peers in encrypted networks, and return `peers`."""
+        for key in self._encrypted(peers):
+            tunnel = tunnel_of(node)
+            peers[key] = replace(peers[key], tunnel=tunnel, serving=peers[key].serving and tunnel is not None)
+        return peers
+
+    def _encrypted(self, network_ids: Iterable[str]) -> list[str]:
+        return [key for key in network_ids if key in self._networks and self._networks[key].is_encrypted]
+
+    def _note_key(self, peer_id: str, peers: dict[str, NetworkPeer], effect: Effect) -> None:
+        """Make a container that has waited for its node's key also wait until the other nodes have this key."""
+        encrypted = self._encrypted(peers)
+        if encrypted and peers[encrypted[0]].tunnel is None:
+            self._without_key.add(peer_id)
+        elif peer_id in self._without_key:
+            self._without_key.discard(peer_id)
+            if encrypted:
+                effect.starting.setdefault(tuple(sorted(encrypted)), []).append(peer_id)
+
     def _set_peers(
         self, peer_id: str, node_id: str, peers: dict[str, NetworkPeer], version: int, effect: Effect
     ) -> set[str]:
         """Return the ids of changed networks."""
+        self._note_key(peer_id, peers, effect)
         old = self._peers.pop(peer_id, {})
         if peers:
             self._peers[peer_id] = peers

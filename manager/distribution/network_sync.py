@@ -1,17 +1,21 @@
 """Sends each node the changes of its networks. Tasks start and stop after the nodes have applied the changes."""
 
+import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from typing import Protocol
 
 from core.clock import MILLISECOND, SECOND, Clock
 from core.model import Task
 from manager.distribution.acks import GRACE, AckTimer, CallLater, Timer
+from manager.distribution.key_rotation import KeyRotations
 from manager.distribution.network_state import Effect, NetworkTable, NodeNetworks
 from manager.store import Commit, Store
 
 BROADCAST_PAUSE = 2 * MILLISECOND
 """The time (ns) between two broadcasts, for each receiver of the first: 2 s for 1,000 nodes. A broadcast sends
 changes of the ingress network to nodes. Without pauses, broadcasts could occupy the leader."""
+ROTATION_PAUSE = 0.05
+"""The minimum time (s) between two searches for a node that may switch its key."""
 
 
 class Session(Protocol):
@@ -24,7 +28,10 @@ class Session(Protocol):
 
 
 class NetworkSync:
-    """Each new leader creates a new NetworkSync. `on_release` gets the id of each task that may start or stop now."""
+    """Each new leader creates a new NetworkSync. `on_release` gets the id of each task that may start or stop now.
+
+    `on_switch` gets the id and the next key of each node that may switch to this key.
+    """
 
     def __init__(
         self,
@@ -33,6 +40,7 @@ class NetworkSync:
         call_later: CallLater,
         sessions: Mapping[str, Session],
         on_release: Callable[[str], None],
+        on_switch: Callable[[str, bytes], None],
     ) -> None:
         self._store = store
         self._sessions = sessions
@@ -46,6 +54,10 @@ class NetworkSync:
         self._broadcast_timer: Timer | None = None
         self._starting = AckTimer(clock, call_later, 0, on_release)
         self._stopping = AckTimer(clock, call_later, GRACE, on_release)
+        self._rotations = KeyRotations(store, self._table, clock.now())
+        self._on_switch = on_switch
+        self._store_has_changed = asyncio.Event()
+        self._rotation_timer: Timer | None = None
 
     def adopt(self, alive: Iterable[str]) -> None:
         """After an election, delay the start and stop of tasks until the `alive` nodes have applied earlier changes."""
@@ -54,8 +66,9 @@ class NetworkSync:
     def close(self) -> None:
         self._starting.close()
         self._stopping.close()
-        if self._broadcast_timer is not None:
-            self._broadcast_timer.cancel()
+        for timer in (self._broadcast_timer, self._rotation_timer):
+            if timer is not None:
+                timer.cancel()
 
     def store_changed(self, commit: Commit) -> None:
         effect = self._table.observe(self._store, commit.events, commit.index)
@@ -66,11 +79,16 @@ class NetworkSync:
             delay = max(0, self._broadcast_at - self._clock.now()) / SECOND
             self._broadcast_timer = self._call_later(delay, self._broadcast)
         self._wait(effect, self._sessions)
+        self._store_has_changed.set()
+        self._rotations.observe(commit.events, self._clock.now())
+        self._check_rotations_soon()
 
     def acked(self, node_id: str, version: int) -> None:
         """Record that the node has applied all changes up to `version`."""
         self._starting.acked(node_id, version)
         self._stopping.acked(node_id, version)
+        self._rotations.acked(node_id, version)
+        self._check_rotations_soon()
 
     def node_left(self, node_id: str) -> None:
         self._starting.node_left(node_id)
@@ -81,16 +99,30 @@ class NetworkSync:
         return session.networks.next(self._table)
 
     def is_connected(self, task: Task) -> bool:
-        """Return whether the task has addresses, and all nodes of its networks have received them."""
-        return bool(task.addresses) and not self._starting.is_waiting(task.id)
+        """Return whether the task has addresses, and all nodes of its networks have them and its node's key."""
+        return bool(task.addresses) and not (self._starting.is_waiting(task.id) or self._table.waits_for_key(task.id))
 
     async def until_connected(self, attachment_id: str) -> None:
         """Wait until the nodes have received the addresses of an attached container, which belongs to no service."""
+        while self._table.waits_for_key(attachment_id):
+            self._store_has_changed.clear()
+            await self._store_has_changed.wait()
         await self._starting.until_released(attachment_id)
 
     def is_draining(self, task: Task) -> bool:
         """Return whether nodes may still send new connections to the task."""
         return self._stopping.is_waiting(task.id)
+
+    def _check_rotations_soon(self) -> None:
+        if self._rotations.is_active and self._rotation_timer is None:
+            self._rotation_timer = self._call_later(ROTATION_PAUSE, self._check_rotations)
+
+    def _check_rotations(self) -> None:
+        self._rotation_timer = None
+        if (switch := self._rotations.next_switch(self._clock.now())) is not None:
+            self._on_switch(*switch)
+        if self._rotations.is_switching(self._clock.now()):  # no event follows if the node fails to switch
+            self._check_rotations_soon()
 
     def _broadcast(self) -> None:
         self._broadcast_timer = None

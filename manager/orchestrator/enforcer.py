@@ -5,8 +5,18 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from core.model import Node, Resources, Task, TaskState
+from manager.encryption import can_encrypt, uses_encrypted_network
 from manager.store import Event, EventKind, Transaction
-from manager.tasks import LOST_RESOURCES, UNMET_CONSTRAINTS, in_order, is_live, is_usable, satisfies, service_for
+from manager.tasks import (
+    LOST_ENCRYPTION,
+    LOST_RESOURCES,
+    UNMET_CONSTRAINTS,
+    in_order,
+    is_live,
+    is_usable,
+    satisfies,
+    service_for,
+)
 from manager.worklist import Worklist
 
 MAX_CHECKS = 1_000
@@ -16,8 +26,9 @@ MAX_CHECKS = 1_000
 class ConstraintEnforcer:
     """Implements `manager.orchestrator.Controller`.
 
-    Tasks are set to REJECTED if their node no longer satisfies their constraints or reservations. The restart policy
-    determines whether they are replaced. Tasks on paused and drained nodes are not checked.
+    Tasks are set to REJECTED if their node no longer satisfies their constraints or reservations, or can no longer
+    encrypt their networks. The restart policy determines whether they are replaced. Tasks on paused and drained nodes
+    are not checked.
     """
 
     def __init__(self) -> None:
@@ -50,6 +61,8 @@ class ConstraintEnforcer:
                 continue
             if not _is_allowed(tx, node, task):
                 _reject(tx, task, UNMET_CONSTRAINTS, now)
+            elif not can_encrypt(node) and uses_encrypted_network(tx, task):
+                _reject(tx, task, LOST_ENCRYPTION, now)
             elif not free.reserve(task):
                 _reject(tx, task, LOST_RESOURCES, now)
         return len(tasks)

@@ -3,13 +3,15 @@
 from collections.abc import Iterable, Iterator
 
 from core.model import Availability, NodeState, Platform, Plugin, Role
+from core.model.tunnels import WIREGUARD
 from core.run_options import CDI, GPU
 from core.units import format_size
 from core.words import pluralize
+from manager.encryption import encryption_problem
 from manager.scheduler import unknown_keys
 from manager.scheduler.constraint import Constraint, is_engine_label, is_label, label_name, matches, value_of
 from manager.scheduler.node_info import NodeInfo
-from manager.scheduler.requirements import ENCRYPTED, IPV6, OVERLAY, Requirements, units
+from manager.scheduler.requirements import IPV6, OVERLAY, Requirements, units
 
 _CPU = 10**9
 """One CPU in nano-CPUs."""
@@ -87,8 +89,8 @@ def on_networks(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
         yield f"cannot connect containers to networks: {'; '.join(problems) or 'update pyswarm on that node'}"
         return
     missing = set(wanted.network_features) - node.network_features
-    if ENCRYPTED in missing:
-        yield "its version of pyswarm does not support encrypted networks: use a network without the option encrypted"
+    if WIREGUARD in missing:
+        yield f"cannot encrypt networks: {encryption_problem(node.node)}"
     if IPV6 in missing:
         yield (
             "IPv6 is turned off there: run `sysctl -w net.ipv6.conf.all.disable_ipv6=0` on that node, or use a network "

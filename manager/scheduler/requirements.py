@@ -26,17 +26,21 @@ from core.model import (
     TaskSpec,
 )
 from core.model.network import is_encrypted
+from core.model.tunnels import WIREGUARD
 from core.newer_values import level_needed
 from core.routes import SINCE as ROUTES_SINCE
 from core.run_options import needed_features, node_platform
+from manager.encryption import is_encrypted_ingress
 from manager.ingress_network import needs_route_address
 from manager.scheduler.constraint import Constraint, parse_constraints
 from manager.store import View
 
 VOLUME_PLUGIN, LOG_PLUGIN = "Volume", "Log"
-OVERLAY, ENCRYPTED, IPV6 = "overlay", "encrypted", "ipv6"
+OVERLAY, IPV6 = "overlay", "ipv6"
 FeaturesByNetwork = Mapping[str, tuple[str, ...]]
 """Maps network ids to the features that a network needs besides `overlay`."""
+INGRESS = "ingress"
+"""A further key of FeaturesByNetwork if the ingress network is encrypted. Tasks use it without naming it."""
 _NO_FEATURES: FeaturesByNetwork = {}
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _MACHINES = {"arm": ("armv6l", "armv7l", "armv8l"), "386": ("i386", "i686")}
@@ -102,12 +106,15 @@ def units(resource: GenericResource) -> int:
 
 
 def special_features(view: View) -> FeaturesByNetwork:
-    return {network.id: found for network in view.networks() if (found := features_of(network.spec))}
+    features = {network.id: found for network in view.networks() if (found := features_of(network.spec))}
+    if any(is_encrypted_ingress(network) for network in view.networks()):
+        features[INGRESS] = (WIREGUARD,)
+    return features
 
 
 def features_of(spec: NetworkSpec) -> tuple[str, ...]:
     """Return the features besides `overlay` that a network needs."""
-    wanted = {ENCRYPTED: is_encrypted(spec.options), IPV6: spec.ipv6}
+    wanted = {WIREGUARD: is_encrypted(spec.options), IPV6: spec.ipv6}
     return tuple(feature for feature, is_needed in wanted.items() if is_needed)
 
 
@@ -135,7 +142,9 @@ def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> R
         spec.resources or spec.placement or spec.container.mounts or spec.log_driver or task.ports or spec.networks
     ):
         if is_routed:
-            return Requirements(level=max(level, ROUTES_SINCE), network_features=(OVERLAY,), is_routed=True)
+            return Requirements(
+                level=max(level, ROUTES_SINCE), network_features=(OVERLAY, *features.get(INGRESS, ())), is_routed=True
+            )
         return ANYTHING if level == FIRST else Requirements(level=level)
     reserved = (spec.resources.reservations if spec.resources else None) or _NOTHING
     placement = spec.placement or _ANYWHERE
@@ -160,9 +169,11 @@ def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> R
 
 def _network_features(task: Task, features: FeaturesByNetwork, is_routed: bool) -> tuple[str, ...]:
     networks = task.spec.networks
-    if not (networks or is_routed or any(map(_needs_ingress_network, task.ports))):
-        return ()
     special = {feature for reference in networks for feature in features.get(reference.network_id, ())}
+    if is_routed or any(port.publish_mode is PublishMode.INGRESS for port in task.ports):
+        special.update(features.get(INGRESS, ()))
+    if not (networks or is_routed or special or any(map(_needs_ingress_network, task.ports))):
+        return ()
     return (OVERLAY, *sorted(special))
 
 

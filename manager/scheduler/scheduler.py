@@ -7,6 +7,7 @@ from itertools import islice
 
 from core.clock import SECOND
 from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskState, TaskStatus, Volume, VolumeClaim
+from manager.encryption import is_encrypted_ingress
 from manager.scheduler.bound import BoundTasks, FindPaths, Homes, Route
 from manager.scheduler.failures import Failures
 from manager.scheduler.filters import READY, filters_for, objection_of
@@ -62,6 +63,8 @@ class Scheduler:
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         self._paths.clear()
+        if any(event.kind is not EventKind.UPDATE and is_encrypted_ingress(event.object) for event in events):
+            return self.start(tx, now)  # the requirements of all tasks with published ports or routes change
         for event in events:
             self._observe(event, tx, now)
         if self._read_tasks(tx):

@@ -87,6 +87,12 @@ def _volumes_of_node(node: Node) -> Iterable[str]:
     return [*(volume.name for volume in node.volumes.volumes), *(copy.name for copy in node.volumes.copies)]
 
 
+def _keys_and_addresses(node: Node) -> Iterable[str]:
+    if (tunnel := node.tunnel) is None:
+        return ()
+    return [item for item in (tunnel.key.hex(), tunnel.address, tunnel.next_key.hex(), tunnel.next_address) if item]
+
+
 def _volumes_of_service(service: Service) -> Iterable[str]:
     mounts = service.spec.task.container.mounts
     sources = (mount.source for mount in mounts if mount.type is MountType.VOLUME and mount.source)
@@ -133,7 +139,7 @@ _ALL: tuple[StoredKind[Any], ...] = (
     StoredKind(
         Node,
         "node",
-        indexes={"volume": _volumes_of_node},
+        indexes={"volume": _volumes_of_node, "tunnel": _keys_and_addresses},
         shown_name=lambda node: node.spec.name or (node.description.hostname if node.description else ""),
         watched=_without_volumes,
     ),

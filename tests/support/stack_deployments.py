@@ -138,7 +138,7 @@ class Deployments:
 
 async def _support_encryption(cluster: MemoryCluster) -> None:
     (node,) = cluster.nodes.values()
-    description = replace(node.description or NodeDescription(), network_features=("overlay", "encrypted"))
+    description = replace(node.description or NodeDescription(), network_features=("overlay", "wireguard"))
     await cluster.write(lambda tx: tx.update(replace(node, description=description)))
 
 

@@ -9,8 +9,10 @@ from itertools import combinations
 from typing import TYPE_CHECKING
 
 from core.model import NetworkPeer, NodeState, Task, TaskState
+from core.model.network import is_encrypted
 from manager.distribution.acks import LIMIT
 from manager.store import Event, EventKind
+from tests.support.cluster_sim.tunnels import check_tunnels
 
 if TYPE_CHECKING:
     from tests.support.cluster_sim.agent import SimAgent
@@ -81,6 +83,9 @@ class NetworkRules:
         for agent, network_id, peer in self._others(task, self._starts):
             self.checked["start"] += 1
             assert peer is not None, f"{task.id} starts, but {agent.id} does not know it in {network_id}"
+            if self._is_encrypted(network_id):
+                self.checked["encrypted start"] += 1
+                assert peer.tunnel is not None, f"{task.id} starts, but {agent.id} lacks the key of its node"
 
     def check_stop(self, task: Task) -> None:
         """No node may send new connections to the task."""
@@ -101,6 +106,10 @@ class NetworkRules:
             for network_id in {address.network_id for address in task.addresses} - ingress:
                 if any(_is_in(other, network_id) and self._is_unfinished(other) for other in agent.running.values()):
                     yield agent, network_id, agent.networks_held.peers.get(network_id, {}).get(task.id)
+
+    def _is_encrypted(self, network_id: str) -> bool:
+        network = self._world.cluster.store.network(network_id)
+        return network is not None and is_encrypted(network.spec.options)
 
     def _is_unfinished(self, task: Task) -> bool:
         stored = self._world.cluster.store.task(task.id)
@@ -134,6 +143,7 @@ class NetworkRules:
 
         In the ingress network, a node with tasks must know all nodes. The others know those with tasks and two samples.
         """
+        check_tunnels(self._world)
         store = self._world.cluster.store
         tasks = [task for task in store.tasks() if TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING]
         ingress = {network.id for network in store.networks() if network.spec.ingress}

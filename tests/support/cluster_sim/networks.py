@@ -7,8 +7,11 @@ from typing import TYPE_CHECKING
 from core.clock import MILLISECOND, SECOND
 from core.codec import load
 from core.model import NetworkPeer, NetworkUpdate, NodeState
+from core.model.network import is_encrypted
+from core.model.tunnels import TunnelReport
 from manager.distribution.network_state import NodeNetworks
 from manager.distribution.network_sync import NetworkSync
+from tests.support.cluster_sim.tunnels import NodeKeys, allow_switch, store_report
 
 if TYPE_CHECKING:
     from tests.support.cluster_sim.world import World
@@ -48,7 +51,9 @@ def lead(world: "World") -> NetworkSync:
     """Return a new leader's `NetworkSync`, built from the store alone."""
     clock = SimClock(world)
     store = world.cluster.store
-    sync = NetworkSync(store, clock, clock.call_later, world.sessions, world.task_released)
+    sync = NetworkSync(
+        store, clock, clock.call_later, world.sessions, world.task_released, partial(allow_switch, world)
+    )
     sync.adopt([node.id for node in store.nodes() if node.status.state is not NodeState.DOWN])
     return sync
 
@@ -60,6 +65,8 @@ class HeldNetworks:
         self.peers: dict[str, dict[str, NetworkPeer]] = {}
         """The peers that the node has received, by network id and task id."""
         self.sent = NodeNetworks(node_id)
+        self.keys = NodeKeys(world, node_id)
+        self._encrypted: set[str] = set()
         self._world = world
         self._node_id = node_id
         self._session = 0
@@ -90,6 +97,8 @@ class HeldNetworks:
         for change in update.changes:
             if change.settings is not None:
                 self.peers[change.network_id] = {}
+                if is_encrypted(change.settings.options):
+                    self._encrypted.add(change.network_id)
             peers = self.peers[change.network_id]
             for task_id in change.removed_peers:
                 peers.pop(task_id, None)
@@ -97,10 +106,13 @@ class HeldNetworks:
         for network_id in update.removed:
             del self.peers[network_id]
         if not update.more:
+            held = (peer for key in self._encrypted & self.peers.keys() for peer in self.peers[key].values())
+            self.keys.applied([peer for peer in held if peer.node_id == self._node_id])
             self._acknowledged_at = max(self._acknowledged_at, self._world.now + self._world.latency())
-            acknowledge = partial(self._acknowledge, session, update.version)
+            acknowledge = partial(self._acknowledge, session, update.version, self.keys.report)
             self._world.after(self._acknowledged_at - self._world.now, acknowledge)
 
-    def _acknowledge(self, session: int, version: int) -> None:
+    def _acknowledge(self, session: int, version: int, report: TunnelReport | None) -> None:
         if session == self._session and self._node_id in self._world.sessions:
             self._world.networks.acked(self._node_id, version)
+            store_report(self._world, self._node_id, report)

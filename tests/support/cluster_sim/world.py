@@ -11,6 +11,7 @@ from random import Random
 
 from core.clock import MILLISECOND, SECOND
 from core.model import BackupSnapshot, GenericResource, Node, NodeDescription, NodeState, Resources, Task, TaskState
+from core.model.tunnels import WIREGUARD
 from core.volumes import HOMES, RESTIC, RSYNC
 from manager.control.nodes import forget_node
 from manager.dispatcher.nodes import register, set_state
@@ -36,7 +37,7 @@ def described(cpus: int) -> NodeDescription:
     gpus = [GenericResource("gpu", id=name) for name in ("gpu-a", "gpu-b")]
     generic = (*gpus, GenericResource("ssd", value=3))
     resources = Resources(cpus * 10**9, 1 << 33, generic)
-    return NodeDescription("", LINUX, resources, network_features=("overlay",))
+    return NodeDescription("", LINUX, resources, network_features=("overlay", WIREGUARD))
 
 
 class World:
@@ -131,6 +132,13 @@ class World:
     def remove_node(self, node: Node) -> None:
         self.agents[node.id].lose_all()
         self.cluster.write(lambda tx: forget_node(tx, node, self.now))
+
+    def renew_certificates(self) -> None:
+        """Let all nodes begin a rotation of their keys. A node with a new certificate opens a new session."""
+        for agent in list(self.sessions.values()):
+            if agent.networks_held.keys.report is not None:
+                agent.networks_held.keys.rotate()
+                self.cut(agent, 0)
 
     def change_leader(self) -> None:
         """Change the leader. All nodes are UNKNOWN until they reconnect."""

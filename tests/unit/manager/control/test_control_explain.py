@@ -185,10 +185,13 @@ async def test_explanation_names_the_task_that_uses_a_host_port(world: ControlWo
 @pytest.mark.parametrize(
     ("node", "expected"),
     [
-        ({"network_features": ("overlay", "encrypted")}, []),
+        ({"network_features": ("overlay", "wireguard")}, []),
         (
             {"network_features": ("overlay",)},
-            ["its version of pyswarm does not support encrypted networks: use a network without the option encrypted"],
+            [
+                "cannot encrypt networks: its version of pyswarm does not support encrypted networks: "
+                "update pyswarm on that node"
+            ],
         ),
         (
             {"network_problems": ("the kernel has no VXLAN: load the module vxlan",)},

@@ -178,7 +178,7 @@ async def test_encrypted_network_needs_a_node_that_supports_it(world: ControlWor
     node = await world.add_node("n")
     await refused(world, encrypted, FailedPrecondition, "no node of the cluster supports encrypted networks")
     await create(world, "open", options={ENCRYPTED: "false"})
-    description = NodeDescription("n", network_features=("overlay", "encrypted"))
+    description = NodeDescription("n", network_features=("overlay", "wireguard"))
     await world.write(lambda tx: tx.update(replace(node, description=description)))
     assert (await world.control.create_network(encrypted, b"1")).spec == encrypted
 

@@ -51,7 +51,9 @@ class Cluster:
         self.sessions = {node.id: Session(node.id) for node in self.store.nodes()}
         self.delays: list[float] = []
         self.fire: Callable[[], None] = lambda: None
-        self.sync = NetworkSync(self.store, self.clock, self._call_later, self.sessions, lambda task_id: None)
+        self.sync = NetworkSync(
+            self.store, self.clock, self._call_later, self.sessions, lambda task_id: None, lambda *switch: None
+        )
         self.store.watch(self.sync.store_changed)
 
     def put(self, *items: StoreObject) -> None:

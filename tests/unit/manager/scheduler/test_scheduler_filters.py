@@ -206,7 +206,7 @@ def test_filters_are_checked_in_the_order_of_docker_swarm():
     [
         ((), []),
         (("overlay",), ["plain"]),
-        (("overlay", "encrypted"), ["plain", "encrypted"]),
+        (("overlay", "wireguard"), ["plain", "encrypted"]),
         (("overlay", "ipv6"), ["plain", "ipv6"]),
     ],
 )

@@ -47,6 +47,7 @@ from manager.control import nodes, router, secrets_and_configs, services
 from manager.control.api import NO_ROTATIONS, Filters, K, Rotations, State
 from manager.control.canaries import promote_service
 from manager.control.counts import KnownCounts, TaskCounts
+from manager.control.encryption_problems import with_encryption_problems
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
 from manager.control.findings import Finding, RouteCheck, in_order, of_service, of_task
 from manager.control.kinds import CONTROLLED, select, writes_of
@@ -150,12 +151,15 @@ class Control:
         found: list[Node] = []
         async for part in _in_steps(stored, _NODES_PER_STEP):
             with_status = [nodes.with_manager_status(node, members.get(node.id)) for node in part]
-            found += with_overlaps(with_status, self._store.networks())
+            found += self._with_problems(with_status)
         return found
 
     async def get_node(self, ref: str) -> Node:
         await self._read_barrier()
-        return with_overlaps([self._with_status(find_node(self._store, ref))], self._store.networks())[0]
+        return self._with_problems([self._with_status(find_node(self._store, ref))])[0]
+
+    def _with_problems(self, found: list[Node]) -> list[Node]:
+        return with_encryption_problems(self._store, with_overlaps(found, self._store.networks()))
 
     async def update_node(self, node_id: str, version: int, spec: NodeSpec) -> Node:
         validate_node_spec(spec)

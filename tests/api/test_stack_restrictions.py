@@ -24,6 +24,7 @@ async def deploy(pyswarm: PyswarmCli, folder: Path, service: str, network: str =
         ("volumes: [{type: bind, source: /a, target: /b, bind: {recursive: readonly}}]", "", "bind.recursive"),
         ("", "enable_ipv4: false", "networks.default.enable_ipv4"),
         ("", "driver_opts: {encrypted: 'true'}", ":2: networks.default: no node of the cluster supports encrypted"),
+        ("", "driver: bridge, driver_opts: {encrypted: ''}", "no node of the cluster supports encrypted"),
         ("", "ipam: {config: [{subnet: 10.9.0.1/24}]}", ":2: networks.default: invalid subnet"),
     ],
 )
@@ -48,6 +49,9 @@ async def test_changed_settings_of_an_existing_network_are_reported(
         refused = await deploy(pyswarm, tmp_path, "", network)
         assert refused.exit == 1
         assert "network s_default exists and is not internal" in refused.stderr
+    refused = await deploy(pyswarm, tmp_path, "", "attachable: true, driver_opts: {encrypted: ''}")
+    assert (refused.exit, "network s_default exists and is not encrypted" in refused.stderr) == (1, True)
+    assert (await deploy(pyswarm, tmp_path, "", "attachable: true, driver_opts: {encrypted: 'false'}")).stderr == ""
 
 
 async def test_no_new_privileges_applies_and_other_security_options_are_named_as_rights(

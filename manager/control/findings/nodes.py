@@ -5,10 +5,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from core.model import NodeState, Service, Task
 from core.routes import is_router
 from core.words import pluralize
+from manager.control.encryption_problems import failed_handshakes
 from manager.control.findings.finding import Finding, Kind, Severity
 from manager.control.overlaps import with_overlaps
 from manager.control.remedies import network_errors, unserved_ports
 from manager.control.services import ingress_bindings
+from manager.encryption import uses_encrypted_network
 from manager.store import View
 from manager.volumes.homes import hostname_of
 
@@ -26,6 +28,8 @@ def on_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Fin
         yield _finding(view, Kind.PORT, severity, f"cannot serve a published port of {name}", unserved)
     if errors := network_errors(view, service):
         yield _finding(view, Kind.NETWORK, Severity.WARNING, f"cannot set up a network of {name}", errors)
+    if broken := _broken_tunnels(view, live):
+        yield _finding(view, Kind.NETWORK, Severity.WARNING, f"with tasks of {name} cannot reach other nodes", broken)
     nodes = filter(None, map(view.node, {task.node_id for task in live}))
     networks = list(filter(None, (view.network(item.network_id) for item in service.spec.task.networks)))
     prefixes = tuple(f"network {network.spec.name}:" for network in networks)
@@ -48,6 +52,16 @@ def on_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Fin
         yield _finding(view, Kind.HOST, Severity.WARNING, predicate, disturbed)
     if faults:
         yield _finding(view, Kind.DAEMON, Severity.WARNING, f"with tasks of {name} reported errors of pyswarm", faults)
+
+
+def _broken_tunnels(view: View, live: Sequence[Task]) -> dict[str, str]:
+    """Return the failed handshakes of the nodes whose tasks use encrypted networks. The keys are node ids."""
+    nodes = ((task, view.node(task.node_id)) for task in live)
+    return {
+        node.id: text
+        for task, node in nodes
+        if node is not None and (text := failed_handshakes(view, node)) and uses_encrypted_network(view, task)
+    }
 
 
 def unserved_router_ports(view: View, router: Service) -> Iterator[Finding]:

@@ -90,6 +90,8 @@ def _settings(spec: Json) -> Iterator[str]:
     yield f" Volume Placement: {spec.get('VolumePlacement') or _UNSET_PLACEMENT}"
     if "ImageCache" in spec:
         yield f" Image Cache: {spec['ImageCache']}"
+    if spec.get("EncryptNetworks"):
+        yield " Encrypt Networks: true"
 
 
 def _period(nanoseconds: int) -> str:

@@ -17,7 +17,9 @@ from pyswarm.client.connection import Client, Json
 @click.option(
     "-d", "--driver", default="overlay", show_default=True, help="Driver: overlay, or a driver of this node's engine."
 )
-@click.option("-o", "--opt", multiple=True, help="Driver options, like com.docker.network.driver.mtu=1400.")
+@click.option(
+    "-o", "--opt", multiple=True, help="Driver options, like encrypted or com.docker.network.driver.mtu=1400."
+)
 @click.option("--label", multiple=True, type=LABEL, help="Labels of the network, like key=value.")
 @click.option("--attachable", is_flag=True, help="Also accept containers that belong to no service.")
 @click.option("--internal", is_flag=True, help="Restrict external access to the network.")

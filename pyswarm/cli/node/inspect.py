@@ -45,6 +45,12 @@ def pretty_node(found: Json) -> Iterator[str]:
         yield f" Address:\t\t{status['Addr']}"
     if plane := description.get("DataPlane"):
         yield f" Published Ports:\t{capitalised(plane)}"
+    if tunnel := found.get("Tunnel"):
+        yield "WireGuard:"
+        yield f" Implementation:\t{tunnel['Implementation']}"
+        yield f" Public Key:\t\t{tunnel['PublicKey']}"
+        if "NextPublicKey" in tunnel:
+            yield f" Next Public Key:\t{tunnel['NextPublicKey']}"
     if problems := description.get("NetworkProblems"):
         yield "Network Problems:"
         yield from (f" - {problem}" for problem in problems)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-from core.model.network import MTU
+from core.model.network import ENCRYPTED, MTU
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.fixed_addresses import fixed_address
 from pyswarm.client.compose.load import Stack
@@ -69,7 +69,7 @@ def network_body(stack: Stack, name: str, key: str) -> Json:
 def bridge_options(definition: Section) -> list[str]:
     """Return the driver options of a bridge network that an overlay network lacks."""
     options = definition.mapping("driver_opts") if definition.text("driver") == _BRIDGE else {}
-    return [option for option in options if option != MTU]
+    return [option for option in options if option not in (MTU, ENCRYPTED)]
 
 
 def _subnet(config: Section, stack: Stack, name: str, network: str) -> Json:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from core.model.network import ENCRYPTED, is_encrypted
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name
 from pyswarm.client.compose.networks import network_body
@@ -16,7 +17,7 @@ _FLAGS = {"internal": "Internal", "attachable": "Attachable", "enable_ipv6": "En
 def check_networks(stack: Stack, name: str, existing: Sequence[Json]) -> Iterator[str]:
     """Yield a warning for each setting that an existing network does not have.
 
-    Raises StackError if a network must be internal, but is not.
+    Raises StackError if a network must be internal or encrypted, but is not.
     """
     networks = {network["Name"]: network for network in existing if network.get("Scope") == "swarm"}
     for key, table in stack.networks.items():
@@ -30,6 +31,8 @@ def check_networks(stack: Stack, name: str, existing: Sequence[Json]) -> Iterato
         )
         if definition.flag("internal") and not network["Internal"]:
             definition.fail("internal", f"network {network['Name']} exists and is not internal; {advice}")
+        if is_encrypted(definition.mapping("driver_opts")) and not is_encrypted(network["Options"]):
+            definition.fail("driver_opts", f"network {network['Name']} exists and is not encrypted; {advice}")
         if not is_external(definition) and (
             different := ", ".join(_differences(network_body(stack, name, key), network))
         ):
@@ -38,9 +41,14 @@ def check_networks(stack: Stack, name: str, existing: Sequence[Json]) -> Iterato
 
 def _differences(wanted: Json, network: Json) -> Iterator[str]:
     yield from (key for key, field in _FLAGS.items() if wanted[field] != network[field])
-    if not wanted["Options"].items() <= network["Options"].items():
+    if not _normal(wanted["Options"]).items() <= {ENCRYPTED: False, **_normal(network["Options"])}.items():
         yield "driver_opts"
     subnets = {config.get("Subnet") for config in network["IPAM"]["Config"]}
     stated = {config.get("Subnet", "").lower() for config in wanted.get("IPAM", {}).get("Config", ())}
     if stated - subnets - {""}:
         yield "ipam"
+
+
+def _normal(options: Json) -> Json:
+    """Return the options with one value for each meaning of `encrypted`."""
+    return {**options, ENCRYPTED: is_encrypted(options)} if ENCRYPTED in options else options

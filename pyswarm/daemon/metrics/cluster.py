@@ -10,6 +10,7 @@ from prometheus_client.registry import Collector
 from core.labels import STACK
 from core.model import NodeState, Service, ServiceMode, TaskState, UpdateState
 from manager.control import TaskCounts
+from manager.control.encryption_problems import unreachable_peers
 from manager.store import View
 from manager.tasks import is_dead, is_wanted, newest
 from pyswarm.daemon.task_lookup import hostname
@@ -52,12 +53,19 @@ class LeaderCollector(Collector):
     def __init__(self, view: View, services: Iterable[tuple[Service, TaskCounts]]) -> None:
         self._services = [(service, _values(view, service, counts)) for service, counts in services]
         self._nodes = [(node, hostname(view, node.id)) for node in view.nodes()]
+        self._unreachable = {node.id: len(unreachable_peers(view, node)) for node in view.nodes() if node.tunnel}
 
     def collect(self) -> Iterator[Metric]:
         up = GaugeMetricFamily("swarm_node_up", "0 if the node is down, else 1", labels=["node_id", "node_name"])
         for node, name in self._nodes:
             up.add_metric([node.id, name], node.status.state is not NodeState.DOWN)
         yield up
+        text = "Nodes that this node's encrypted networks do not reach, and that are not down"
+        unreachable = GaugeMetricFamily("swarm_node_unreachable_peers", text, labels=["node_id", "node_name"])
+        for node, name in self._nodes:
+            if node.id in self._unreachable:
+                unreachable.add_metric([node.id, name], self._unreachable[node.id])
+        yield unreachable
         families = [GaugeMetricFamily(name, text, labels=_LABELS) for name, text in _OF_SERVICES.items()]
         for service, values in self._services:
             spec = service.spec

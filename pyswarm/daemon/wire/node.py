@@ -1,7 +1,10 @@
 """Nodes and their specs."""
 
+from base64 import b64encode
+
 from core.errors import InvalidArgument
 from core.model import ManagerStatus, Node, NodeDescription, NodeSpec
+from core.model.tunnels import USERSPACE, WIREGUARD
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, show_meta, sorted_by_key
 from pyswarm.daemon.wire.names import AVAILABILITIES, ROLES, api_name
@@ -51,7 +54,7 @@ def show_node(node: Node, roots: Roots) -> Json:
             "TLSInfo": show_node_tls(node, roots),
         },
         "Status": {"State": api_name(node.status.state), **omit_zero(Message=_message(node), Addr=node.status.addr)},
-        **omit_none(ManagerStatus=node.manager and _show_manager(node.manager)),
+        **omit_none(ManagerStatus=node.manager and _show_manager(node.manager), Tunnel=_show_tunnel(node)),
     }
 
 
@@ -73,6 +76,19 @@ def _show_description(description: NodeDescription) -> Json:
         ),
         **omit_zero(PyswarmVersion=description.version, NetworkProblems=list(description.network_problems)),
         **omit_zero(DataPlane="" if _PUBLISHED_PORTS in description.network_features else "relay"),
+    }
+
+
+def _show_tunnel(node: Node) -> Json | None:
+    """Return the node's tunnel for encrypted networks, if it has one. Only pyswarm has this field."""
+    features = node.description.network_features if node.description else ()
+    if node.tunnel is None or WIREGUARD not in features:
+        return None
+    return {
+        "Implementation": USERSPACE if USERSPACE in features else "kernel",
+        "PublicKey": b64encode(node.tunnel.key).decode(),
+        **omit_zero(NextPublicKey=b64encode(node.tunnel.next_key).decode()),
+        **omit_zero(UnreachablePeers=list(node.unreachable_peers)),
     }
 
 

@@ -1,5 +1,6 @@
 """The list of the cluster's networks, and the page of a network with the services that use it."""
 
+from core.model.network import is_encrypted
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.parts import Column, Context, cell, facts, link, missing, table
@@ -58,7 +59,8 @@ def _subnets(network: Json) -> str:
 
 
 def _kind(network: Json) -> str:
-    return ", ".join(text for key, text in _KINDS.items() if network.get(key))
+    kinds = [text for key, text in _KINDS.items() if network.get(key)]
+    return ", ".join([*kinds, "encrypted"] if is_encrypted(network.get("Options") or {}) else kinds)
 
 
 def _order(network: Json) -> tuple[tuple[str, int], ...]:

@@ -2,6 +2,7 @@
 
 from collections import Counter
 
+from core.model.tunnels import PORT
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.buttons import node_buttons
@@ -49,7 +50,7 @@ def node_page(context: Context) -> Json:
     if node is None:
         return {**missing("node", name), "area": "nodes"}
     tasks = [Slot(task) for task in cluster.tasks.values() if task.get("NodeID") == node["ID"] and is_wanted(task)]
-    message = node["Status"].get("Message", "")
+    messages = filter(None, (node["Status"].get("Message", ""), _failed_handshakes(cluster, node)))
     volumes = volumes_on(cluster, node["ID"])
     buttons = node_buttons(node, has_volumes=bool(volumes))
     return {
@@ -57,7 +58,7 @@ def node_page(context: Context) -> Json:
         "area": "nodes",
         "heading": {"facts": _facts(node), "actions": None if context.is_read_only else buttons},
         "parts": [
-            *([{"kind": "text", "text": message, "tone": "bad"}] if message else []),
+            *({"kind": "text", "text": message, "tone": "bad"} for message in messages),
             *plots(context.usage.nodes.get(node["ID"]), node["ID"]),
             tasks_table(context, tasks, empty="No task runs on this node."),
             *volumes_tables(context, volumes),
@@ -84,6 +85,12 @@ def show_role(node: Json) -> Json:
     return cell("leader" if manager.get("Leader") else "manager")
 
 
+def _failed_handshakes(cluster: Cluster, node: Json) -> str:
+    peers = (cluster.nodes.get(key) for key in node.get("Tunnel", {}).get("UnreachablePeers", ()))
+    names = ", ".join(sorted(_name(peer) for peer in peers if peer and peer["Status"]["State"] != "down"))
+    return names and f"Encrypted networks do not reach {names}: open UDP port {PORT} between these nodes."
+
+
 def _facts(node: Json) -> list[Json]:
     description = node.get("Description") or {}
     resources, platform = description.get("Resources") or {}, description.get("Platform") or {}
@@ -97,6 +104,7 @@ def _facts(node: Json) -> list[Json]:
         Platform=f"{platform.get('OS', '')}/{platform.get('Architecture', '')}",
         pyswarm=description.get("PyswarmVersion", ""),
         Engine=(description.get("Engine") or {}).get("EngineVersion", ""),
+        WireGuard=node.get("Tunnel", {}).get("Implementation", ""),
         Labels=labels,
     )
 

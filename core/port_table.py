@@ -1,6 +1,7 @@
 """The published ports of all services, and the tasks that serve them. The leader and each node keep such a table."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from core.host_addresses import covers
 from core.model import IngressChange, IngressState, PublishedPort
@@ -90,6 +91,4 @@ def _with_backends(port: PublishedPort, served: Sequence[PublishedPort]) -> Publ
     During an update, old tasks can have another host address. They serve the port only if it gets no new clients.
     """
     backends = tuple(backend for item in served if covers(item.host_ip, port.host_ip) for backend in item.backends)
-    return PublishedPort(
-        port.service_id, port.protocol, port.published_port, backends, port.proxy_protocol, port.host_ip
-    )
+    return replace(port, backends=backends)

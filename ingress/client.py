@@ -15,7 +15,7 @@ from pathlib import Path
 from core.clock import SECOND
 from core.errors import DeadlineExceeded, InvalidArgument, PyswarmError, Unavailable
 from core.logs import logger
-from core.model import IngressAck, IngressNetwork, IngressState, PortError, Protocol
+from core.model import IngressAck, IngressNetwork, IngressState, PortError, Protocol, PublishedPort
 from identity.credentials import Credentials
 from ingress import control, process
 from ingress.channel import Channel
@@ -24,7 +24,17 @@ from ingress.dns_sync import RelayDNS
 from ingress.handover import listening_sockets
 from ingress.kernel.ages import Ages, seconds_to_next_start
 from ingress.kernel.ports import KernelPorts
-from ingress.plan import EMPTY, START_TIME, Plan, difference, plan, targets, to_json, unserved_without_kernel
+from ingress.plan import (
+    EMPTY,
+    START_TIME,
+    Plan,
+    difference,
+    plan,
+    targets,
+    to_json,
+    unserved_without_kernel,
+    with_takeovers,
+)
 
 STOP_LIMIT = 5.0
 """Seconds after which a relay that does not stop is killed."""
@@ -65,6 +75,8 @@ class RelayPorts:
         self._on_ports = on_ports
         self._unbound: tuple[PortError, ...] = ()
         """The published ports that the relay cannot reserve."""
+        self._taken_over: tuple[PublishedPort, ...] = ()
+        """The ports with `takes_over` that the kernel's rules contain."""
         self._kernel_forwards = False
         self._channel: Channel | None = None
         self._connected = asyncio.Event()
@@ -87,8 +99,9 @@ class RelayPorts:
 
     @property
     def unserved(self) -> tuple[PortError, ...]:
-        """The published ports that this node cannot serve."""
-        return self._unbound if self._kernel_forwards else (*self._unbound, *unserved_without_kernel(self._state))
+        """The published ports that this node cannot serve, or is still taking over."""
+        errors = with_takeovers(self._unbound, self._taken_over)
+        return errors if self._kernel_forwards else (*errors, *unserved_without_kernel(self._state))
 
     async def start(self) -> None:
         """Adopt the running relay, or start one. Restart the relay whenever it ends.
@@ -134,23 +147,26 @@ class RelayPorts:
         return self.kernel.problem
 
     async def _forward(self) -> None:
-        """Let the kernel forward the ports that the relay has reserved."""
+        """Let the kernel forward the ports that the relay has reserved, and those that are taken over."""
         if self._timer is not None:
             self._timer.cancel()
         loop = asyncio.get_running_loop()
         ages = self._ages.update(self._state, loop.time())
+        taken_over = tuple(port for port in self._state.ports if port.takes_over)
         if self._network is None:
             await self.kernel.apply({}, None)
+            self._taken_over = taken_over
             self._set_forwarding(False)
             return
         if (delay := seconds_to_next_start(ages)) is not None:
             self._timer = loop.call_later(delay, self._forward_soon)
-        unbound = {error.binding for error in self._unbound}
+        unbound = {error.binding for error in self._unbound} - {port.binding for port in taken_over}
         found = targets(self._state, self._network, ages)
         starting = {self._network.tasks.get(task, "") for task, age in ages.items() if age < START_TIME} - {""}
         await self.kernel.apply(
             {port: tasks for port, tasks in found.items() if port not in unbound}, self._network, starting
         )
+        self._taken_over = taken_over
         self._set_forwarding(not self.kernel.problem)
 
     def _set_forwarding(self, works: bool) -> None:

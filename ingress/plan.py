@@ -3,12 +3,13 @@
 The relay process imports this module, so import no large modules here.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
-from core.model import Backend, Binding, IngressNetwork, IngressState, PortError, Protocol
+from core.model import Backend, Binding, IngressNetwork, IngressState, PortError, Protocol, PublishedPort
+from core.port_handover import STILL_BOUND, TAKEN_OVER
 from ingress.control import parse_text
 
 ExportKey = tuple[str, int]
@@ -135,6 +136,17 @@ def unserved_without_kernel(state: IngressState) -> tuple[PortError, ...]:
         PortError(item.port, f"port {item} cannot be served: {reason}", item.protocol, item.host_ip)
         for item in bindings
     )
+
+
+def with_takeovers(unbound: Sequence[PortError], taken_over: Sequence[PublishedPort]) -> tuple[PortError, ...]:
+    """Return the errors `unbound`, with one report for each service in place of those about the ports `taken_over`."""
+    errors, taken = {error.binding for error in unbound}, {port.binding for port in taken_over}
+    waiting = {port.service_id for port in taken_over if port.binding in errors}
+    reports = (
+        PortError(port.published_port, STILL_BOUND if service in waiting else TAKEN_OVER, port.protocol, port.host_ip)
+        for service, port in {port.service_id: port for port in taken_over}.items()
+    )
+    return (*reports, *(error for error in unbound if error.binding not in taken))
 
 
 def _is_reached(backend: Backend, network: IngressNetwork) -> bool:

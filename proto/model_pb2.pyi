@@ -3953,6 +3953,7 @@ class PublishedPort(_message.Message):
     BACKENDS_FIELD_NUMBER: _builtins.int
     PROXY_PROTOCOL_FIELD_NUMBER: _builtins.int
     HOST_IP_FIELD_NUMBER: _builtins.int
+    TAKES_OVER_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     protocol: _builtins.int
     published_port: _builtins.int
@@ -3960,6 +3961,8 @@ class PublishedPort(_message.Message):
     """the version of the PROXY protocol that tasks expect; 0: none"""
     host_ip: _builtins.str
     """nodes below feature level 5 would ignore it, so they do not get such ports"""
+    takes_over: _builtins.bool
+    """forward the port even while another program has bound it; nodes confirm this"""
     @_builtins.property
     def backends(self) -> _containers.RepeatedCompositeFieldContainer[Global___Backend]: ...
     def __init__(
@@ -3971,10 +3974,11 @@ class PublishedPort(_message.Message):
         backends: _abc.Iterable[Global___Backend] | None = ...,
         proxy_protocol: _builtins.int = ...,
         host_ip: _builtins.str = ...,
+        takes_over: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backends", b"backends", "host_ip", b"host_ip", "protocol", b"protocol", "proxy_protocol", b"proxy_protocol", "published_port", b"published_port", "service_id", b"service_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backends", b"backends", "host_ip", b"host_ip", "protocol", b"protocol", "proxy_protocol", b"proxy_protocol", "published_port", b"published_port", "service_id", b"service_id", "takes_over", b"takes_over"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -35,6 +35,8 @@ class PublishedPort:
     proxy_protocol: int = 0
     """The version of the PROXY protocol header; 0 for no header."""
     host_ip: str = ""
+    takes_over: bool = False
+    """Whether the kernel forwards the port even while another program has bound it (core.port_handover)."""
 
     @property
     def binding(self) -> Binding:

@@ -31,7 +31,8 @@ from ingress.relay.service import Counters, Resources, Service
 from ingress.relay.tls import Tls
 from ingress.relay.udp import UdpPort
 
-BIND_RETRY = 1 * SECOND
+BIND_RETRY = SECOND // 20
+"""Short, because clients that only the relay serves are refused for this long after Docker Swarm has freed a port."""
 MAX_LOGS = 20
 """The maximum number of log messages per second. The limit is needed, because any host can connect to the relay port
 and so cause log messages."""

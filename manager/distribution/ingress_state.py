@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
+from core import port_handover
 from core.codec import encode
 from core.errors import InvalidArgument
 from core.model import (
@@ -149,15 +150,20 @@ class IngressTable:
 
 
 def _ports_of_service(service: Service) -> Ports:
+    handover = service.spec.labels.get(port_handover.LABEL)
+    if handover == port_handover.CLOSED:
+        return ()
     ports = [port for port in service.endpoint.ports if port.publish_mode is PublishMode.INGRESS]
     try:
         proxied = proxy_versions(service.spec.labels) if ports else {}
     except InvalidArgument:  # older releases accepted invalid labels
         proxied = {}
     return tuple(
-        replace(_published(service.id, port), proxy_protocol=proxied.get(port.published_port, 0))
-        if port.protocol is Protocol.TCP
-        else _published(service.id, port)
+        replace(
+            _published(service.id, port),
+            proxy_protocol=proxied.get(port.published_port, 0) if port.protocol is Protocol.TCP else 0,
+            takes_over=handover == port_handover.TAKE_OVER,
+        )
         for port in ports
     )
 

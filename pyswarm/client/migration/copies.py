@@ -8,6 +8,7 @@ from copy import deepcopy
 from ipaddress import ip_network
 
 from pyswarm.client.migration.nodes import matching_nodes
+from pyswarm.client.migration.pins import unpinned
 from pyswarm.client.migration.state import ClusterState, Json, Phase, State
 from pyswarm.client.migration.stopping import origin_of, resumed
 from pyswarm.common.spec_changes import changes
@@ -22,7 +23,7 @@ _NO_SPEC: Json = {"Mode": {}, "TaskTemplate": {"ContainerSpec": {}}}
 
 def original(state: State, name: str) -> Json:
     """Return the spec of Swarm's service without what `move` and `back` have changed."""
-    return resumed(state.swarm.services[name]["Spec"])
+    return unpinned(resumed(state.swarm.services[name]["Spec"]))
 
 
 def origin(state: State, name: str) -> str:

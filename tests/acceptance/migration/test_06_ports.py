@@ -1,0 +1,34 @@
+"""A service without volumes moves without a failed request."""
+
+from tests.support.handovers import migrate
+from tests.support.lab import fetch
+from tests.support.load import load_on
+from tests.support.swarm import both_clusters, web_service
+from tests.support.waiting import wait_for
+
+PORT = 8080
+
+
+def test_06_port_that_the_engine_holds_is_taken_over_without_a_failed_request() -> None:
+    """Without IPVS, Swarm's port has the mode host. The copy gets a port in mode ingress."""
+    with both_clusters(1, 1) as (swarm, cluster):
+        swarm.deploy("site", {"version": "3.8", "services": {"web": web_service(PORT)}})
+        swarm.wait_running("site_web", 2)
+        migrate(cluster, "copy")
+        cluster.pyswarm("m1", "service", "update", "--detach", "--publish-add", f"{PORT}:80", "site_web")
+        addresses = [(host.address, PORT) for host in cluster.hosts]
+        before = {wait_for("Swarm answers", lambda address=address: fetch(*address)) for address in addresses}
+        with load_on(addresses) as load:
+            wait_for("requests are sent", lambda: load.requests() > 50)
+            migrate(cluster, "move", "site")
+            sent = load.requests()
+            wait_for("further requests are sent", lambda: load.requests() > sent + 100)
+        print(f"{load.seen.requests} requests")
+        assert not load.seen.failures
+        assert before < load.seen.responses
+        assert not swarm.running("site_web")
+        service = cluster.api("m1").get("/services/site_web")
+        assert not service.get("Error")
+        assert not [key for key in service["Spec"]["Labels"] if key.startswith("pyswarm.")]
+        for host in cluster.hosts:
+            host.run("curl", "--fail", "--silent", f"http://127.0.0.1:{PORT}/")

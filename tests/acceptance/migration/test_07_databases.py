@@ -1,0 +1,157 @@
+"""A database keeps its node and its rows, and never runs twice: in both directions, and through kills and failures."""
+
+import time
+from collections.abc import Iterator
+from itertools import count
+from typing import Any
+
+import pytest
+
+from tests.support.databases import DATA, IMAGE, PASSWORD, Database, load_postgres
+from tests.support.handovers import migrate, migrate_until, recording_runs
+from tests.support.lab import Cluster
+from tests.support.swarm import Swarm, both_clusters, web_service
+from tests.support.waiting import wait_for
+
+_PORTS = count(5432)
+
+
+@pytest.fixture(scope="module")
+def swarm() -> Iterator[Swarm]:
+    with both_clusters(1, 1) as (swarm, cluster):
+        load_postgres(cluster)
+        cluster.pyswarm("m1", "update", "--volume-placement", "prefer")  # the default of older clusters
+        yield swarm
+
+
+@pytest.fixture
+def cluster(swarm: Swarm) -> Cluster:
+    return swarm.cluster
+
+
+def deploy(swarm: Swarm, stack: str, **others: Any) -> Database:
+    """Start a database without a constraint on w1, and copy it. m1 has an empty volume of the same name."""
+    port = next(_PORTS)
+    db = {
+        "image": IMAGE,
+        "environment": {"POSTGRES_PASSWORD": PASSWORD},
+        "volumes": [f"data:{DATA}"],
+        "ports": [{"target": 5432, "published": port, "mode": "host"}],
+        "stop_signal": "SIGINT",
+        "deploy": {"endpoint_mode": "dnsrr", "restart_policy": {"delay": "1s"}},
+    }
+    swarm.docker("m1", "volume", "create", f"{stack}_data")
+    swarm.docker("m1", "node", "update", "--availability", "pause", "m1")
+    swarm.deploy(stack, {"version": "3.8", "services": {"db": db, **others}, "volumes": {"data": {}}})
+    for name in ("db", *others):
+        swarm.wait_running(f"{stack}_{name}", 1)
+    swarm.docker("m1", "node", "update", "--availability", "active", "m1")
+    database = Database(swarm.cluster, port)
+    database.create_table()
+    migrate(swarm.cluster, "copy")
+    return database
+
+
+def test_07_database_keeps_its_node_and_rows_when_moved_moved_back_and_moved_again(
+    swarm: Swarm, cluster: Cluster
+) -> None:
+    database = deploy(swarm, "shop", web=web_service())
+    (task,) = swarm.running("shop_db")
+    with recording_runs(swarm, "shop_db") as runs:
+        for command in ("move", "back", "move"):
+            with database.writing() as writer:
+                migrate(cluster, command, "shop")
+                writer.check()
+                print(f"{command}: the database was away for {writer.longest_outage():.2f} s")
+    assert [run[:2] for run in runs] == [("w1", name) for name in ("Swarm", "pyswarm", "Swarm", "pyswarm")]
+    print("between two containers:", [f"{runs[i + 1].start - runs[i].end:.2f} s" for i in range(3)])
+    volume = cluster.api("m1").get("/pyswarm/volumes/shop_data")
+    assert (volume["Hostname"], volume["Placement"]) == ("w1", "pin")
+    assert not cluster.api("m1").get("/services/shop_db")["Spec"]["TaskTemplate"]["Placement"].get("Constraints")
+    assert not swarm.running("shop_db") + swarm.running("shop_web")
+
+    swarm.docker("m1", "service", "rollback", "--detach", "shop_db")
+    assert swarm.api().get("/services/shop_db")["Spec"]["Mode"] == {"Replicated": {"Replicas": 0}}
+    with database.writing() as writer:
+        (task,) = cluster.running("shop_db")
+        begin = time.monotonic()
+        swarm.docker("w1", "stop", task["Status"]["ContainerStatus"]["ContainerID"])
+        print(f"its own stop takes {time.monotonic() - begin:.2f} s")
+        writer.check()
+
+
+def test_08_back_follows_a_volume_that_has_moved_in_pyswarm(swarm: Swarm, cluster: Cluster) -> None:
+    database = deploy(swarm, "moved")
+    with database.writing() as writer, recording_runs(swarm, "moved_db") as runs:
+        migrate(cluster, "move", "moved")
+        cluster.pyswarm("m1", "volume", "move", "moved_data", "--to", "m1")
+        writer.wait_for_more()
+        cluster.pyswarm("m1", "stack", "rm", "--detach", "moved")
+        assert "moved_db is pinned to m1" in migrate(cluster, "back", "moved")
+        writer.check()
+    assert [run[:2] for run in runs] == [("w1", "Swarm"), ("w1", "pyswarm"), ("m1", "pyswarm"), ("m1", "Swarm")]
+
+
+@pytest.mark.parametrize("turns", [False, True], ids=["repeated", "reversed"])
+def test_08_command_that_is_killed_after_any_change_can_be_continued(
+    turns: bool, swarm: Swarm, cluster: Cluster
+) -> None:
+    stack = f"killed{turns:d}"
+    database = deploy(swarm, stack, web=web_service())
+    with database.writing(pause=0.3) as writer, recording_runs(swarm, f"{stack}_db") as runs:
+        for command, other in (("move", "back"), ("back", "move")):
+            for changes in count(1):
+                is_killed = migrate_until(cluster, changes, command, stack)
+                if not turns:
+                    migrate(cluster, command, stack)
+                    writer.check()
+                migrate(cluster, other, stack)
+                writer.check()
+                source, target = (swarm, cluster) if other == "move" else (cluster, swarm)
+                assert [len(each.running(f"{stack}_web")) for each in (source, target)] == [0, 1]
+                if not is_killed:
+                    break
+            assert changes > 5
+            migrate(cluster, command, stack)
+    assert {run.host for run in runs} == {"w1"}
+
+
+def test_07_move_that_fails_returns_the_database_to_swarm(swarm: Swarm, cluster: Cluster) -> None:
+    database = deploy(swarm, "broken", web=web_service())
+    cluster.pyswarm("m1", "service", "update", "--detach", "--entrypoint", "false", "broken_db")
+    with database.writing() as writer, recording_runs(swarm, "broken_db") as runs:
+        output = migrate(cluster, "move", "broken", check=False)
+        assert "non-zero exit (1)" in output
+        assert "The move has failed, and broken runs in Swarm again" in output
+        writer.check()
+    assert {run.host for run in runs} == {"w1"}
+    assert [len(each.running("broken_web")) for each in (swarm, cluster)] == [1, 0]
+
+
+def test_07_missing_image_stops_the_move_before_the_database_stops(swarm: Swarm, cluster: Cluster) -> None:
+    deploy(swarm, "early", web=web_service())
+    cluster.pyswarm("m1", "service", "update", "--detach", "--constraint-add", "node.labels.a==b", "early_web")
+    with recording_runs(swarm, "early_db") as runs:
+        assert "no suitable node" in migrate(cluster, "move", "early", check=False)
+    assert [run[:2] for run in runs] == [("w1", "Swarm")]
+
+
+@pytest.mark.parametrize("mount", ["type=volume,source=guarded", "type=bind,source=/srv/host"])
+def test_07_task_waits_for_swarms_writer_without_migrate(mount: str, swarm: Swarm, cluster: Cluster) -> None:
+    def create(name: str, options: str = "") -> tuple[str, ...]:
+        flags = ("--detach", "--no-resolve-image", "--constraint", "node.hostname==w1", "--stop-grace-period", "1s")
+        mounted = f"{mount},target=/data{options}"
+        return ("service", "create", *flags, "--name", name, "--mount", mounted, "busybox", "sleep", "999")
+
+    swarm.docker("m1", *create("guarded"))
+    swarm.wait_running("guarded", 1)
+    with recording_runs(swarm, "guarded") as runs:
+        cluster.pyswarm("m1", *create("guarded"))
+        cluster.pyswarm("m1", *create("reader", ",readonly"))
+        text = f"Docker Swarm's service guarded writes to {mount.rpartition('=')[2]} on this node"
+        wait_for("explain names Swarm's service", lambda: text in cluster.pyswarm("m1", "service", "explain", "guarded"))
+        cluster.wait_running("reader", 1)
+        swarm.docker("m1", "service", "rm", "guarded")
+        cluster.wait_running("guarded", 1)
+    assert [run.cluster for run in runs] == ["Swarm", "pyswarm"]
+    cluster.pyswarm("m1", "service", "rm", "guarded", "reader")

@@ -149,7 +149,9 @@ def test_07_task_waits_for_swarms_writer_without_migrate(mount: str, swarm: Swar
         cluster.pyswarm("m1", *create("guarded"))
         cluster.pyswarm("m1", *create("reader", ",readonly"))
         text = f"Docker Swarm's service guarded writes to {mount.rpartition('=')[2]} on this node"
-        wait_for("explain names Swarm's service", lambda: text in cluster.pyswarm("m1", "service", "explain", "guarded"))
+        wait_for(
+            "explain names Swarm's service", lambda: text in cluster.pyswarm("m1", "service", "explain", "guarded")
+        )
         cluster.wait_running("reader", 1)
         swarm.docker("m1", "service", "rm", "guarded")
         cluster.wait_running("guarded", 1)

@@ -13,7 +13,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from core.errors import InvalidArgument
-from core.model import Backend, Binding, IngressNetwork, IngressState, Protocol, PublishedPort
+from core.model import Backend, Binding, IngressNetwork, IngressState, PortError, Protocol, PublishedPort
+from core.port_handover import STILL_BOUND, TAKEN_OVER
 from ingress.kernel.ages import Ages, seconds_to_next_start
 from ingress.plan import (
     EMPTY,
@@ -28,6 +29,7 @@ from ingress.plan import (
     plan,
     targets,
     to_json,
+    with_takeovers,
 )
 
 OWN = Backend("task1", "node1", "192.0.2.1", "172.17.0.2", 80)
@@ -247,3 +249,10 @@ def test_age_of_a_task_counts_from_its_first_appearance() -> None:
     assert seconds_to_next_start(found) == START_TIME - 2
     assert ages.update(IngressState(3, ()), 104.0) == {}
     assert seconds_to_next_start({}) is None
+
+
+def test_ports_that_are_taken_over_get_one_report_for_each_service() -> None:
+    ports = [PublishedPort(name, Protocol.TCP, port) for name, port in (("web", 80), ("web", 443), ("api", 81))]
+    other = PortError(22, "in use")
+    errors = with_takeovers([PortError(80, "in use"), other], ports)
+    assert errors == (PortError(443, STILL_BOUND), PortError(81, TAKEN_OVER), other)

@@ -314,3 +314,18 @@ def test_copies_of_slow_nodes_equal_the_leaders_table(seed: int, monkeypatch: py
     for agent in agents:
         agent.follow()
         assert agent.table.state(world.table.version) == world.table.state()
+
+
+def test_label_of_a_migration_closes_the_ports_or_takes_them_over() -> None:
+    world = web()
+    world.put(running())
+    service, backends = make_service(ports=WEB), world.backends()
+
+    def put_labels(labels: dict[str, str]) -> list[bool]:
+        assert world.put(replace(service, spec=replace(service.spec, labels=labels))).is_new
+        return [port.takes_over for port in world.table.state().ports]
+
+    assert put_labels({"pyswarm.migration.ports": "closed"}) == []
+    assert put_labels({"pyswarm.migration.ports": "take-over"}) == [True]
+    assert world.backends() == backends
+    assert put_labels({}) == [False]

@@ -7,19 +7,19 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 from urllib.error import URLError
-from urllib.parse import urlencode
-from urllib.request import Request, urlopen
+from urllib.request import urlopen
 
 import pytest
 
 from tests.support.blog import POST, Browser, has_database, write_post
 from tests.support.images import EXAMPLES, build_images, load_images
 from tests.support.lab import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
+from tests.support.vote import Voter, wait_for_result
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]  # the first run builds images, which takes minutes
 DAEMON = "setsid pyswarm daemon --metrics-addr 0.0.0.0:9377 >>/var/log/pyswarm.log 2>&1 &"
-VOTE, RESULT, PROMETHEUS = 8081, 8082, 9090
+PROMETHEUS = 9090
 PASSWORD = "correct horse battery staple"
 IMAGES = {"m1": ("programs", "mariadb"), "w1": ("programs", "wordpress"), "w2": ("programs", "wordpress")}
 """The hosts, and the images that each host needs."""
@@ -100,30 +100,6 @@ def test_prometheus_scrapes_every_node_and_service_and_finds_a_new_service(appli
     expected |= {("services", "shop"): 1, ("tasks", "shop"): 2}
     wait_for("the new service is scraped", lambda: up() == expected or None)
     applications.pyswarm("m1", "service", "rm", "shop")
-
-
-class Voter:
-    """A person whose browser keeps the cookie of the page, and sends it to every node."""
-
-    def __init__(self) -> None:
-        self._cookie = ""
-
-    def vote(self, address: str, choice: str) -> None:
-        form = urlencode({"vote": choice}).encode()
-        with urlopen(Request(f"http://{address}:{VOTE}/", form, {"Cookie": self._cookie}), timeout=30) as page:
-            assert f"You voted for {choice}." in page.read().decode()
-            self._cookie = page.headers["Set-Cookie"].partition(";")[0]
-
-
-def wait_for_result(address: str, result: str) -> None:
-    def read() -> bool:
-        try:
-            with urlopen(f"http://{address}:{RESULT}/", timeout=10) as page:
-                return result in page.read().decode()
-        except (URLError, ConnectionError, TimeoutError):
-            return False
-
-    wait_for(f"{address} shows {result!r}", read)
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from itertools import pairwise
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Any, NamedTuple
@@ -89,7 +90,7 @@ def recording_runs(swarm: Swarm, service: str) -> Iterator[list[Run]]:
                 elif event["Action"] == "die" and container in runs:
                     runs[container] = runs[container]._replace(end=at)
     found.extend(sorted(runs.values(), key=lambda run: run.start))
-    for earlier, later in zip(found, found[1:], strict=False):
+    for earlier, later in pairwise(found):
         assert earlier.end <= later.start, f"{service} has run twice: {earlier}, {later}"
 
 

@@ -10,12 +10,12 @@ import pytest
 import yaml
 
 from pyswarm.tools.dev import Host
-from tests.lab.test_examples import PASSWORD, Voter, wait_for_result
 from tests.support.blog import POST, Browser, has_database, write_post
 from tests.support.handovers import migrate, recording_runs
 from tests.support.images import EXAMPLES, build_images, load_images
 from tests.support.lab import fetch
 from tests.support.swarm import Swarm, both_clusters
+from tests.support.vote import VOTE, Voter, wait_for_result
 from tests.support.waiting import wait_for
 
 IMAGES = ("programs", "mariadb", "wordpress")
@@ -51,12 +51,12 @@ def test_08_votes_are_kept_through_move_back_and_move(swarm: Swarm) -> None:
 
     def vote(choice: str, result: str) -> None:
         for address in hosts:
-            wait_for("the page answers", lambda address=address: fetch(address, 8081), TIMEOUT)
+            wait_for("the page answers", lambda address=address: fetch(address, VOTE), TIMEOUT)
             Voter().vote(address, choice)
         for address in hosts:
             wait_for_result(address, result)
 
-    swarm.docker("m1", "secret", "create", "password", "-", input=PASSWORD.encode())
+    swarm.docker("m1", "secret", "create", "password", "-", input=b"correct horse")
     swarm.deploy("vote", for_swarm(EXAMPLES / "vote/compose.yml"))
     for name, count in {"db": 1, "queue": 1, "worker": 1, "vote": 2, "result": 2}.items():
         wait_for(f"{name} runs", lambda name=name, count=count: len(swarm.running(f"vote_{name}")) == count, TIMEOUT)

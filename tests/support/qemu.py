@@ -1,0 +1,108 @@
+"""Runs a command on Debian's kernel in QEMU, for features that this machine's kernel may lack.
+
+The guest sees this machine's files read-only, with its changes in memory, and has no network. QEMU emulates the
+processors, so programs are about 20 times slower.
+"""
+
+import re
+import shlex
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+from tests.support.apt import install
+
+_QEMU = "qemu-system-x86_64"
+_FOLDER = Path("/var/cache/pyswarm-images/kernel")
+_BOOT_MODULES = ("virtio_pci", "9pnet_virtio", "9p", "overlay")
+_END = "the command has ended with status"
+_INIT = """#!/bin/busybox sh
+/bin/busybox --install -s /bin
+for module in {modules}; do insmod /modules/$module; done
+mkdir -p /machine /changes /root
+mount -t 9p -o ro,trans=virtio,version=9p2000.L,cache=loose,msize=512000 machine /machine
+mount -t tmpfs tmpfs /changes
+mkdir /changes/upper /changes/work
+mount -t overlay -o lowerdir=/machine,upperdir=/changes/upper,workdir=/changes/work overlay /root
+mount -t proc proc /root/proc
+mount -t sysfs sysfs /root/sys
+mount -t cgroup2 cgroup2 /root/sys/fs/cgroup
+mount -t devtmpfs dev /root/dev
+mount -t tmpfs tmpfs /root/run
+mkdir -p /root/lib/modules
+mount --bind /root{kernel}/lib/modules /root/lib/modules
+cp /command /bin/busybox /root/run/
+exec switch_root /root /bin/sh /run/command
+"""
+_COMMAND = """export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
+ip link set lo up
+(cd {folder} && {command})
+echo "{end} $?"
+/run/busybox poweroff -f
+"""
+
+
+def run_in_qemu(command: Sequence[str], timeout: float, memory: int = 2048) -> str:
+    """Run `command` as root in the current folder, and return the console's output. `memory` is in MiB.
+
+    Raises AssertionError if the command fails, or takes more than `timeout` seconds.
+    """
+    install(_QEMU, "qemu-system-x86")
+    install("cpio", "cpio")
+    install("depmod", "kmod")
+    kernel = _unpacked_kernel()
+    with tempfile.TemporaryDirectory() as work:
+        arguments = [
+            *(_QEMU, "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", str(memory), "-no-reboot"),
+            *("-nodefaults", "-display", "none", "-serial", "stdio"),
+            *("-kernel", str(kernel), "-initrd", str(_ram_disk(Path(work), kernel, command))),
+            *("-append", "console=ttyS0 quiet loglevel=1 panic=-1 mitigations=off"),
+            *("-virtfs", "local,path=/,mount_tag=machine,security_model=none,readonly=on,multidevs=remap"),
+        ]
+        try:
+            done = subprocess.run(arguments, stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout)
+        except subprocess.TimeoutExpired as error:
+            so_far = (error.stdout or b"").decode(errors="replace")
+            raise AssertionError(f"QEMU took more than {timeout:g} s:\n{so_far}") from None
+    output = (done.stdout + done.stderr).decode(errors="replace").replace("\r", "")
+    assert f"{_END} 0\n" in output, output
+    return output
+
+
+def _unpacked_kernel() -> Path:
+    """Return the image of Debian's kernel. It is only unpacked, so this machine's boot files stay as they are."""
+    if not _FOLDER.exists():
+        _FOLDER.parent.mkdir(exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=_FOLDER.parent) as work:
+            depends = subprocess.check_output(["apt-cache", "depends", "linux-image-amd64"], text=True)
+            (package,) = re.findall(r"Depends: (linux-image-\S+)", depends)
+            subprocess.run(["apt-get", "-qq", "download", package, "busybox-static"], cwd=work, check=True)
+            for archive in Path(work).glob("*.deb"):
+                subprocess.run(["dpkg-deb", "-x", archive, f"{work}/kernel"], check=True)
+            if not Path(work, "kernel/lib").exists():  # newer packages have all files in /usr
+                Path(work, "kernel/lib").symlink_to("usr/lib")
+            subprocess.run(["depmod", "-b", f"{work}/kernel", package.removeprefix("linux-image-")], check=True)
+            Path(work, "kernel").rename(_FOLDER)
+    return next(_FOLDER.glob("boot/vmlinuz-*"))
+
+
+def _ram_disk(work: Path, kernel: Path, command: Sequence[str]) -> Path:
+    files = work / "files"
+    for name in ("bin", "modules"):
+        (files / name).mkdir(parents=True)
+    shutil.copy(next(_FOLDER.glob("bin/busybox"), _FOLDER / "usr/bin/busybox"), files / "bin")
+    version = kernel.name.removeprefix("vmlinuz-")
+    listing = ["modprobe", "-d", str(_FOLDER), "-S", version, "--show-depends", "-a", *_BOOT_MODULES]
+    modules = dict.fromkeys(map(Path, re.findall(r"^insmod (\S+)", subprocess.check_output(listing, text=True), re.M)))
+    for module in modules:
+        shutil.copy(module, files / "modules")
+    (files / "init").write_text(_INIT.format(modules=" ".join(module.name for module in modules), kernel=_FOLDER))
+    (files / "init").chmod(0o755)
+    folder = shlex.quote(str(Path.cwd()))
+    (files / "command").write_text(_COMMAND.format(folder=folder, command=shlex.join(command), end=_END))
+    names = "\n".join(str(path.relative_to(files)) for path in files.rglob("*"))
+    archive = ["cpio", "--quiet", "-o", "-H", "newc", "-O", str(work / "initrd")]
+    subprocess.run(archive, input=names, text=True, cwd=files, check=True)
+    return work / "initrd"

@@ -16,7 +16,7 @@ from core.model import (
     IngressAck,
     IngressChange,
     IngressState,
-    NetworkError,
+    NetworkAck,
     NetworkUpdate,
     PublishedPorts,
     SecretOrConfig,
@@ -341,8 +341,8 @@ class Agent:
         if self._session is not None and self._connected:
             self._session.acknowledge(ack)
 
-    def network_errors_changed(self, errors: tuple[NetworkError, ...]) -> None:
-        self._networks.report_errors(errors)
+    def networks_changed(self, ack: NetworkAck) -> None:
+        self._networks.report(ack)
 
     async def controller(self, task_id: str) -> Controller | None:
         return await self._worker.controller(task_id)

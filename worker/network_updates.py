@@ -5,7 +5,7 @@ import dataclasses
 from collections.abc import Callable, Sequence
 
 from core.logs import logger
-from core.model import NetworkAck, NetworkError, NetworkUpdate
+from core.model import NetworkAck, NetworkUpdate
 from worker.network import Networks
 from worker.task_manager import RETRY_DELAY
 
@@ -62,11 +62,11 @@ class NetworksFollower:
         async with self._progress:
             await self._progress.wait_for(lambda: self._applied >= offered)
 
-    def report_errors(self, errors: tuple[NetworkError, ...]) -> None:
-        """Acknowledge the last applied update again, with `errors`."""
+    def report(self, ack: NetworkAck) -> None:
+        """Acknowledge the last applied update again, with the errors and the tunnel of `ack`."""
         if self._last is not None:
             version, on_ack = self._last
-            on_ack(NetworkAck(version, errors))
+            on_ack(dataclasses.replace(ack, version=version))
 
     async def run(self) -> None:
         while True:

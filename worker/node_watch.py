@@ -74,6 +74,7 @@ class NodeWatch:
             await self._executor.describe(),
             network_features=self._networks.features,
             network_problems=self._networks.problems,
+            encryption_problem=self._networks.encryption_problem,
             host_subnets=self._networks.host_subnets,
             host_routes=self._networks.host_routes,
             volume_features=self._volumes.features if self._volumes is not None else (),

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
-ROUTE, NETFILTER = 0, 12
-"""The protocols NETLINK_ROUTE and NETLINK_NETFILTER."""
+ROUTE, NETFILTER, GENERIC = 0, 12, 16
+"""The protocols NETLINK_ROUTE, NETLINK_NETFILTER and NETLINK_GENERIC."""
 ACKNOWLEDGE, DUMP, CREATE_OR_REPLACE = 0x4, 0x300, 0x500
 """Flags of requests."""
 NESTED = 0x8000

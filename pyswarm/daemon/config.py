@@ -10,6 +10,10 @@ if TYPE_CHECKING:  # commands import this module for the socket's path, and `cor
     from core.model import GenericResource
 
 
+USERSPACE_WIREGUARD = "PYSWARM_USERSPACE_WIREGUARD"
+"""The environment variable for `userspace_wireguard`. A daemon that `init` or `join` starts gets no flags."""
+
+
 @dataclass(frozen=True)
 class DaemonConfig:
     state_dir: Path
@@ -28,6 +32,8 @@ class DaemonConfig:
     """Multiplies the timeouts for other nodes and for the relay. Slow networks and hosts need a higher factor."""
     socket_group: str = ""
     """The group whose members may use the socket. If it is empty, only root may."""
+    userspace_wireguard: bool = False
+    """Whether the program wireguard-go encrypts networks instead of the kernel."""
 
     @property
     def discovery_socket(self) -> Path:

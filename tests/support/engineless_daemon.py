@@ -49,6 +49,9 @@ class NoNetworks:
     """Replaces `worker.network.node.NodeNetworks`, and leaves the host's networks alone."""
 
     features = problems = host_subnets = host_routes = errors = known = ()
+    encryption_problem = ""
+
+    def set_certificate(self, certificate: bytes) -> None: ...
 
     async def nothing(self, *_: object) -> None: ...
 

@@ -67,6 +67,7 @@ PURE_MODULES = {
     "worker": "listeners machine managers payload",
     "worker/engine_calls": "allowed network_names terminal_size",
     "worker/executor/docker": "config describe health logs pull_policy run_options",
+    "worker/network/tunnel": "plan",
     "worker/network": "conntrack_timeouts fast_path firewall_requirements plan rules rulesets stale_connections state",
     "worker/network/dns": "container_settings rules zones",
     "worker/router": "certificates config container counters layout",

@@ -57,6 +57,11 @@ class Networks(Protocol):
         ...
 
     @property
+    def encryption_problem(self) -> str:
+        """The text for NodeDescription.encryption_problem."""
+        ...
+
+    @property
     def host_subnets(self) -> tuple[str, ...]:
         """The subnets for NodeDescription.host_subnets."""
         ...
@@ -91,6 +96,7 @@ class NoNetworks:
 
     features: tuple[str, ...] = ("overlay", "ipv6")
     problems: tuple[str, ...] = ()
+    encryption_problem = ""
     host_subnets: tuple[str, ...] = ()
     host_routes: tuple[str, ...] = ()
 

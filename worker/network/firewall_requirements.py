@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from core.model import tunnels
 from core.ports import DNS_PORT, RELAY_PORT
 from worker.network.plan import BRIDGE_PREFIX, DEFAULT_PORT
 from worker.network.rulesets import FORWARD, INPUT, OUTPUT, Packet, Ruleset, dropping_chain
@@ -33,12 +34,14 @@ FORWARDED_QUERIES = Requirement(
 )
 
 
-def between_nodes(data_path_ports: Iterable[int], version: int = 4) -> Iterator[Requirement]:
-    """Yield what every node needs to work with other nodes."""
+def between_nodes(data_path_ports: Iterable[int], version: int = 4, encrypts: bool = False) -> Iterator[Requirement]:
+    """Yield what every node needs to work with other nodes. `encrypts` adds the port of encrypted networks."""
     for hook, direction in ((INPUT, "incoming"), (OUTPUT, "outgoing")):
-        tunnels = (Packet(hook, version, "udp", port, ("untracked",)) for port in sorted(data_path_ports))
+        packets = [Packet(hook, version, "udp", port, ("untracked",)) for port in sorted(data_path_ports)]
+        if encrypts:
+            packets.append(Packet(hook, version, "udp", tunnels.PORT))
         text = f"{direction} packets to {{ports}}, which must be open between all nodes"
-        yield Requirement((Packet(hook, version, "tcp", RELAY_PORT), *tunnels), text)
+        yield Requirement((Packet(hook, version, "tcp", RELAY_PORT), *packets), text)
 
 
 def with_managers(ports: Collection[int]) -> Iterator[Requirement]:
@@ -70,8 +73,9 @@ def of_networks(networks: Networks, node_id: str) -> Iterator[Requirement]:
         yield _IPV6_FORWARDING
     peers = (peer for network in networks.values() for peer in network.peers.values())
     if other := next((peer.node_addr for peer in peers if peer.node_id != node_id and peer.node_addr), ""):
-        ports = {network.settings.data_path_port or DEFAULT_PORT for network in networks.values()}
-        yield from between_nodes(ports, 6 if ":" in other else 4)
+        plain = [network for network in networks.values() if not network.is_encrypted]
+        ports = {network.settings.data_path_port or DEFAULT_PORT for network in plain}
+        yield from between_nodes(ports, 6 if ":" in other else 4, encrypts=len(plain) < len(networks))
 
 
 def unmet(requirements: Iterable[Requirement], rulesets: Sequence[Ruleset]) -> Iterator[str]:

@@ -26,6 +26,9 @@ from worker.network.routes import diverted
 from worker.network.rules import MARK, TABLE, backends, rules
 from worker.network.stale_connections import stale_connection_filter
 from worker.network.state import Networks
+from worker.network.tunnel.device import TunnelDevice
+from worker.network.tunnel.encryption import Encryption
+from worker.network.tunnel.wireguard import KernelWireGuard
 from worker.network.uplink import link_with
 
 _OWNER = "\0pyswarm-networks"
@@ -36,10 +39,14 @@ log = logger("worker.network")
 
 
 class Kernel:
-    """Raises PyswarmError if this host does not support overlay networks, or another daemon manages its networks."""
+    """Raises PyswarmError if this host does not support overlay networks, or another daemon manages its networks.
 
-    def __init__(self, node_id: str) -> None:
+    Without `encryption`, encrypted networks fail.
+    """
+
+    def __init__(self, node_id: str, encryption: Encryption | None = None) -> None:
         self._node_id = node_id
+        self._encryption = encryption
         self._owner = socket.socket(socket.AF_UNIX)
         try:
             self._owner.bind(_OWNER)
@@ -90,6 +97,8 @@ class Kernel:
         So `apply` can delete the connections to containers that were removed in the meantime.
         """
         self._backends = backends(networks)
+        if self._encryption is not None:
+            self._encryption.restore(networks)
 
     def apply(self, networks: Networks) -> dict[str, str]:
         """Set up exactly `networks`. Their bridges must exist already. The result maps network ids to errors."""
@@ -102,7 +111,9 @@ class Kernel:
             if not self._own_links.get(address, DEFAULT_LINK).address:
                 self._own_links = {address: own_link(networks, self._node_id)}
             failures = self._set_up_bridges(networks)
-            failures |= self._links.apply(plan(networks, self._node_id, self._own_links[address]))
+            link = self._own_links[address]
+            underlay, tunnel_error = self._apply_tunnel(networks, link)
+            failures |= self._links.apply(plan(networks, self._node_id, link, has_tunnel=bool(underlay)), underlay)
             self._filter.apply([rules(networks, self._node_id)])
             self._apply_timeouts()
             self._apply_fast_path(networks)
@@ -115,7 +126,23 @@ class Kernel:
             for command, reason in reversed(failures.items())
             for network_id in networks
             if short(network_id) in command or "route" in command
-        }
+        } | {key: tunnel_error for key, network in networks.items() if tunnel_error and network.is_encrypted}
+
+    def _apply_tunnel(self, networks: Networks, link: NodeLink) -> tuple[str, str]:
+        """Return the tunnel's `underlay`, and its error. An error does not concern plain networks."""
+        if self._encryption is None:
+            return "", "this node has no key for encrypted networks"
+        device, error = self._encryption.device, ""
+        generation = device.generation
+        try:
+            self._encryption.apply(networks, link)
+        except (PyswarmError, OSError) as failure:
+            error = str(failure)
+        if device.generation != generation:  # the kernel has deleted the devices on the old tunnel
+            self._links.forget()
+            with self._fast_path_lock:
+                self._ports = None
+        return device.underlay, error
 
     def _set_up_bridges(self, networks: Networks) -> dict[str, str]:
         """Configure the bridges that are new. Return the commands that failed."""
@@ -153,6 +180,8 @@ class Kernel:
     def _check_links(self) -> bool:
         """Repair the bridges. Return whether `apply` has to repair other links, addresses or routes."""
         damage = self._links.damage()
+        if self._encryption is not None:
+            self._encryption.forget()
         # The engine removes virtual IPv6 addresses at each of its starts, which needs no warning.
         is_unexpected = not all(line.startswith("address replace") for line in damage)
         if (
@@ -252,6 +281,7 @@ class Kernel:
     def remove(self) -> None:
         self._links.forget()
         self._links.apply(EMPTY)
+        TunnelDevice(KernelWireGuard()).remove()  # also removes the device of wireguard-go
         self._filter.remove([TABLE, CONNTRACK_TIMEOUTS.name])
         self._fast_path.remove()
         self._engine_firewall.remove()

@@ -36,13 +36,13 @@ class Links:
         self._current: Plan | None = None
         """The kernel's state after the last change; None if it is unknown."""
 
-    def apply(self, wanted: Plan) -> Failures:
-        """Change the kernel's state to `wanted`. Return the commands that failed."""
-        if self._current is not None and not _run(self._current, wanted):
+    def apply(self, wanted: Plan, underlay: str = "") -> Failures:
+        """Change the kernel's state to `wanted`. Return the commands that failed. For `underlay`, see `commands`."""
+        if self._current is not None and not _run(self._current, wanted, underlay):
             self._current = wanted
             return {}
         self._current = None
-        failures = _run(read(), wanted)
+        failures = _run(read(), wanted, underlay)
         if not failures:
             self._current = wanted
         return failures
@@ -150,11 +150,12 @@ def _device(link: dict[str, Any]) -> Device:
     data = link["linkinfo"]["info_data"]
     is_up = "UP" in link["flags"]
     bridge = link.get("master", "") if is_up else ""  # the empty name makes `apply` replace the device
-    return Device(bridge, data["id"], data["port"], data.get("local", data.get("local6", "")), link["mtu"])
+    local = data.get("local", data.get("local6", ""))
+    return Device(bridge, data["id"], data["port"], local, link["mtu"], is_encrypted="link_netnsid" in link)
 
 
-def _run(old: Plan, new: Plan) -> Failures:
-    links, forwarding, addresses = commands(old, new)
+def _run(old: Plan, new: Plan, underlay: str) -> Failures:
+    links, forwarding, addresses = commands(old, new, underlay)
     failures = run_batch("ip", links)
     return failures | run_batch("bridge", change_entries(forwarding)) | run_batch("ip", change_entries(addresses))
 
@@ -175,6 +176,12 @@ def run_batch(program: str, lines: Sequence[str]) -> Failures:
     if done.returncode and not failures:
         raise FailedPrecondition(f"{program} failed: {done.stderr.strip()}")
     return failures
+
+
+def run_all(lines: Sequence[str]) -> None:
+    """Run `lines` with `ip`. Raises FailedPrecondition for the first one that fails."""
+    for line, reason in run_batch("ip", lines).items():
+        raise FailedPrecondition(f"the kernel refuses `ip {line}`: {reason}")
 
 
 def query(program: str, *arguments: str) -> list[dict[str, Any]]:

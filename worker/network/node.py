@@ -5,8 +5,10 @@ The state is stored, so that a restarted daemon can repair the networks even if 
 
 import asyncio
 import math
+import random
 from collections.abc import Awaitable, Callable, Container, Iterable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 
 from core.errors import PyswarmError
 from core.faults import describe
@@ -32,6 +34,8 @@ from worker.network.probe import IPV6, PUBLISHED_PORTS, features
 from worker.network.routes import host_routes, host_subnets, overlapping_subnet
 from worker.network.state import KnownNetwork, Networks, merged
 from worker.network.storage import load, save
+from worker.network.tunnel.device import HANDSHAKE_DELAY
+from worker.network.tunnel.encryption import Encryption
 from worker.task_errors import TaskError, TemporaryError
 
 CHECK_PERIOD = 60.0
@@ -54,19 +58,20 @@ log = logger("worker.network")
 class NodeNetworks:
     """Implements worker.network.Networks.
 
-    `on_errors` is called with all errors when they have changed in the background. `on_ingress` is called after each
-    set-up of the networks, with the ingress network, or with None if this node does not have it. If published ports
-    cannot use this network, `on_ingress` returns the reason, otherwise an empty string.
+    `on_ack` is called when the errors or the tunnel's report have changed in the background. `on_ingress` is called
+    after each set-up of the networks, with the ingress network, or with None if this node does not have it. If
+    published ports cannot use this network, `on_ingress` returns the reason, otherwise an empty string.
     """
 
     def __init__(
         self,
         node_id: str,
         kernel: Kernel,
+        encryption: Encryption,
         engine: EngineNetworks,
         dns: DNSService,
         database: Database,
-        on_errors: Callable[[tuple[NetworkError, ...]], None],
+        on_ack: Callable[[NetworkAck], None],
         on_ingress: OnIngress | None = None,
     ) -> None:
         self._host_features = features()
@@ -75,13 +80,15 @@ class NodeNetworks:
         After a wrong guess, the node must register again."""
         self._node_id = node_id
         self._kernel = kernel
+        self._encryption = encryption
+        self._tunnel_changed = asyncio.Event()
         self._engine = engine
         self._dns = dns
         self._database = database
         self._nameservers = {task.id: own for task, _ in database.tasks() if (own := _nameservers(task))}
         """For each task id: the DNS servers in the task's spec."""
         self._standalone: Mapping[str, Standalone] = {}
-        self._on_errors = on_errors
+        self._on_ack = on_ack
         self._on_ingress = on_ingress
         self._networks = load(database)
         kernel.restore(self._networks)
@@ -108,7 +115,12 @@ class NodeNetworks:
 
     @property
     def features(self) -> tuple[str, ...]:
-        return (*self._host_features, PUBLISHED_PORTS) if self._forwards_ports else self._host_features
+        ports = (PUBLISHED_PORTS,) if self._forwards_ports else ()
+        return (*self._host_features, *ports, *self._encryption.features)
+
+    @property
+    def encryption_problem(self) -> str:
+        return self._encryption.problem
 
     @property
     def host_subnets(self) -> tuple[str, ...]:
@@ -152,6 +164,33 @@ class NodeNetworks:
                     await self._update_problems()
         finally:
             events.close()
+
+    async def watch_tunnel(self) -> None:
+        """Begin rotations, check the handshakes, and report the results until cancelled."""
+        encryption = self._encryption
+        while True:
+            await self._tunnel_changed.wait()
+            # With a fixed delay, two new peers would begin their handshakes together, and both would fail.
+            await asyncio.sleep(HANDSHAKE_DELAY * random.uniform(1, 2))
+            try:
+                if encryption.keys.is_outdated:
+                    await asyncio.to_thread(encryption.begin_rotation)
+                if encryption.device.is_check_due:
+                    await asyncio.to_thread(encryption.check_handshakes)
+            except (PyswarmError, OSError) as error:
+                log.warning("cannot check the tunnel for encrypted networks; retrying", reason=str(error))
+                await asyncio.sleep(RETRY_PERIOD)
+            async with self._changed:
+                if self._ack.tunnel != encryption.report:
+                    self._ack = replace(self._ack, tunnel=encryption.report)
+                    self._on_ack(self._ack)
+                if not encryption.device.underlay and not encryption.keys.is_outdated:
+                    self._tunnel_changed.clear()
+
+    def set_certificate(self, certificate: bytes) -> None:
+        """Replace the tunnel's key if `certificate` is a new one."""
+        self._encryption.keys.set_certificate(certificate)
+        self._tunnel_changed.set()
 
     async def repair(self, changes: HostChanges) -> set[Part]:
         """Undo other programs' changes in the kernel, and return the restored parts. Raises PyswarmError, OSError."""
@@ -278,7 +317,7 @@ class NodeNetworks:
             await self._update_problems()
             self._host_features = await asyncio.to_thread(features)
         if self._ack != before:
-            self._on_errors(self._ack.errors)
+            self._on_ack(self._ack)
 
     async def _set_up(self, version: int) -> NetworkAck:
         """Make the host's state equal to `_networks`. Call this with `_changed` locked."""
@@ -292,7 +331,9 @@ class NodeNetworks:
         for error in found:
             if error not in self._ack.errors:
                 log.warning("cannot set up a network", reason=error.message)
-        return NetworkAck(version, tuple(found))
+        if report := self._encryption.report:
+            self._tunnel_changed.set()
+        return NetworkAck(version, tuple(found), report)
 
     async def _change_host(self) -> dict[str, str]:
         """Create and remove networks. The result maps network ids to errors."""
@@ -377,11 +418,16 @@ class UnsupportedNetworks:
     host_subnets: tuple[str, ...] = ()
     host_routes: tuple[str, ...] = ()
     errors: tuple[str, ...] = ()
+    encryption_problem = ""
 
     def __init__(self, problem: str) -> None:
         self.problems = (problem,) if problem else ()
 
     async def run(self) -> None: ...
+
+    async def watch_tunnel(self) -> None: ...
+
+    def set_certificate(self, certificate: bytes) -> None: ...
 
     async def repair(self, changes: HostChanges) -> set[Part]:
         return set()
@@ -404,20 +450,21 @@ class UnsupportedNetworks:
 
 def open_networks(
     node_id: str,
+    encryption: Encryption,
     engine_url: str,
     dns: DNSService,
     database: Database,
-    on_errors: Callable[[tuple[NetworkError, ...]], None],
+    on_ack: Callable[[NetworkAck], None],
     on_ingress: OnIngress | None = None,
 ) -> NodeNetworks | UnsupportedNetworks:
     """Return the networks of this host. For the arguments, see NodeNetworks."""
     try:
-        kernel = Kernel(node_id)
+        kernel = Kernel(node_id, encryption)
     except PyswarmError as error:
         log.warning("tasks on this node cannot use networks", reason=error.message)
         return UnsupportedNetworks(error.message)
     raise_neighbour_limits()
-    return NodeNetworks(node_id, kernel, EngineNetworks(engine_url), dns, database, on_errors, on_ingress)
+    return NodeNetworks(node_id, kernel, encryption, EngineNetworks(engine_url), dns, database, on_ack, on_ingress)
 
 
 async def remove_networks(node_id: str, engine_url: str) -> None:

@@ -6,6 +6,7 @@ to containers and nodes that the managers have announced.
 
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
+from ipaddress import ip_address
 from typing import NamedTuple
 
 from core.model.ingress import IngressNetwork
@@ -20,7 +21,10 @@ ROUTE_PROTOCOL = "140"
 DEFAULT_PORT = 4789
 _OVERHEAD_IPV4, _OVERHEAD_IPV6 = 50, 70
 """The bytes that VXLAN adds to a packet."""
+_TUNNEL_IPV4, _TUNNEL_IPV6 = 60, 80
+"""The bytes that WireGuard adds. Inside the tunnel, VXLAN always uses IPv4."""
 _FULL_MTU = 1500 - _OVERHEAD_IPV4
+_FULL_ENCRYPTED_MTU = _FULL_MTU - _TUNNEL_IPV4
 _MTU_OPTION = "com.docker.network.driver.mtu"
 
 
@@ -33,6 +37,14 @@ class NodeLink(NamedTuple):
     def container_mtu(self) -> int:
         return self.mtu - (_OVERHEAD_IPV6 if ":" in self.address else _OVERHEAD_IPV4)
 
+    @property
+    def tunnel_mtu(self) -> int:
+        return self.mtu - (_TUNNEL_IPV6 if ":" in self.address else _TUNNEL_IPV4)
+
+    def may_use_nat(self, other: str) -> bool:
+        """Return whether a NAT probably translates this node's packets to the node with the address `other`."""
+        return not self.address or (ip_address(other).is_global and not ip_address(self.address).is_global)
+
 
 DEFAULT_LINK = NodeLink()
 
@@ -43,6 +55,8 @@ class Device(NamedTuple):
     port: int
     local: str
     mtu: int
+    is_encrypted: bool = False
+    """Whether the device sends and receives in the tunnel's namespace."""
 
 
 class Plan(NamedTuple):
@@ -93,6 +107,8 @@ def mac_address(addresses: tuple[str, ...]) -> str:
 
 def mtu(network: KnownNetwork, link: NodeLink) -> int:
     wanted = network.settings.options.get(_MTU_OPTION, "")
+    if network.is_encrypted:
+        return min(int(wanted) if wanted.isdecimal() else _FULL_ENCRYPTED_MTU, link.tunnel_mtu - _OVERHEAD_IPV4)
     return min(int(wanted) if wanted.isdecimal() else _FULL_MTU, link.container_mtu)
 
 
@@ -106,20 +122,25 @@ def ingress_network(networks: Networks) -> IngressNetwork | None:
     return None
 
 
-def plan(networks: Networks, node_id: str, link: NodeLink = DEFAULT_LINK) -> Plan:
+def plan(networks: Networks, node_id: str, link: NodeLink = DEFAULT_LINK, has_tunnel: bool = True) -> Plan:
+    """Without a tunnel, encrypted networks get no device."""
     devices: dict[str, Device] = {}
     nodes: dict[tuple[str, str], str] = {}
     neighbours: dict[tuple[str, str], str] = {}
     for network in networks.values():
-        name, settings = device_name(network.id), network.settings
+        name, settings, is_encrypted = device_name(network.id), network.settings, network.is_encrypted
+        if is_encrypted and not has_tunnel:
+            continue
         port = settings.data_path_port or DEFAULT_PORT
-        devices[name] = Device(bridge_name(network.id), settings.vni, port, link.address, mtu(network, link))
+        local = "" if is_encrypted else link.address
+        devices[name] = Device(bridge_name(network.id), settings.vni, port, local, mtu(network, link), is_encrypted)
         for peer in network.peers.values():
-            if peer.node_id == node_id or not peer.node_addr:
+            destination = (peer.tunnel and peer.tunnel.address) if is_encrypted else peer.node_addr
+            if peer.node_id == node_id or not destination:
                 continue
             # A peer without addresses is a node in the ingress network.
             mac = mac_address(peer.addresses) if peer.addresses else node_mac_address(peer.node_id)
-            nodes[name, mac] = peer.node_addr
+            nodes[name, mac] = destination
             neighbours.update({(name, address): mac for address in peer.addresses})
     virtual_ips = frozenset(
         (bridge_name(network.id) if ":" in address else LOOPBACK, address)
@@ -130,7 +151,8 @@ def plan(networks: Networks, node_id: str, link: NodeLink = DEFAULT_LINK) -> Pla
     return Plan(devices, nodes, frozenset(nodes), neighbours, virtual_ips)
 
 
-def commands(old: Plan, new: Plan) -> Commands:
+def commands(old: Plan, new: Plan, underlay: str = "") -> Commands:
+    """`underlay` has the arguments of `ip link add` for a device on the tunnel."""
     replaced = {name for name, device in old.devices.items() if new.devices.get(name) != device}
     kept = Plan(  # the kernel deletes the entries of a device together with the device
         {name: device for name, device in old.devices.items() if name not in replaced},
@@ -143,16 +165,17 @@ def commands(old: Plan, new: Plan) -> Commands:
     settings = []
     for name, device in new.devices.items():
         if name not in kept.devices:
-            links += _new_device(name, device)
+            links += _new_device(name, device, underlay)
             # `flood off` does not affect multicasts, so the device still receives and answers neighbour solicitations.
             settings.append(f"link set dev {name} learning off flood off")
     return Commands(tuple(links), (*settings, *_forwarding(kept, new)), tuple(_addresses(kept, new)))
 
 
-def _new_device(name: str, device: Device) -> list[str]:
+def _new_device(name: str, device: Device, underlay: str) -> list[str]:
     local = f" local {device.local}" if device.local else ""
+    kind = underlay if device.is_encrypted else "type vxlan"  # with an empty `underlay`, the command fails
     return [
-        f"link add {name} mtu {device.mtu} type vxlan id {device.vni} dstport {device.port}{local} nolearning proxy",
+        f"link add {name} mtu {device.mtu} {kind} id {device.vni} dstport {device.port}{local} nolearning proxy",
         f"link set {name} master {device.bridge} up",
     ]
 

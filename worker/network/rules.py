@@ -163,8 +163,9 @@ def rules(networks: Networks, node_id: str) -> Table:
                 elements[f"addresses{version}"][virtual_ip] = ""
                 elements[f"virtual_ips{version}"][f"{bridge} . {virtual_ip}"] = ""
                 elements[f"services{version}"][f"{bridge} . {virtual_ip}"] = f"jump {chain}"
-        for address in {peer.node_addr for peer in network.peers.values() if peer.node_addr}:
-            elements[f"nodes{_version(address)}"][address] = ""
+        if not network.is_encrypted:  # the tunnel has its own filter
+            for address in {peer.node_addr for peer in network.peers.values() if peer.node_addr}:
+                elements[f"nodes{_version(address)}"][address] = ""
         for address in [item for peer in local for item in peer.addresses]:
             elements[f"itself{_version(address)}"][f"{address} . {address}"] = ""
     for address in _closed_addresses(networks, node_id):

@@ -13,6 +13,7 @@ from core.model import (
     NetworkSpec,
     NetworkUpdate,
 )
+from core.model.network import is_encrypted
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +32,10 @@ class KnownNetwork:
             if peer.serving:
                 found.setdefault(peer.service_id, []).append(peer)
         object.__setattr__(self, "_backends", found)
+
+    @property
+    def is_encrypted(self) -> bool:
+        return is_encrypted(self.settings.options)
 
     def backends(self, service_id: str) -> Sequence[NetworkPeer]:
         """Return the containers that receive new connections to the service."""

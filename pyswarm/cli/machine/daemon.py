@@ -12,6 +12,7 @@ from core.errors import FailedPrecondition
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import Choice, IntRange
 from pyswarm.common.socket_path import DEFAULT_SOCKET
+from pyswarm.daemon.config import USERSPACE_WIREGUARD
 
 _LEVELS = Choice(["debug", "info", "warning", "error"])
 
@@ -61,6 +62,12 @@ def _no_public_certificates() -> Iterator[None]:
     show_default=True,
     help="Multiplies the timeouts of connections to other nodes. Raise it on slow networks.",
 )
+@click.option(
+    "--userspace-wireguard",
+    is_flag=True,
+    envvar=USERSPACE_WIREGUARD,
+    help=f"Encrypt networks with wireguard-go instead of the kernel. Much slower; for tests (${USERSPACE_WIREGUARD}).",
+)
 @click.option("--log-format", type=Choice(["human", "json"]), default="human", show_default=True)
 @click.option("--log-level", type=_LEVELS, default="info", show_default=True)
 def daemon(
@@ -72,6 +79,7 @@ def daemon(
     generic_resource: tuple[str, ...],
     metrics_addr: str,
     timeout_factor: int,
+    userspace_wireguard: bool,
     log_format: str,
     log_level: str,
 ) -> int:
@@ -102,5 +110,6 @@ def daemon(
             generic,
             timeout_factor,
             socket_group,
+            userspace_wireguard,
         )
     )

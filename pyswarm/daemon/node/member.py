@@ -50,6 +50,7 @@ from worker.executor.docker.sockets import Kind, SocketMounts
 from worker.images.service import ImageService
 from worker.network.node import open_networks
 from worker.network.state import KnownNetwork, attached_to
+from worker.network.tunnel.encryption import Encryption
 from worker.project_files.mounts import ProjectFiles
 from worker.router.proxy import Proxy
 from worker.secrets_and_configs import SecretsAndConfigs
@@ -104,10 +105,11 @@ class Member:
         self._database = SqliteDatabase(state.worker_database)
         self._networks = open_networks(
             self.identity.node_id,
+            Encryption(self.identity.node_id, state.tunnel_key, self._leaf, config.userspace_wireguard),
             config.engine,
             self._ports.dns,
             self._database,
-            on_errors=lambda errors: self._agent.network_errors_changed(errors),
+            on_ack=lambda ack: self._agent.networks_changed(ack),
             on_ingress=self._ports.use_network,
         )
         self.repairs = HostRepairs((self._networks.repair, self._ports.kernel.repair))
@@ -295,6 +297,7 @@ class Member:
         self._spawn(self._agent.run())
         self._spawn(keep_running("the repair of networks", self._networks.run))
         if self._networks.features:
+            self._spawn(keep_running("the check of the tunnel", self._networks.watch_tunnel))
             self._spawn(keep_running("the repair of firewall rules and routes", self.repairs.run))
         self._spawn(self.volumes.run())  # not restarted after an exception, because its jobs are closed then
         self._spawn(self.images.run())
@@ -362,6 +365,7 @@ class Member:
             self._agent.trust_changed()
         else:
             self._leaf = leaf
+            self._networks.set_certificate(leaf)
             self._agent.reconnect()
         self._spawn(self._ports.rotate(self._credentials))
         self._role.certificate_changed()

@@ -3,6 +3,7 @@
 node.json        the arguments of `init` or `join`
 interfaces.json  the network interface of each IP address
 certificates/    the node's certificate and key, and the cluster's root certificate
+tunnel.key       the private key for encrypted networks
 raft/            a manager's Raft log and snapshots
 worker.db        the tasks assigned to this node
 mounts/          the tasks' secrets and configs, in memory file systems
@@ -41,6 +42,7 @@ _OURS = (
     f"{NODE_FILE}.new",
     f"{_INTERFACES_FILE}*",
     "certificates",
+    "tunnel.key*",
     "raft",
     "raft.new",
     "relay.sock",
@@ -96,6 +98,7 @@ class StateDir:
         make_private_folder(path)
         self.path = path
         self.certificates = path / "certificates"
+        self.tunnel_key = path / "tunnel.key"
         self.raft = path / "raft"
         self.worker_database = path / "worker.db"
         self.mounts = path / "mounts"

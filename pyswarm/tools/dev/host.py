@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
+from pyswarm.daemon.config import USERSPACE_WIREGUARD
 from pyswarm.daemon.node.state import NODE_FILE
 from pyswarm.tools.dev import image
 from pyswarm.tools.dev.cgroups import HostCgroup
@@ -240,7 +241,7 @@ class Host:
 def _environment() -> dict[str, str]:
     """Return the environment for processes on a host, without this machine's proxies and other settings."""
     here = str(Path(sys.executable).parent)
-    keep = {key: os.environ[key] for key in ("TERM", "LANG", "LC_ALL") if key in os.environ}
+    keep = {key: os.environ[key] for key in ("TERM", "LANG", "LC_ALL", USERSPACE_WIREGUARD) if key in os.environ}
     system = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
     if folder := os.environ.get(OTHER_ENGINE):
         if not (Path(folder).is_absolute() and any(Path(folder, "usr").glob("*bin/dockerd"))):

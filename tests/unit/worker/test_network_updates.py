@@ -33,6 +33,7 @@ class SlowNetworks:
         self.failures = failures
         self.features = ("overlay",)
         self.problems = self.host_subnets = self.host_routes = ()
+        self.encryption_problem = ""
 
     async def apply(self, update):
         await self.allowed.acquire()
@@ -160,11 +161,11 @@ async def test_failed_update_is_skipped_if_a_complete_one_has_arrived(session_of
 async def test_repaired_network_is_reported(session_of):
     networks = SlowNetworks()
     agent, session = await session_of(networks)
-    agent.network_errors_changed(())
+    agent.networks_changed(NetworkAck())
     session.networks(NetworkUpdate(4))
     networks.allow()
     await session.until(acks)
-    agent.network_errors_changed(())
+    agent.networks_changed(NetworkAck())
     await session.until(lambda session: len(acks(session)) == 2)
     assert acks(session)[-1] == NetworkAck(4)
 

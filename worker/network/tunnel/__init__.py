@@ -1,0 +1,1 @@
+"""The WireGuard tunnel that carries this node's encrypted networks."""

@@ -1,0 +1,216 @@
+"""Keeps the tunnel's device in a network namespace that has no other link.
+
+A WireGuard or VXLAN device keeps its UDP socket in the namespace in which it was created. The WireGuard device is
+created in the host and moved into the namespace. The VXLAN devices of encrypted networks are created in the namespace
+and moved to their bridges. So only decrypted packets reach them, and they can send only into the tunnel. Neither
+depends on a firewall rule.
+"""
+
+import os
+import socket
+import time
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import TypeVar
+
+from core.errors import FailedPrecondition
+from core.linux.filter_tables import replacement
+from core.linux.nftables import Nftables
+from core.model.tunnels import PORT
+from worker.network.links import query, run_all, run_batch
+from worker.network.namespace import call_in
+from worker.network.tunnel.plan import (
+    PeerState,
+    TunnelPlan,
+    configured,
+    filter_table,
+    peer_changes,
+    waiting_for_handshake,
+)
+from worker.network.tunnel.wireguard import WireGuard
+
+T = TypeVar("T")
+
+HANDSHAKE_DELAY = 1.0
+"""Seconds in which a new peer probably learns about this node. A refused handshake is repeated only after 5 s."""
+CHECK_PERIOD = 10.0
+"""Seconds between two checks of the handshakes. A peer that waits longer for its handshake is unreachable."""
+_PORT_TIMEOUT = 2.0
+_DISCARD_PORT = 9
+_LOCAL_TABLE = 100
+
+
+class TunnelDevice:
+    """All methods block, and raise OSError or FailedPrecondition. Call them in the host's namespace, one at a time."""
+
+    def __init__(self, wireguard: WireGuard) -> None:
+        self._wireguard = wireguard
+        host = os.stat("/proc/thread-self/ns/net").st_ino  # hosts in network namespaces can share /run
+        self.name = f"pwg{host}"
+        self.namespace = f"pyswarm-{host}"
+        self._path = Path("/run/netns", self.namespace)
+        self.underlay = ""
+        """The arguments of `ip link add` that put a VXLAN device on the tunnel; empty if there is no tunnel."""
+        self.generation = 0
+        """Changes when the device is created or deleted."""
+        self.unreachable: tuple[str, ...] = ()
+        """The ids of the nodes with which handshakes fail."""
+        self._plan: TunnelPlan | None = None
+        self._is_current = False
+        """Whether the kernel is known to have `_plan`."""
+        self._states: Mapping[bytes, PeerState] = {}
+        self._waiting: dict[bytes, float] = {}
+        """For each peer without a needed session: since when, in monotonic time."""
+        self._checked = 0.0
+
+    def restore(self, plan: TunnelPlan) -> None:
+        """Record the plan from before the daemon's restart."""
+        self._plan = plan
+
+    def forget(self) -> None:
+        """Make the next call of `apply` read the kernel's state."""
+        self._is_current = False
+
+    def apply(self, plan: TunnelPlan) -> None:
+        old, is_current, self._is_current = self._plan, self._is_current, False
+        current = old if is_current and old is not None and old.mtu == plan.mtu else None
+        is_new = current is None and not self._is_intact(plan.mtu)
+        if is_new:
+            self._create(plan)
+        if current != plan:
+            self._inside(lambda: self._change(current, plan))
+        self._plan, self._is_current = plan, True
+        known = old.nodes.keys() if old is not None else set()
+        self._waiting = {key: since for key, since in self._waiting.items() if key in plan.nodes}
+        self._waiting |= dict.fromkeys(plan.nodes.keys() - known, time.monotonic())
+        self._find_unreachable(plan)
+        if old is not None and (is_new or old.key != plan.key):
+            # Otherwise, the peers would use their old sessions for 15 s, and would not find a new key behind a NAT.
+            self._inside(lambda: _begin_handshakes(plan, plan.nodes.keys() & known))
+
+    @property
+    def is_check_due(self) -> bool:
+        now = time.monotonic()
+        has_new_peers = any(since + HANDSHAKE_DELAY > self._checked for since in tuple(self._waiting.values()))
+        return self._is_current and (has_new_peers or now > self._checked + CHECK_PERIOD)
+
+    def check_handshakes(self) -> None:
+        """Begin the missing handshakes and keepalives, and update `unreachable`."""
+        if self._is_current and (plan := self._plan) is not None:
+            self._inside(lambda: self._check_handshakes(plan))
+
+    def remove(self) -> None:
+        """Delete the device, the VXLAN devices on it, and the namespace."""
+        self.underlay, self.unreachable, self._plan, self._is_current, self._waiting = "", (), None, False, {}
+        self._delete()
+
+    def _inside(self, function: Callable[[], T]) -> T:
+        return call_in(self._path, function, "the tunnel's network namespace")
+
+    def _is_intact(self, mtu: int) -> bool:
+        """Return whether a complete device with this MTU exists. If so, set `underlay`."""
+        self.underlay = ""
+        with suppress(FailedPrecondition):  # the namespace or the device is missing
+            link, routes = self._inside(
+                lambda: (query("ip", "-details", "link", "show", self.name)[0], query("ip", "route", "show", "default"))
+            )
+            if routes and (link["mtu"], link["linkinfo"]["info_kind"]) == (mtu, self._wireguard.kind):
+                self._set_underlay(link["ifindex"])
+        return bool(self.underlay)
+
+    def _set_underlay(self, index: int) -> None:
+        # With `dev`, the kernel deletes the VXLAN devices together with the tunnel, which starts the repair.
+        self.underlay = f"link-netns {self.namespace} type vxlan dev if{index}"
+
+    def _create(self, plan: TunnelPlan) -> None:
+        self._delete()
+        self.generation += 1
+        if not _wait_for_port(is_open=False):
+            raise FailedPrecondition(
+                f"another program uses the UDP port {PORT}, which encrypted networks need: stop that program "
+                "(`ss -lunp` shows its name)"
+            )
+        run_all([f"netns add {self.namespace}"])
+        self._wireguard.create(self.name, plan.mtu)
+        run_all([f"link set {self.name} netns {self.namespace}"])
+        self._inside(lambda: self._wireguard.set(self.name, plan.key.private, {}))
+        lines = [
+            "link set lo up",
+            f"link set {self.name} up",
+            # Accept packets to any address, because peers use the old one until the end of a rotation.
+            f"route add local default dev lo table {_LOCAL_TABLE}",
+            f"rule add iif {self.name} lookup {_LOCAL_TABLE}",
+            f"route add default dev {self.name}",  # the last step shows that the device is complete
+        ]
+        self._inside(lambda: run_all(lines))
+        self._set_underlay(self._inside(lambda: socket.if_nametoindex(self.name)))
+        _wait_for_port(is_open=True)  # wireguard-go needs up to a second
+
+    def _delete(self) -> None:
+        if self._path.exists():
+            self.generation += 1
+            with suppress(FailedPrecondition):  # the namespace is not mounted
+                self._inside(lambda: run_batch("ip", [f"link delete {self.name}"]))
+            run_all([f"netns delete {self.namespace}"])
+        with suppress(OSError):
+            socket.if_nametoindex(self.name)  # an interrupted `_create` leaves the device in the host
+            run_all([f"link delete {self.name}"])
+
+    def _change(self, current: TunnelPlan | None, plan: TunnelPlan) -> None:
+        """Change the device from `current` to `plan`. If `current` is None, read the device's state."""
+        if current is None or current.senders != plan.senders:
+            with closing(Nftables()) as nftables:  # an open socket would keep a deleted namespace
+                nftables.run(replacement(filter_table(plan)))
+        if current is None:
+            peers = configured(self._wireguard.peers(self.name), plan.peers, time.time())
+            links = query("ip", "-4", "address", "show", self.name)
+            addresses = {address["local"] for link in links for address in link["addr_info"]}
+        else:
+            peers, addresses = dict(current.peers), {current.address} - {""}
+        # The kernel deletes the route together with the last address, so the new address comes first.
+        wanted = {plan.address} if plan.address else addresses
+        lines = [f"address add {address}/32 dev {self.name}" for address in wanted - addresses]
+        run_all(lines + [f"address delete {address}/32 dev {self.name}" for address in addresses - wanted])
+        self._wireguard.set(self.name, plan.key.private, peer_changes(peers, plan.peers))
+
+    def _check_handshakes(self, plan: TunnelPlan) -> None:
+        self._checked = now = time.monotonic()
+        states = {key: state for key, state in self._wireguard.peers(self.name).items() if key in plan.nodes}
+        new = {key for key, since in self._waiting.items() if now < since + HANDSHAKE_DELAY}
+        lacking = set(waiting_for_handshake(states, self._states, self._waiting, time.time()))
+        self._waiting = {key: self._waiting.get(key, now) for key in lacking | new}
+        self._states = states
+        wanted = {key: plan.peers[key] for key in states.keys() - new}
+        peers = configured({key: states[key] for key in wanted}, wanted, time.time())
+        if changes := peer_changes(peers, wanted):
+            self._wireguard.set(self.name, plan.key.private, changes)
+        _begin_handshakes(plan, lacking - new)
+        self._find_unreachable(plan)
+
+    def _find_unreachable(self, plan: TunnelPlan) -> None:
+        failed = (key for key, since in self._waiting.items() if self._checked > since + CHECK_PERIOD)
+        self.unreachable = tuple(sorted(plan.nodes[key] for key in failed))
+
+
+def _begin_handshakes(plan: TunnelPlan, keys: Iterable[bytes]) -> None:
+    """Send an empty datagram to each peer. Its filter drops the datagram."""
+    for key in keys:
+        # Waiting packets would fill the buffer of a shared socket.
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock, suppress(OSError):
+            sock.sendto(b"", (plan.peers[key].address, _DISCARD_PORT))
+
+
+def _wait_for_port(is_open: bool) -> bool:
+    """Wait until the tunnel's port is open or closed. Return False after a timeout."""
+    end = time.monotonic() + _PORT_TIMEOUT
+    while _is_port_open() != is_open:
+        if time.monotonic() > end:
+            return False
+        time.sleep(0.02)
+    return True
+
+
+def _is_port_open() -> bool:
+    lines = (line for table in Path("/proc/thread-self/net").glob("udp*") for line in table.read_text().splitlines())
+    return any(line.split()[1].endswith(f":{PORT:04X}") for line in lines)

@@ -1,0 +1,81 @@
+"""Connects the node's keys, its networks and the tunnel's device."""
+
+import threading
+from pathlib import Path
+
+from core.errors import FailedPrecondition
+from core.model.tunnels import USERSPACE, WIREGUARD, TunnelReport
+from worker.network.plan import DEFAULT_LINK, NodeLink
+from worker.network.state import Networks
+from worker.network.tunnel.device import TunnelDevice
+from worker.network.tunnel.keys import Keys
+from worker.network.tunnel.plan import own_tunnel, tunnel_plan
+from worker.network.tunnel.wireguard import KernelWireGuard, UserspaceWireGuard, encryption_problem
+
+
+class Encryption:
+    """`certificate` is the node's current one. With `userspace`, wireguard-go replaces the kernel's WireGuard.
+
+    Methods block, and raise OSError or FailedPrecondition.
+    """
+
+    def __init__(self, node_id: str, key_file: Path, certificate: bytes, userspace: bool = False) -> None:
+        self._node_id = node_id
+        self._userspace = userspace
+        self.keys = Keys(key_file, certificate)
+        self.device = TunnelDevice(UserspaceWireGuard() if userspace else KernelWireGuard())
+        self.problem = encryption_problem(userspace)
+        """Why this node cannot encrypt; empty if it can."""
+        self._lock = threading.Lock()
+        self._may_exist = True
+        """Whether the host may have a tunnel."""
+
+    @property
+    def features(self) -> tuple[str, ...]:
+        if self.problem:
+            return ()
+        return (WIREGUARD, USERSPACE) if self._userspace else (WIREGUARD,)
+
+    @property
+    def report(self) -> TunnelReport | None:
+        key = self.keys.current
+        return TunnelReport(key.public, self.keys.next_public, self.device.unreachable) if key else None
+
+    def restore(self, networks: Networks) -> None:
+        """Record the networks from before the daemon's restart."""
+        if key := self.keys.current:
+            self.device.restore(tunnel_plan(networks, self._node_id, key, DEFAULT_LINK))
+
+    def apply(self, networks: Networks, link: NodeLink) -> None:
+        """Set up the tunnel for `networks`, or remove it if none is encrypted."""
+        with self._lock:
+            is_needed = any(network.is_encrypted for network in networks.values())
+            if not is_needed or self.problem:
+                if self._may_exist:
+                    self.device.remove()
+                    self._may_exist = False
+                if is_needed:
+                    raise FailedPrecondition(self.problem)
+                return
+            own = own_tunnel(networks, self._node_id)
+            if own.may_switch and own.next_key and own.next_key == self.keys.next_public:
+                self.keys.switch()
+            key = self.keys.current or self.keys.create_key()
+            self._may_exist = True
+            self.device.apply(tunnel_plan(networks, self._node_id, key, link))
+
+    def begin_rotation(self) -> None:
+        """Create the next key if the node has a key and a newer certificate."""
+        with self._lock:
+            if self.keys.is_outdated:
+                self.keys.create_key()
+
+    def forget(self) -> None:
+        """Make the next call of `apply` read the host's state."""
+        with self._lock:
+            self.device.forget()
+            self.problem = self.problem and encryption_problem(self._userspace)
+
+    def check_handshakes(self) -> None:
+        with self._lock:
+            self.device.check_handshakes()

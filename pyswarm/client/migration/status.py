@@ -1,0 +1,36 @@
+"""The table of `migrate status`."""
+
+from pyswarm.client.migration.copies import is_outdated
+from pyswarm.client.migration.state import ClusterState, Phase, State, stack_of
+from pyswarm.client.migration.stopping import is_job
+
+HEADINGS = ("STACK", "SERVICE", "SWARM", "PYSWARM", "STATE", "NEXT")
+_NEXT = {
+    Phase.NOT_COPIED: "migrate copy",
+    Phase.COPIED: "migrate move {stack}",
+    Phase.IN_BOTH: "migrate move or back {stack}",
+    Phase.IN_NEITHER: "migrate move or back {stack}",
+    Phase.MOVED: "",
+    Phase.REMOVED: "service rm {name}",
+}
+
+
+def status_rows(state: State) -> list[tuple[str, ...]]:
+    """Return a row for each of Swarm's services, and for each stopped copy whose original is gone."""
+    removed = {name: item for name, item in state.own.services.items() if state.phase(name) is Phase.REMOVED}
+    rows: list[tuple[str, ...]] = []
+    for name, service in {**state.swarm.services, **removed}.items():
+        phase, stack = state.phase(name), stack_of(service)
+        text, step = str(phase), _NEXT[phase].format(stack=stack, name=name)
+        if is_outdated(state, name):
+            text, step = "changed in Swarm", _NEXT[Phase.NOT_COPIED]
+        elif phase is Phase.COPIED and is_job(service["Spec"]):
+            text, step = "copied, finished", ""
+        rows.append((stack, name, _running(state.swarm, name), _running(state.own, name), text, step))
+    return sorted(rows)
+
+
+def _running(cluster: ClusterState, name: str) -> str:
+    if name not in cluster.services:
+        return "-"
+    return str(sum(task["Status"]["State"] == "running" for task in cluster.tasks_of(name)))

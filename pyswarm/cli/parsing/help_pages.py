@@ -8,6 +8,7 @@ import click
 EXAMPLES = {
     "check": ["pyswarm check", "pyswarm check 192.0.2.1"],
     "init": ["pyswarm init --advertise-addr 192.0.2.1", "pyswarm init --ssh root@192.0.2.1"],
+    "migrate copy": ["pyswarm migrate copy", "pyswarm migrate copy --with-registry-auth"],
     "context create": ["pyswarm context create shop ssh://root@192.0.2.1 ssh://root@192.0.2.2 ssh://root@192.0.2.3"],
     "context update": ["pyswarm context update --host-rm ssh://root@192.0.2.1 --host-add ssh://root@192.0.2.4 shop"],
     "node add": [

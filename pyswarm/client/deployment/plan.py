@@ -9,6 +9,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.sending import prepare_services
 from pyswarm.client.lookups import network_names, objects_of, services_by_name
+from pyswarm.client.migration.stopping import is_job, resumed
 from pyswarm.client.texts.canary import planned_steps
 from pyswarm.common.rights import gained_rights
 from pyswarm.common.spec_changes import FieldChange, changes, other_versions, route_settings
@@ -52,6 +53,8 @@ def _services(client: Client, desired: DesiredStack, existing: Mapping[str, Json
             yield from _rights(None, service)
             continue
         current = client.get(path_to("/services", existing[service["Name"]]["ID"]), {"insertDefaults": False})["Spec"]
+        if is_job(current):
+            current = resumed(current)  # A migration leaves jobs stopped, and every deployment runs them anyway.
         add_ids(service, lambda noun, item: ids[noun].get(item, ""))
         # After a rollback, a service can use an old version of a secret or config, although there is a newer version.
         newer = [f"{noun} {item}: newer data" for noun, item in other_versions(current, service)]

@@ -14,7 +14,7 @@ from pyswarm.client.migration.stopping import origin_of, resumed
 from pyswarm.common.spec_changes import changes
 
 NOUNS = ("secret", "config")
-SOURCE_LABEL = "pyswarm.migration.source"
+SOURCE_LABEL = "pyswarm.copy-of"
 """On a copied secret or config: the id of the original. Swarm never changes the data that belongs to an id."""
 NODE_ID = re.compile(r"\s*node\.id\s*(==|!=)\s*(\S+)\s*", re.IGNORECASE)
 _VXLAN_IDS = "com.docker.network.driver.overlay.vxlanid_list"
@@ -22,8 +22,9 @@ _NO_SPEC: Json = {"Mode": {}, "TaskTemplate": {"ContainerSpec": {}}}
 
 
 def original(state: State, name: str) -> Json:
-    """Return the spec of Swarm's service without what `move` and `back` have changed."""
-    return unpinned(resumed(state.swarm.services[name]["Spec"]))
+    """Return the spec of Swarm's service with its assigned ports, and without what `move` and `back` have changed."""
+    service = state.swarm.services[name]
+    return with_assigned_ports({**service, "Spec": unpinned(resumed(service["Spec"]))})
 
 
 def origin(state: State, name: str) -> str:
@@ -42,7 +43,7 @@ def is_outdated(state: State, name: str) -> bool:
 
 def translated(state: State, name: str) -> Json:
     """Return the spec with which pyswarm runs Swarm's service. Objects that pyswarm lacks have their names as ids."""
-    spec = with_assigned_ports({**state.swarm.services[name], "Spec": original(state, name)})
+    spec = original(state, name)
     names = state.swarm.network_names
     for reference in network_references(spec):
         reference["Target"] = names.get(reference["Target"], reference["Target"])

@@ -25,7 +25,7 @@ def status_rows(state: State) -> list[tuple[str, ...]]:
         if is_outdated(state, name):
             text, step = "changed in Swarm", _NEXT[Phase.NOT_COPIED]
         elif phase is Phase.COPIED and is_job(service["Spec"]):
-            text, step = "copied, finished", ""
+            text, step = "copied, a job", ""
         rows.append((stack, name, _running(state.swarm, name), _running(state.own, name), text, step))
     return sorted(rows)
 

@@ -73,9 +73,15 @@ def resumed(spec: Json) -> Json:
     if NO_NODE in _constraints(spec):
         _set_constraints(spec, [item for item in _constraints(spec) if item != NO_NODE])
     endpoint = spec.get("EndpointSpec") or {}
-    if saved.get("Ports") and not endpoint.get("Ports"):
-        spec["EndpointSpec"] = {**endpoint, "Ports": saved["Ports"]}
+    newer = endpoint.get("Ports") or []
+    if ports := [port for port in saved.get("Ports", ()) if not any(_replaces(other, port) for other in newer)]:
+        spec["EndpointSpec"] = {**endpoint, "Ports": [*ports, *newer]}
     return spec
+
+
+def _replaces(port: Json, saved: Json) -> bool:
+    number = "PublishedPort" if saved.get("PublishedPort") else "TargetPort"
+    return bool(port.get(number) == saved.get(number) and port.get("Protocol", "tcp") == saved.get("Protocol", "tcp"))
 
 
 def _saved(spec: Json) -> Json:

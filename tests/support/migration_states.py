@@ -4,7 +4,7 @@ from typing import Any
 
 from pyswarm.client.migration.copies import origin, translated
 from pyswarm.client.migration.state import ClusterState, State
-from pyswarm.client.migration.stopping import stopped
+from pyswarm.client.stopping import stopped
 
 Json = Any
 

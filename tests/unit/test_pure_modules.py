@@ -47,12 +47,12 @@ PURE_MODULES = {
     "pyswarm/daemon/api/history": "*",
     "pyswarm/daemon/wire": "discovery",
     "pyswarm/tools/monitoring": "*",
-    "pyswarm/client": "log_lines",
+    "pyswarm/client": "log_lines stopping",
     "pyswarm/client/compose": "builds canary dotenv readings templates yaml_events"
     " document fixed_addresses interpolation merge mounts names networks normal output section"
     " services shell_words start_order unsupported",
     "pyswarm/client/deployment": "existing_networks options port_order reporter",
-    "pyswarm/client/migration": "nodes state stopping",
+    "pyswarm/client/migration": "copies notes status steps nodes state",
     "pyswarm/client/project_files": "layout",
     "pyswarm/client/images": "dockerfile dockerignore",
     "pyswarm/client/hosts": "facts",

@@ -9,7 +9,7 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.sending import prepare_services
 from pyswarm.client.lookups import network_names, objects_of, services_by_name
-from pyswarm.client.migration.stopping import is_job, resumed
+from pyswarm.client.stopping import is_job, resumed
 from pyswarm.client.texts.canary import planned_steps
 from pyswarm.common.rights import gained_rights
 from pyswarm.common.spec_changes import FieldChange, changes, other_versions, route_settings

@@ -10,7 +10,7 @@ from ipaddress import ip_network
 from pyswarm.client.migration.nodes import matching_nodes
 from pyswarm.client.migration.pins import unpinned
 from pyswarm.client.migration.state import ClusterState, Json, Phase, State
-from pyswarm.client.migration.stopping import origin_of, resumed
+from pyswarm.client.stopping import origin_of, resumed
 from pyswarm.common.spec_changes import changes
 
 NOUNS = ("secret", "config")

@@ -17,8 +17,8 @@ from pyswarm.client.migration.notes import notes, of_other_runtimes
 from pyswarm.client.migration.secret_reader import read_secrets, remove_readers
 from pyswarm.client.migration.state import Phase, State, labels_of
 from pyswarm.client.migration.steps import Action, Key, Step, copy_steps, lines_of, node_spec
-from pyswarm.client.migration.stopping import stopped
 from pyswarm.client.registry_auth import auth_headers
+from pyswarm.client.stopping import stopped
 from pyswarm.common.spec_changes import changes
 
 _AT_ONCE = 8

@@ -13,8 +13,8 @@ from pyswarm.client.migration.copies import is_outdated
 from pyswarm.client.migration.mounts import data_of, mounts_engine_socket, written_by
 from pyswarm.client.migration.nodes import hostname, is_ready
 from pyswarm.client.migration.state import ClusterState, Json, Phase, State, stack_of
-from pyswarm.client.migration.stopping import is_job, is_stopped, resumed
 from pyswarm.client.migration.tasks import is_live, replicas_of, running_tasks, wanted_count
+from pyswarm.client.stopping import is_job, is_stopped, resumed
 
 _NODE_NETWORKS = ("host", "bridge")
 

@@ -9,7 +9,7 @@ from core.units import format_size
 from pyswarm.client.migration.copies import original, with_assigned_ports
 from pyswarm.client.migration.nodes import hostname, matching_nodes
 from pyswarm.client.migration.state import ClusterState, Json, Phase, State, labels_of, stack_of
-from pyswarm.client.migration.stopping import is_job
+from pyswarm.client.stopping import is_job
 
 NEVER_COPIED = (
     "These never carry over: ids, addresses in networks, logs, the history of tasks, specs for rollbacks, join tokens "

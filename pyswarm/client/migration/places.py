@@ -10,8 +10,8 @@ from pyswarm.client.migration.mounts import Data, data_of
 from pyswarm.client.migration.nodes import hostname, is_ready, matching_nodes
 from pyswarm.client.migration.pins import Pins, pins_of, pins_to
 from pyswarm.client.migration.state import ClusterState, State
-from pyswarm.client.migration.stopping import resumed
 from pyswarm.client.migration.tasks import running_tasks, wanted_count
+from pyswarm.client.stopping import resumed
 
 _CHANGING_IDS = (".Service.ID", ".Node.ID")
 

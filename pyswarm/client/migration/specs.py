@@ -5,7 +5,7 @@ from pyswarm.client.migration.copies import with_assigned_ports
 from pyswarm.client.migration.handover import ports_of
 from pyswarm.client.migration.pins import Pins, pinned, pins_of, unpinned
 from pyswarm.client.migration.state import Json
-from pyswarm.client.migration.stopping import is_stopped, origin_of, resumed, stopped
+from pyswarm.client.stopping import is_stopped, origin_of, resumed, stopped
 
 
 def has_ingress_ports(spec: Json) -> bool:

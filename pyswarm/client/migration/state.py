@@ -5,7 +5,7 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from core.labels import STACK
-from pyswarm.client.migration.stopping import is_stopped
+from pyswarm.client.stopping import is_stopped
 
 Json = Any
 

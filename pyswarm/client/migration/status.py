@@ -2,7 +2,7 @@
 
 from pyswarm.client.migration.copies import is_outdated
 from pyswarm.client.migration.state import ClusterState, Phase, State, stack_of
-from pyswarm.client.migration.stopping import is_job
+from pyswarm.client.stopping import is_job
 
 HEADINGS = ("STACK", "SERVICE", "SWARM", "PYSWARM", "STATE", "NEXT")
 _NEXT = {

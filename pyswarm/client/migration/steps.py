@@ -21,7 +21,7 @@ from pyswarm.client.migration.copies import (
 )
 from pyswarm.client.migration.nodes import hostname, matching_nodes
 from pyswarm.client.migration.state import ClusterState, Json, Phase, State, labels_of
-from pyswarm.client.migration.stopping import is_stopped, resumed
+from pyswarm.client.stopping import is_stopped, resumed
 from pyswarm.common.spec_changes import changes, other_versions
 
 Key = tuple[str, str]

@@ -3,7 +3,7 @@ import pytest
 from pyswarm.client.migration.copies import fixed_subnets, is_outdated, network_body, translated
 from pyswarm.client.migration.nodes import matching_nodes
 from pyswarm.client.migration.pins import Pins, pinned
-from pyswarm.client.migration.stopping import resumed, stopped
+from pyswarm.client.stopping import resumed, stopped
 from tests.support.migration_states import cluster, copy_of, network, node, secret, service, state_of
 
 

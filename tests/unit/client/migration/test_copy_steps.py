@@ -4,7 +4,7 @@ from pyswarm.client.migration.copies import SOURCE_LABEL
 from pyswarm.client.migration.notes import node_differences, notes, of_other_runtimes
 from pyswarm.client.migration.status import status_rows
 from pyswarm.client.migration.steps import copy_steps, lines_of
-from pyswarm.client.migration.stopping import stopped
+from pyswarm.client.stopping import stopped
 from tests.support.migration_states import copy_of, network, node, secret, service, state_of
 
 ENCRYPTED = {"encrypted": ""}

@@ -14,7 +14,7 @@ from pyswarm.client.migration.pins import LABEL, Pins, pinned, pins_of, unpinned
 from pyswarm.client.migration.places import Places, places_of
 from pyswarm.client.migration.startup import STALL_LIMIT, Startup
 from pyswarm.client.migration.state import ClusterState, State
-from pyswarm.client.migration.stopping import resumed, stopped
+from pyswarm.client.stopping import resumed, stopped
 
 
 def volume(source: str = "data", **keys: Any) -> dict[str, Any]:

@@ -2,7 +2,7 @@ import pytest
 
 from core.errors import FailedPrecondition
 from manager.control.validation import validate_service_spec
-from pyswarm.client.migration.stopping import LABEL, is_stopped, origin_of, resumed, stopped
+from pyswarm.client.stopping import LABEL, is_stopped, origin_of, resumed, stopped
 from pyswarm.daemon.wire.service import read_service_spec, show_service_spec
 from tests.support.migration_states import service
 

@@ -1,4 +1,4 @@
-"""The default TCP ports of nodes."""
+"""The default ports of nodes."""
 
 MANAGER_PORT = 2377
 """The managers' port for the Raft log, agents' sessions and forwarded control calls."""
@@ -6,6 +6,8 @@ JOINING_OFFSET = 1
 """A manager issues certificates to joining nodes at its own port plus this number."""
 RELAY_PORT = 7947
 """The port of every node for connections between relays, which forward the traffic of published ports."""
+DATA_PATH_PORT = 4789
+"""The UDP port of every node for the packets of overlay networks."""
 IMAGE_PORTS = range(947, 957)
 """The engine pulls the cluster's images from the first free one of these, on loopback. Only root can listen there."""
 DNS_PORT = 53

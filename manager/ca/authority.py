@@ -8,6 +8,7 @@ from core.clock import Clock
 from core.errors import NotLeader, Unavailable
 from core.ids import IdSource
 from core.logs import logger
+from core.ports import DATA_PATH_PORT
 from core.rpc import error_of
 from identity.credentials import Credentials
 from identity.model import MANAGER_NAME
@@ -51,6 +52,11 @@ class Authority:
         if self._store.cluster is None:
             raise Unavailable("this manager has not received the cluster's state yet; try again")
         return self._store.cluster.root_ca.cert
+
+    @property
+    def data_path_port(self) -> int:
+        cluster = self._store.cluster
+        return 0 if cluster is None else cluster.data_path_port or DATA_PATH_PORT
 
     async def join(self, request: pb.IssueCertificateRequest) -> pb.IssueCertificateResponse:
         """Admit a new node. On a follower, forward the request to the leader."""

@@ -34,7 +34,8 @@ class BootstrapService(BootstrapServicer):
 
     async def GetRootCA(self, request: pb.GetRootCARequest, context: Context) -> pb.GetRootCAResponse:
         self._count(context)
-        return pb.GetRootCAResponse(cert=self._authority.root, now=self._clock.now())
+        authority = self._authority
+        return pb.GetRootCAResponse(cert=authority.root, now=self._clock.now(), data_path_port=authority.data_path_port)
 
     async def IssueCertificate(
         self, request: pb.IssueCertificateRequest, context: Context

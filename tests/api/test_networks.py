@@ -244,7 +244,9 @@ async def test_prune_removes_unused_networks_of_engine_and_cluster(docker, clust
     for name in ("used", "unused", "kept"):
         await docker("network", "create", "--driver", "overlay", "--label", name, name)
     await docker("service", "create", "--detach", "--name", "web", "--network", "used", "busybox")
-    engine.responses = {"/networks/prune": {"NetworksDeleted": ["mine"]}}
+    own = {"mine": {}, "spared": {"Labels": {"kept": ""}}, "ours": {"Labels": {LABEL: "x"}}, "old": {"Scope": "swarm"}}
+    listed = [{"Name": name, "Id": name, "Created": "2026-01-02T03:04:05.678Z", **more} for name, more in own.items()]
+    engine.responses = {"/networks": listed, **{f"/networks/{name}": {} for name in own}}
     pruned = await docker("network", "prune", "--force", "--filter", "label!=kept")
     assert pruned.lines == ["Deleted Networks:", "mine", "unused", ""]
     assert (await docker("network", "ls", "-q", "--filter", "scope=swarm", "--format", "{{.Name}}")).lines == [
@@ -252,8 +254,8 @@ async def test_prune_removes_unused_networks_of_engine_and_cluster(docker, clust
         "kept",
         "used",
     ]
-    (asked,) = [asked for asked in engine.asked if asked.startswith("POST /networks/prune")]
-    assert LABEL in asked, "the engine must keep the networks that pyswarm has created on it"
+    assert [asked for asked in engine.asked if not asked.startswith("GET")] == ["DELETE /networks/mine"]
+    assert "invalid filter 'lable'" in (await docker.run("network", "prune", "--force", "--filter", "lable=a")).stderr
 
 
 async def test_container_cannot_be_connected_to_the_ingress_network(docker, cluster):

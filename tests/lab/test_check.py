@@ -94,7 +94,7 @@ async def test_check_shows_the_problems_of_the_daemon_and_a_swarm_of_the_engine(
         code, found = await check(hosts[0], engine, tmp_path)
     assert code == 1
     assert (found["node error"], found["node warning"]) == (["this node was removed"], ["port 80 cannot be served"])
-    assert f"`docker --host {engine.url} swarm leave --force`" in found["engine warning"][0]
+    assert "`pyswarm migrate --help`" in found["engine warning"][0]
 
 
 async def test_init_warns_of_problems_but_succeeds(hosts, engine, tmp_path):

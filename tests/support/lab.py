@@ -19,6 +19,7 @@ import psutil
 
 from core.errors import PyswarmError
 from pyswarm.client.connection import Client
+from pyswarm.client.lookups import manager_address
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev import Host, Lab, LabConfig, LabError
 from pyswarm.tools.dev.init import ENGINE_SOCKET
@@ -111,7 +112,7 @@ class Cluster:
         labelled address.
         """
         self.start_daemons(name)
-        remotes, token = [f"{self.host(manager).address}:2377"], self.token(role, manager)
+        remotes, token = [manager_address(self.api(manager))], self.token(role, manager)
         request = {"RemoteAddrs": remotes, "JoinToken": token, "AdvertiseAddr": self._advertised(name), **fields}
         self.api(name).post("/swarm/join", request)
 

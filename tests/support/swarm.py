@@ -10,13 +10,9 @@ from pathlib import Path
 from typing import Any
 
 from pyswarm.client.connection import Client
+from pyswarm.client.migration.clusters import EngineClient
 from tests.support.lab import ENGINE_SOCKET, SERVE, Cluster, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
-
-
-class _Engine(Client):
-    def _check_engine(self) -> None:
-        """Accept the socket of a Docker Engine."""
 
 
 class Swarm:
@@ -27,7 +23,7 @@ class Swarm:
 
     def api(self, name: str = "m1") -> Client:
         """Return a client of the host's engine."""
-        return _Engine(f"unix://{self.cluster.host(name).path(ENGINE_SOCKET)}", "v1.41")
+        return EngineClient(f"unix://{self.cluster.host(name).path(ENGINE_SOCKET)}")
 
     def docker(self, name: str, *arguments: str, check: bool = True, input: bytes | None = None) -> str:
         """Run the docker command against the host's engine, and return its output."""
@@ -80,19 +76,6 @@ def web_service(port: int = 0, **keys: Any) -> dict[str, Any]:
     return service
 
 
-def form_beside(cluster: Cluster, *settings: str) -> None:
-    """Create a pyswarm cluster on hosts that run Swarm. `settings` are flags of `pyswarm init`."""
-    first, *others = cluster.hosts
-    cluster.start_daemons(*(host.name for host in cluster.hosts))
-    listen = "0.0.0.0:2380"
-    flags = ("--listen-addr", listen, "--data-path-port", "4790", "--default-addr-pool", "10.128.0.0/16")
-    cluster.init(first.name, *flags, *settings)
-    for host in others:
-        role = "manager" if host.name.startswith("m") else "worker"
-        cluster.join(host.name, role, RemoteAddrs=[f"{first.address}:2380"], ListenAddr=listen)
-    cluster.wait_ready(len(cluster.hosts))
-
-
 @contextmanager
 def new_swarm(managers: int, workers: int, on_disk: bool = False) -> Iterator[Swarm]:
     """Create hosts that run only Swarm, and remove them when the block ends."""
@@ -106,5 +89,5 @@ def new_swarm(managers: int, workers: int, on_disk: bool = False) -> Iterator[Sw
 def both_clusters(managers: int, workers: int, on_disk: bool = False) -> Iterator[tuple[Swarm, Cluster]]:
     """Create hosts that are nodes of Swarm and of pyswarm, with the same roles in both."""
     with new_swarm(managers, workers, on_disk) as swarm:
-        form_beside(swarm.cluster)
+        swarm.cluster.form("--default-addr-pool", "10.128.0.0/16")
         yield swarm, swarm.cluster

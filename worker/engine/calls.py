@@ -196,9 +196,9 @@ class Engine:
 
     # Networks
 
-    async def networks(self, label: str) -> Sequence[Object]:
-        """Return the networks that have the label, with any value."""
-        return await self._call("GET", "/networks", {"filters": _filters(label=[label])}) or ()
+    async def networks(self, *labels: str) -> Sequence[Object]:
+        """Return the networks that have the labels, with any value."""
+        return await self._call("GET", "/networks", {"filters": _filters(label=labels)}) or ()
 
     async def network(self, name: str) -> Object:
         return await self._object(f"/networks/{_quoted(name)}")

@@ -14,7 +14,13 @@ advertise_option = click.option(
     metavar="ADDR|IFACE[:PORT]",
     help="The address that other nodes connect to (default: the address of the only network interface).",
 )
-listen_option = click.option("--listen-addr", default=DEFAULT_LISTEN, show_default=True, metavar="ADDR:PORT")
+listen_option = click.option(
+    "--listen-addr",
+    default=DEFAULT_LISTEN,
+    show_default=True,
+    metavar="ADDR:PORT",
+    help="The address on which a manager listens. Beside Docker Swarm, the default port is 2387.",
+)
 data_path_option = click.option(
     "--data-path-addr",
     default="",

@@ -12,7 +12,9 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
+from core import engine_swarm
 from core.errors import PyswarmError
+from core.ports import JOINING_OFFSET, RELAY_PORT
 from core.progress import JOINING
 from core.volumes import Policy
 from pyswarm.cli.cluster.options import (
@@ -132,7 +134,8 @@ def _with_settings(spec: Json, given: dict[str, Any]) -> Json:
     "--data-path-port",
     type=COUNT,
     default="0",
-    help="The UDP port for the packets of overlay networks, from 1024 to 49151 (default 4789).",
+    help="The UDP port for the packets of overlay networks, from 1024 to 49151 (default 4789; 4799 if "
+    "Docker Swarm has that port).",
 )
 @click.option(
     "--default-addr-pool",
@@ -204,7 +207,7 @@ def init(
     print_how_to_join(ctx.obj)
     if autolock:
         print_unlock_key(ctx.obj)
-    _print_docker_context(ctx.obj)
+    _print_next_steps(ctx.obj)
 
 
 @command("join", "Join a cluster as a worker or manager, depending on the token.")
@@ -248,11 +251,26 @@ def join(
         )
     role = "manager" if client.get("/info")["Swarm"]["ControlAvailable"] else "worker"
     click.echo(f"This node joined a swarm as a {role}.")
-    _print_docker_context(client)
+    _print_next_steps(client)
 
 
-def _print_docker_context(client: Client) -> None:
+def _print_next_steps(client: Client) -> None:
     """Print to standard error, because scripts parse the standard output of `init` and `join`."""
+    info = client.get("/info")
+    if f"WARNING: {engine_swarm.WARNING}" not in (info.get("Warnings") or ()):
+        print_docker_context(client)
+        return
+    text = "\nDocker Swarm keeps running on this machine, and the `docker` command still talks to it.\n"
+    if cluster := info["Swarm"].get("Cluster"):
+        port = int(manager_address(client).rpartition(":")[2])
+        text += (
+            f"In firewalls between the nodes, open TCP {port} and {port + JOINING_OFFSET} on managers, and TCP "
+            f"{RELAY_PORT} and UDP {cluster['DataPathPort']} on all nodes.\n"
+        )
+    click.echo(f"{text}When all machines have joined, run `pyswarm migrate plan` on a manager of both.", err=True)
+
+
+def print_docker_context(client: Client) -> None:
     host = client.host
     for address in client.remote_addresses:  # without a path, Docker's client would use the engine's socket
         host = f"ssh://{address.login}{address.socket}"

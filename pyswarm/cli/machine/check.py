@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING
 import click
 
 from core.errors import FailedPrecondition, PyswarmError
+from core.ports import DATA_PATH_PORT
 from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import IntRange, format_option
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import Client, Json
 
 if TYPE_CHECKING:
     from pyswarm.tools.check.findings import Finding
@@ -30,56 +31,51 @@ _FINDINGS = Listing(
 @click.option(
     "--data-path-port",
     type=IntRange(1024, 49151),
-    default=4789,
-    show_default=True,
-    help="The cluster's UDP port for the packets of overlay networks.",
+    help="The cluster's UDP port for the packets of overlay networks (default: that of this node's cluster, or else "
+    "the one that `init` would choose).",
 )
 @format_option
 @click.pass_obj
-def check(client: Client, remote: str, state_dir: Path, engine: str, data_path_port: int, template: str) -> int:
+def check(client: Client, remote: str, state_dir: Path, engine: str, data_path_port: int | None, template: str) -> int:
     """Return the exit code: 1 if a finding is an error, else 0."""
     import asyncio
 
-    from pyswarm.tools.check.findings import Status
+    from pyswarm.tools.check.findings import Finding, Status, node_findings
 
     if os.geteuid() != 0:
         raise FailedPrecondition("only root can see the firewall and the processes that use ports: run this as root")
-    found = asyncio.run(_findings(remote, state_dir, engine, data_path_port))
-    found += _daemon_findings(client, found)
+    try:
+        daemon, failure = client.get("/info") if client.is_up() else None, []
+    except PyswarmError as error:
+        daemon, failure = None, [Finding("node", Status.UNKNOWN, error.message)]
+    found = asyncio.run(_findings(remote, state_dir, engine, data_path_port, daemon["Swarm"] if daemon else {}))
+    found += list(node_findings(daemon, found)) if daemon else failure
     rows = [Row(Check=name, Status=status.value, Details=details) for name, status, details in found]
     print_listing(_FINDINGS, rows, template, quiet=False)
     return int(any(finding.status is Status.ERROR for finding in found))
 
 
-def _daemon_findings(client: Client, others: "list[Finding]") -> "list[Finding]":
-    """Return the error and the warnings of this machine's daemon, if one runs."""
-    from pyswarm.tools.check.findings import Finding, Status, node_findings
-
-    try:
-        return list(node_findings(client.get("/info"), others)) if client.is_up() else []
-    except PyswarmError as error:
-        return [Finding("node", Status.UNKNOWN, error.message)]
-
-
-async def _findings(remote: str, state_dir: Path, engine: str, data_path_port: int) -> "list[Finding]":
+async def _findings(
+    remote: str, state_dir: Path, engine: str, data_path_port: int | None, membership: Json
+) -> "list[Finding]":
     """Check this machine. If `remote` is given, also check the connection to that node.
 
-    Raises InvalidArgument if `remote` is not an address.
+    `membership` is the field Swarm of the daemon's response to GET /info. Raises InvalidArgument if `remote` is
+    not an address.
     """
     from core import engine_swarm
     from pyswarm.daemon.node.addresses import parse_host_port
     from pyswarm.daemon.node.engine import engine_info
-    from pyswarm.tools.check.findings import RELAY, Finding, Port, Status, manager_ports
+    from pyswarm.tools.check.findings import RELAY, Port, manager_ports, node_ports, swarm_findings
     from pyswarm.tools.check.machine import quick_findings, slow_findings
     from pyswarm.tools.check.peer import peer_findings
 
-    peer = parse_host_port(remote) if remote else None
-    vxlan = Port("UDP", data_path_port)
-    ports = (*manager_ports(), RELAY, vxlan)
     info = await engine_info(engine)
-    found = [*quick_findings(info, state_dir, ports), *slow_findings(state_dir)]
-    if warning := engine_swarm.warning(info, engine):
-        found.append(Finding("engine", Status.WARNING, warning))
+    manager_port, udp_port = node_ports(membership, engine_swarm.default_ports(info))
+    peer = parse_host_port(remote, manager_port) if remote else None
+    vxlan = Port("UDP", data_path_port or udp_port)
+    ports = (*manager_ports(manager_port), RELAY, vxlan)
+    found = [*quick_findings(info, state_dir, ports), *swarm_findings(info, ports), *slow_findings(state_dir)]
     return found + [finding async for finding in peer_findings(peer, vxlan)] if peer is not None else found
 
 
@@ -95,13 +91,12 @@ def warn_about_machine(client: Client, data_path_port: int = 0) -> None:
     from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
     from pyswarm.tools.check.findings import RELAY, Port, Status
     from pyswarm.tools.check.machine import quick_findings
-    from worker.network.plan import DEFAULT_PORT
 
     with suppress(PyswarmError, OSError):  # `init` and `join` also work without the warnings
         engine = client.get("/info")
         if engine["Swarm"]["LocalNodeState"] != "inactive":
             return
-        ports = (RELAY, Port("UDP", data_path_port or DEFAULT_PORT))
+        ports = (RELAY, Port("UDP", data_path_port or engine["Swarm"].get("DataPathPort", DATA_PATH_PORT)))
         for finding in quick_findings(engine if engine.get("ID") else {}, DEFAULT_STATE_DIR, ports):
             if finding.status is not Status.OK:
                 print_text(f"WARNING: {finding.details}", err=True)

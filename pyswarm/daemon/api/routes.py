@@ -34,6 +34,7 @@ from pyswarm.daemon.api.handlers import (
 )
 from pyswarm.daemon.api.start_routes import START_ROUTES, VERSION_ROUTES, Route, router_of
 from pyswarm.daemon.proxy import handlers as proxy
+from pyswarm.daemon.proxy import pruning
 
 NOUNS = (
     "containers",
@@ -155,6 +156,7 @@ ROUTES: tuple[Route, ...] = (
     ("POST", "/networks/{ref}/disconnect", networks.connect),
     ("GET", "/pyswarm/port-forward/{ref}", port_forward.show_tasks),
     ("POST", "/pyswarm/port-forward/{ref}", port_forward.connect),
+    ("POST", "/containers/prune", pruning.prune_containers),
     ("GET", "/containers/json", proxy.show_containers),
     ("GET", "/containers/{id}/json", proxy.show_containers),
 )
@@ -173,7 +175,7 @@ DISCOVERY_ROUTES: tuple[Route, ...] = (
     ("GET", "/nodes/{ref}", discovery.inspect_node),
 )
 """All calls of the discovery socket."""
-CANCELLED_WITH_CLIENT = (proxy.proxy_request, port_forward.connect, builds.build)
+CANCELLED_WITH_CLIENT = (proxy.proxy_request, pruning.prune_containers, port_forward.connect, builds.build)
 """Besides GET and HEAD requests, only calls of these handlers are cancelled if the client closes its connection."""
 
 ROUTER = router_of((*ROUTES, *PROXY_ROUTES))

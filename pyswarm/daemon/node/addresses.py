@@ -13,7 +13,7 @@ from worker.network import rtnetlink
 from worker.network.routes import is_engine_bridge
 
 _CONTAINER_INTERFACES = ("docker", "veth", "psw", "pvx")
-_ANY_ADDRESS = "0.0.0.0:2377"
+ANY_ADDRESS = "0.0.0.0:2377"
 _CHOSEN = ""
 """The key in interfaces.json for an interface that the node chose itself."""
 
@@ -185,7 +185,7 @@ def remember_interfaces(config: DaemonConfig, state: StateDir, membership: Membe
 
 
 def _configured_listen_address(config: DaemonConfig, membership: Membership) -> HostPort:
-    return parse_host_port(config.listen_addr or membership.listen or _ANY_ADDRESS)
+    return parse_host_port(config.listen_addr or membership.listen or ANY_ADDRESS)
 
 
 def _current_address(address: HostPort, state: StateDir) -> HostPort:

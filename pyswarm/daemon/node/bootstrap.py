@@ -1,8 +1,11 @@
 """Create a cluster."""
 
+from collections.abc import Mapping
 from dataclasses import replace
+from typing import Any
 
 from core.clock import WallClock
+from core.errors import Unavailable
 from core.ids import new_id
 from core.model import NodeDescription, NodeStatus
 from core.volumes import Policy
@@ -13,10 +16,14 @@ from manager.config import Bootstrap
 from manager.control.validation import validate_cluster_spec
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.addresses import data_path_address, own_address
+from pyswarm.daemon.node.beside_swarm import with_data_path_port, with_listen_port
+from pyswarm.daemon.node.engine import engine_info
 from pyswarm.daemon.node.joining import save_membership
 from pyswarm.daemon.node.member import Member
 from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import InitRequest
+from worker.engine.calls import Engine, EngineError, EngineGone
+from worker.executor.docker.describe import swarm_subnets
 from worker.network.routes import host_routes, host_subnets
 
 
@@ -26,6 +33,8 @@ async def create_cluster(config: DaemonConfig, state: StateDir, request: InitReq
     Raises InvalidArgument for invalid addresses or settings.
     """
     validate_cluster_spec(request.spec)
+    engine = await engine_info(config.engine)
+    request = with_data_path_port(with_listen_port(request, engine), engine)
     membership = Membership(request.advertise_addr, request.listen_addr, data_path=request.data_path_addr)
     address = own_address(config, state, membership)
     data_path_address(membership)
@@ -40,10 +49,21 @@ async def create_cluster(config: DaemonConfig, state: StateDir, request: InitReq
     key, csr = new_key_and_csr()
     node, issued = first_manager(cluster, new_id(), csr, request.availability, now)
     # Store the host's subnets now, because the allocator needs them before this node's agent first reports them.
+    routes = (*host_routes(), *await _swarm_subnets(config.engine, engine))
     description = NodeDescription(
-        certificate_issuer=node.certificate_issuer, host_subnets=host_subnets(), host_routes=host_routes()
+        certificate_issuer=node.certificate_issuer, host_subnets=host_subnets(), host_routes=routes
     )
     node = replace(node, status=NodeStatus(addr=address.host), description=description)
     credentials = Credentials(key, issued.certificate, issued.root)
     keychain = save_membership(state, membership, credentials)
     return Member(config, state, membership, credentials, keychain, Bootstrap(cluster, node))
+
+
+async def _swarm_subnets(url: str, info: Mapping[str, Any]) -> tuple[str, ...]:
+    engine = Engine(url)
+    try:
+        return await swarm_subnets(engine, info)
+    except (EngineGone, EngineError) as error:
+        raise Unavailable(f"cannot read the networks of Docker Swarm ({error}): try again") from None
+    finally:
+        await engine.close()

@@ -68,11 +68,12 @@ async def join(
     clock: Clock,
     timeout: float = TIMEOUT,
     timeout_factor: int = 1,
+    check_port: Callable[[int], None] = lambda _: None,
 ) -> Credentials:
     """Return the credentials of a new node, issued by the first of `managers` (host:port) that answers.
 
     `clock` is the wall clock. `timeout` is the time limit for each manager in seconds. `timeout_factor`
-    multiplies all time limits.
+    multiplies all time limits. `check_port` gets the cluster's UDP port (0 if unknown), and may refuse the join.
 
     Raises InvalidArgument for a malformed token or address, and PermissionDenied for a rotated token or the token of
     another cluster. Raises FailedPrecondition if the clocks differ too much, and Unavailable or DeadlineExceeded if no
@@ -84,10 +85,14 @@ async def join(
         raise InvalidArgument("no manager to join was given: add its address as host:port")
     for address in addresses[:-1]:
         try:
-            return await _join_at(address, token.strip(), parsed, availability, clock, timeout, timeout_factor)
+            return await _join_at(
+                address, token.strip(), parsed, availability, clock, timeout, timeout_factor, check_port
+            )
         except (Unavailable, DeadlineExceeded):
             continue
-    return await _join_at(addresses[-1], token.strip(), parsed, availability, clock, timeout, timeout_factor)
+    return await _join_at(
+        addresses[-1], token.strip(), parsed, availability, clock, timeout, timeout_factor, check_port
+    )
 
 
 async def withdraw(managers: Sequence[str], credentials: Credentials) -> None:
@@ -125,21 +130,24 @@ async def _join_at(
     clock: Clock,
     timeout: float,
     timeout_factor: int,
+    check_port: Callable[[int], None],
 ) -> Credentials:
     unavailable: list[Unavailable] = []
     timeout *= timeout_factor
     try:
         async with asyncio.timeout(timeout):
-            root = (await _get_root(address, clock, unavailable, timeout_factor)).cert
+            response = await _get_root(address, clock, unavailable, timeout_factor)
+            root = response.cert
             _check_root(address, root, parsed)
             await _check_certificate_chain(address, root)
+            check_port(response.data_path_port)
             return await _request_certificate(address, root, token, availability, unavailable, timeout_factor)
     except TimeoutError:
         if unavailable:
             raise unavailable[-1] from None
         raise DeadlineExceeded(
             f"{_describe_address(address)} did not answer within {timeout:g} s: check the address, "
-            "that the manager runs, and that no firewall drops TCP 2377 and 2378"
+            "that the manager runs, and that no firewall drops the packets to these two TCP ports"
         ) from None
 
 

@@ -1,11 +1,15 @@
 """Join a cluster with a token."""
 
+from functools import partial
+
 from core.clock import WallClock
 from core.errors import InvalidArgument
 from identity.credentials import Credentials
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node import enrollment
 from pyswarm.daemon.node.addresses import data_path_address, own_address, parse_host_port
+from pyswarm.daemon.node.beside_swarm import check_cluster_port, with_listen_port
+from pyswarm.daemon.node.engine import engine_info
 from pyswarm.daemon.node.keychain import Keychain, new_keychain
 from pyswarm.daemon.node.member import Member
 from pyswarm.daemon.node.state import Membership, StateDir
@@ -17,11 +21,18 @@ async def join_cluster(config: DaemonConfig, state: StateDir, request: JoinReque
     remotes = tuple(str(parse_host_port(remote)) for remote in request.remote_addrs)
     if not remotes:
         raise InvalidArgument("no manager to join was given: add its address as host:port")
+    engine = await engine_info(config.engine)
+    request = with_listen_port(request, engine)
     membership = Membership(request.advertise_addr, request.listen_addr, remotes, request.data_path_addr)
     own_address(config, state, membership)
     data_path_address(membership)
     credentials = await enrollment.join(
-        remotes, request.join_token, request.availability, WallClock(), timeout_factor=config.timeout_factor
+        remotes,
+        request.join_token,
+        request.availability,
+        WallClock(),
+        timeout_factor=config.timeout_factor,
+        check_port=partial(check_cluster_port, engine),
     )
     keychain = save_membership(state, membership, credentials)
     return Member(config, state, membership, credentials, keychain)

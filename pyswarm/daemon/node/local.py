@@ -23,6 +23,7 @@ from identity.unlock import parse_unlock_key
 from pyswarm.daemon.attachments.service import NodeAttachments
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.addresses import HostPort, own_address, remember_interfaces, without_alias
+from pyswarm.daemon.node.beside_swarm import with_listen_port
 from pyswarm.daemon.node.engine import engine_info
 from pyswarm.daemon.node.failed_start import report_failed_start
 from pyswarm.daemon.node.joining import join_cluster
@@ -215,6 +216,7 @@ class LocalNodeApi:
         from pyswarm.daemon.node.recovery import restore, spooled
 
         request = replace(request, advertise_addr=without_alias(request.advertise_addr))
+        request = with_listen_port(request, await self.engine_info())
         self._check_in_no_cluster()
         try:
             async with spooled(backup, self._state.path) as file, self._change_lock:

@@ -15,6 +15,7 @@ from pyswarm.daemon.http.errors import ApiError, cluster_error
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.node_api import ATTACHMENT_LABEL, DNS_LABEL, Attached, Attachments, AttachRequest
 from pyswarm.daemon.proxy.engine_networks import find_engine_network
+from pyswarm.daemon.proxy.swarm_objects import refuse_unknown_network
 from pyswarm.daemon.wire.fields import Fields
 from worker.engine_calls.compatibility import number
 from worker.executor.docker.config import SEVERAL_NETWORKS_API, TASK_LABEL, endpoint_config
@@ -188,6 +189,8 @@ async def _find(request: web.Request, attachments: Attachments, ref: str) -> Net
     try:
         return await attachments.find_network(ref if local is None else local["Labels"][LABEL])
     except NotFound:
+        if local is None:
+            await refuse_unknown_network(request, ref)
         return None
     except PyswarmError as error:
         raise attach_error(ref, error) from error

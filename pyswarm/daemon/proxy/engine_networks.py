@@ -8,6 +8,7 @@ from urllib.parse import quote, urlencode
 import aiohttp
 from aiohttp import web
 
+from core.engine_swarm import owns_network
 from manager.control.api import Filters
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import ENGINE
@@ -49,32 +50,32 @@ Each engine generates its own ids for these networks. The ids in this list are t
 
 
 async def list_engine_networks(request: web.Request, wanted: Filters) -> list[Json]:
-    """Return the engine's networks, except the networks that connect this node to the cluster's networks.
+    """Return the engine's networks, except Docker Swarm's and those that connect this node to the cluster's.
 
     If the engine does not answer, return the networks that every engine has.
     """
-    found = await _read(request, f"/networks?{urlencode({'filters': json.dumps(wanted)})}")
+    found = await read_engine(request, f"/networks?{urlencode({'filters': json.dumps(wanted)})}")
     if found is None:
         return [network for network in PREDEFINED if _matches(network, wanted)]
-    return [network for network in found if LABEL not in (network.get("Labels") or {})]
+    return [network for network in found if LABEL not in (network.get("Labels") or {}) and not owns_network(network)]
 
 
 async def find_engine_network(request: web.Request, ref: str) -> Json | None:
-    """Return the engine's network with this name or id, or None."""
-    found: Json | None = await _read(request, f"/networks/{quote(ref, safe='')}")
-    return found
+    """Return the engine's network with this name or id, or None. Docker Swarm's networks do not count."""
+    found: Json | None = await read_engine(request, f"/networks/{quote(ref, safe='')}")
+    return None if found is None or owns_network(found) else found
 
 
 async def local_containers(request: web.Request, cluster_network: str) -> Json | None:
     """Return this node's containers in a network of the cluster. Return None if the node does not use the network."""
     labelled = json.dumps({"label": [f"{LABEL}={cluster_network}"]})
-    for network in await _read(request, f"/networks?{urlencode({'filters': labelled})}") or ():
+    for network in await read_engine(request, f"/networks?{urlencode({'filters': labelled})}") or ():
         inner = await find_engine_network(request, network["Id"])
         return inner and inner.get("Containers")
     return None
 
 
-async def _read(request: web.Request, path: str) -> Any:
+async def read_engine(request: web.Request, path: str) -> Any:
     """Return the engine's response to GET `path`. Return None if the engine has no such object or does not answer."""
     engine = request.app[ENGINE]
     if not await engine.is_served():

@@ -21,9 +21,11 @@ from pyswarm.daemon.http.hijack import Hijack, connect_to_engine, upgrade
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.proxy.attaching import create_container
 from pyswarm.daemon.proxy.socket_warnings import warnings_for, with_warnings
+from pyswarm.daemon.proxy.swarm_objects import refuse_swarm_container, refuse_volume_prune, without_swarm_containers
 from pyswarm.daemon.proxy.volume_removal import remove_volumes, removed_volume
 from pyswarm.daemon.remote.forwarding import CHANGED_BODY, forward, locate
 from pyswarm.daemon.remote.target import Remote
+from worker.engine_calls.allowed import parse_any_container_call
 from worker.engine_calls.local_engine import CREATES_CONTAINER
 from worker.engine_calls.network_names import NetworkNames
 
@@ -40,7 +42,11 @@ async def proxy_request(request: web.Request) -> web.StreamResponse:
     if isinstance(path, Remote):
         return await forward(path)
     stream, headers = upgrade(request, path), forwarded_headers(request.headers.items())
+    if request.method == "DELETE" and (call := parse_any_container_call(request.method, path)) is not None:
+        await refuse_swarm_container(request, call.ref)
     if (volume := removed_volume(request.method, path)) is not None:
+        if not volume:
+            await refuse_volume_prune(request)
         return await remove_volumes(request, path, headers, volume)
     if CREATES_CONTAINER.match(path):
         return await _create(request, path, headers)
@@ -68,6 +74,8 @@ async def show_containers(request: web.Request) -> web.StreamResponse:
         if response.status != 200 or response.headers.get("Content-Encoding"):
             return await _send_response(request, response)
         body = names.show_in(await response.read())
+    if "id" not in request.match_info:
+        body = without_swarm_containers(body)
     kept = [
         (name, value) for name, value in forwarded_headers(response.headers.items()) if name.lower() != "content-length"
     ]

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from core.errors import InvalidArgument
 from core.model import Cluster, ClusterSpec
+from core.ports import DATA_PATH_PORT
 from core.volumes import parse_policy
 from manager.control.api import Rotations
 from pyswarm.daemon.wire.fields import UINT64_MAX, Fields
@@ -13,8 +14,6 @@ from pyswarm.daemon.wire.tls import show_cluster_tls
 
 SUBNET_SIZE = 24
 """The default prefix length of a network's subnet."""
-DATA_PATH_PORT = 4789
-"""The default UDP port for the packets of overlay networks between nodes."""
 _RAFT = {"LogEntriesForSlowFollowers": 500, "ElectionTick": 10, "HeartbeatTick": 1}
 """Docker's defaults for the Raft settings that pyswarm stores but does not use."""
 

@@ -4,8 +4,9 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import Any, NamedTuple
 
+from core import engine_swarm
 from core.clock import SECOND
-from core.ports import JOINING_OFFSET, MANAGER_PORT, RELAY_PORT
+from core.ports import DATA_PATH_PORT, JOINING_OFFSET, MANAGER_PORT, RELAY_PORT
 from core.units import format_duration, format_size
 from worker.network import firewall_requirements
 from worker.network.rulesets import Ruleset
@@ -101,6 +102,32 @@ def engine_findings(info: Mapping[str, Any]) -> Iterator[Finding]:
     yield from judged("cgroups", [problem] if missing else [], fine, Status.WARNING)
 
 
+def swarm_findings(info: Mapping[str, Any], ports: Sequence[Port]) -> Iterator[Finding]:
+    """Judge a Docker Swarm in the engine. `info` is the engine's response to GET /info, and `ports` are pyswarm's."""
+    if not engine_swarm.is_active(info):
+        return
+    yield Finding("engine", Status.WARNING, engine_swarm.WARNING)
+    number = engine_swarm.data_path_port(info)
+    if Port("UDP", number) in ports:
+        advice = "create pyswarm's cluster with another --data-path-port"
+        yield Finding("ports", Status.ERROR, f"Docker Swarm uses UDP {number} too, which breaks networks: {advice}")
+    else:
+        theirs = f"UDP {number}" if number else f"UDP {DATA_PATH_PORT} by default"
+        yield Finding("ports", Status.OK, f"Docker Swarm uses {theirs}; pyswarm uses {', '.join(map(str, ports))}")
+
+
+def node_ports(swarm: Mapping[str, Any], defaults: tuple[int, int]) -> tuple[int, int]:
+    """Return the manager's TCP port and the UDP port of the node whose daemon reports `swarm` in GET /info.
+
+    A worker counts as having the port of the first manager.
+    """
+    managers = sorted(swarm.get("RemoteManagers") or (), key=lambda peer: peer["NodeID"] != swarm["NodeID"])
+    return (
+        int(managers[0]["Addr"].rpartition(":")[2]) if managers else defaults[0],
+        (swarm.get("Cluster") or swarm).get("DataPathPort") or defaults[1],
+    )
+
+
 def node_findings(info: Mapping[str, Any], others: Iterable[Finding]) -> Iterator[Finding]:
     """Judge `info`, the daemon's response to GET /info. Leave out the warnings that `others` contain."""
     known = {finding.details for finding in others}
@@ -119,7 +146,7 @@ def port_findings(ports: Collection[Port], listeners: Iterable[Listener]) -> Ite
         program = command[0] if command else "an unknown program"
         advice = f"stop the program's service (see `systemctl status {pid}`)"
         if program.endswith("dockerd"):
-            advice = "end Docker's own swarm mode with `docker --host unix:///var/run/docker.sock swarm leave`"
+            advice = "move the services of its Swarm to pyswarm (see `pyswarm migrate --help`)"
         if port.protocol == "UDP":
             advice += ", or create the cluster with another --data-path-port"
         elif port != RELAY:

@@ -65,7 +65,7 @@ def test_ports_are_ok_if_only_pyswarm_uses_them():
     ("port", "command", "status", "text"),
     [
         (MANAGER, ("nginx", "-g"), WARNING, "(see `systemctl status 7`), or choose another port with --listen-addr"),
-        (MANAGER, ("/usr/sbin/dockerd",), WARNING, "`docker --host unix:///var/run/docker.sock swarm leave`"),
+        (MANAGER, ("/usr/sbin/dockerd",), WARNING, "`pyswarm migrate --help`"),
         (RELAY, ("nginx",), ERROR, "nginx (process 7) uses port TCP 7947: stop the program's service"),
         (VXLAN, (), ERROR, "an unknown program (process 7) uses port UDP 4789"),
     ],

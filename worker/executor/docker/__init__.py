@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from core.model import GenericResource, NodeDescription, Platform, Task
@@ -12,7 +13,7 @@ from worker.engine.client import DEFAULT_URL
 from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard
 from worker.executor.docker.containers import Containers
 from worker.executor.docker.controller import DockerController, Shared
-from worker.executor.docker.describe import GPU_PROGRAMS, description
+from worker.executor.docker.describe import GPU_PROGRAMS, description, swarm_subnets
 from worker.executor.docker.files import TaskFiles
 from worker.executor.docker.hooks import Hooks
 from worker.executor.docker.images import Images
@@ -89,7 +90,9 @@ class DockerExecutor:
     async def describe(self) -> NodeDescription:
         try:
             has_gpu_program = any(map(shutil.which, GPU_PROGRAMS))
-            return description(await self._engine.info(), self._generic_resources, has_gpu_program)
+            info = await self._engine.info()
+            found = description(info, self._generic_resources, has_gpu_program)
+            return replace(found, host_routes=await swarm_subnets(self._engine, info))
         except (TaskError, TemporaryError) as error:
             host = os.uname()
             platform = Platform(architecture=host.machine, os=host.sysname.lower())

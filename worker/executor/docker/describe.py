@@ -3,11 +3,15 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from core import engine_swarm
 from core.model import GenericResource, NodeDescription, Platform, Plugin, Resources
 from core.run_options import CDI, GPU, runtime_feature
+from worker.engine.calls import Engine
+from worker.network.routes import summarized
 
 GPU_PROGRAMS = ("nvidia-container-runtime-hook", "nvidia-cdi-hook", "amd-container-runtime")
 """The engine does not report whether it offers GPUs. It does so if it finds one of these programs."""
+_MOST_SWARM_SUBNETS = 250
 
 
 def description(
@@ -31,6 +35,15 @@ def description(
         plugins=tuple(sorted(plugins, key=lambda plugin: (plugin.type, plugin.name))),
         engine_features=tuple(sorted(_features(info, has_gpu_program))),
     )
+
+
+async def swarm_subnets(engine: Engine, info: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the subnets of a Docker Swarm in the engine. The engine refuses other networks that overlap with them.
+
+    They count as routes of the host, so automatic subnets avoid them while the Swarm exists.
+    """
+    networks = await engine.networks() if engine_swarm.is_active(info) else ()
+    return tuple(map(str, sorted(summarized(engine_swarm.subnets(info, networks), _MOST_SWARM_SUBNETS))))
 
 
 def _features(info: Mapping[str, Any], has_gpu_program: bool) -> Iterator[str]:

@@ -20,6 +20,7 @@ from pyswarm.daemon.api.event_filter import LOCAL, SWARM, EventFilter
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import ENGINE, control, filters, moment
 from pyswarm.daemon.node_api import NotManager
+from pyswarm.daemon.proxy.swarm_objects import is_swarm_event
 from pyswarm.daemon.wire.events import show_events
 from pyswarm.daemon.wire.json_types import Json
 from pyswarm.daemon.wire.kinds import SHOWN
@@ -140,7 +141,7 @@ class _Local:
             return
         with suppress(EngineGone):
             async for event in self.engine.lines(f"/events?{urlencode(query)}", self.version):
-                if event.get("scope") == LOCAL:
+                if event.get("scope") == LOCAL and not is_swarm_event(event):
                     yield event
 
 

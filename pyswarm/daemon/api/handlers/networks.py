@@ -1,9 +1,7 @@
 """The networks of the cluster and of the node's Docker Engine."""
 
-import json
 from contextlib import suppress
 from difflib import get_close_matches
-from urllib.parse import urlencode
 
 from aiohttp import web
 
@@ -15,9 +13,8 @@ from manager.control.lookup import find_network_in
 from manager.control.networks import check_new_network, uses
 from manager.control.validation import validate_network_spec
 from pyswarm.common.http import json_response, parse_json, read_body
-from pyswarm.daemon.api.prune_filter import PruneFilter
 from pyswarm.daemon.http.errors import ApiError, rpc
-from pyswarm.daemon.http.request import ENGINE, NODE, control, filters, flag, new_request_id
+from pyswarm.daemon.http.request import NODE, control, filters, flag, new_request_id
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.node_api import NotManager
 from pyswarm.daemon.proxy.attaching import attach_error, connect_container, disconnect_container
@@ -28,11 +25,13 @@ from pyswarm.daemon.proxy.engine_networks import (
     local_containers,
 )
 from pyswarm.daemon.proxy.handlers import proxy_request, proxy_with_body
+from pyswarm.daemon.proxy.prune_filter import PruneFilter
+from pyswarm.daemon.proxy.pruning import prune_networks
+from pyswarm.daemon.proxy.swarm_objects import refuse_swarm_network
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import Json
 from pyswarm.daemon.wire.network_references import NODE_NETWORKS
 from pyswarm.daemon.wire.networks import read_network_spec, show_endpoints, show_local_endpoints, show_network
-from worker.network.engine import LABEL
 
 
 async def list_networks(request: web.Request) -> web.Response:
@@ -58,9 +57,7 @@ async def inspect(request: web.Request) -> web.StreamResponse:
     ref, scope = request.match_info["ref"], request.query.get("scope", "")
     network = await _find(request, ref) if scope in ("", "swarm") else None
     if network is None:
-        return (
-            json_response(await _find_for_services(request, ref)) if scope == "swarm" else await proxy_request(request)
-        )
+        return json_response(await _find_for_services(request, ref)) if scope == "swarm" else await _proxy(request)
     shown = show_network(network)
     if flag(request, "verbose"):
         shown |= await _show_users(request, network)
@@ -102,7 +99,7 @@ async def check(request: web.Request) -> web.Response:
 async def remove(request: web.Request) -> web.StreamResponse:
     network = await _find(request, request.match_info["ref"])
     if network is None:
-        return await proxy_request(request)
+        return await _proxy(request)
     await rpc(_remove(request, network.id))
     return done(204)
 
@@ -122,7 +119,7 @@ async def connect(request: web.Request) -> web.StreamResponse:
     """Connect a container to a network, or disconnect it."""
     network = await _find(request, request.match_info["ref"])
     if network is None:
-        response = await proxy_request(request)
+        response = await _proxy(request)
         # An attached container can have gained or lost its way to outside DNS servers.
         if (attachments := request.app[NODE].attachments()) is not None:
             await attachments.refresh()
@@ -139,24 +136,22 @@ async def connect(request: web.Request) -> web.StreamResponse:
 
 async def prune(request: web.Request) -> web.StreamResponse:
     """Remove the engine's unused networks, and on a manager also the cluster's unused networks."""
-    wanted = filters(request)
-    # Keep the engine's networks with this label: they are this node's parts of the cluster's networks.
-    engine_filters = {**wanted, "label!": [*wanted.get("label!", ()), LABEL]}
-    path = f"/networks/prune?{urlencode({'filters': json.dumps(engine_filters)})}"
-    async with request.app[ENGINE].request("POST", path, request.match_info.get("version")) as engine_response:
-        result = await engine_response.json()
-    if engine_response.status != 200:
-        return json_response(result, engine_response.status)
-    deleted = result.get("NetworksDeleted") or []
-    matches = PruneFilter(wanted).matches
+    wanted = PruneFilter(filters(request))
+    deleted = await prune_networks(request, wanted)
     with suppress(Unavailable):
         cluster = control(request)
         for network in await cluster.list_objects(Network, {"dangling": ["true"]}):
-            if not network.spec.ingress and matches(network.spec.labels, network.meta.created_at):
+            if not network.spec.ingress and wanted.matches(network.spec.labels, network.meta.created_at):
                 with suppress(NotFound, FailedPrecondition):  # The network was removed, or is now in use.
                     await cluster.remove_network(network.id)
                     deleted.append(network.spec.name)
     return json_response({"NetworksDeleted": deleted or None})
+
+
+async def _proxy(request: web.Request) -> web.StreamResponse:
+    """Forward a call about one of the engine's own networks."""
+    await refuse_swarm_network(request, request.match_info["ref"])
+    return await proxy_request(request)
 
 
 async def _find(request: web.Request, ref: str) -> Network | None:

@@ -3,7 +3,7 @@
 import os
 import platform
 import socket
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from aiohttp import web
@@ -14,6 +14,7 @@ from core.late_imports import import_late
 from core.levels import LEVEL, LEVEL_HEADER
 from core.model import Node, Reachability, Role
 from core.oci import architecture_name
+from core.ports import DATA_PATH_PORT
 from pyswarm.common.http import json_response
 from pyswarm.daemon.http.request import ENGINE, NODE
 from pyswarm.daemon.node_api import NodeApi
@@ -57,8 +58,8 @@ async def info(request: web.Request) -> web.Response:
     """
     node = request.app[NODE]
     engine = await node.engine_info() or _without_engine()
-    swarm = await _show_local_swarm(node)
-    texts = (*node.status().warnings, engine_swarm.warning(engine, node.engine_url))
+    swarm = await _show_local_swarm(node) | _show_data_path_port(node, engine)
+    texts = (*node.status().warnings, engine_swarm.WARNING if engine_swarm.is_active(engine) else "")
     own = (f"WARNING: {text}" for text in texts if text)
     warnings = dict.fromkeys([*(engine.get("Warnings") or ()), *own, *swarm.get("Warnings", ())])
     return json_response({**engine, "Swarm": swarm, "Warnings": list(warnings) or None})
@@ -82,6 +83,16 @@ async def _show_local_swarm(node: NodeApi) -> Json:
         return {**local, **await _show_membership(node)}
     except PyswarmError as error:
         return {**local, "Error": status.error or error.message}
+
+
+def _show_data_path_port(node: NodeApi, engine: Mapping[str, Any]) -> Json:
+    """Return the UDP port that this node's networks use or would use, unless it is the usual one.
+
+    Docker has no such field. Workers and machines outside a cluster need it for `pyswarm check`.
+    """
+    networks = node.networks()
+    port = networks[0].settings.data_path_port if networks else engine_swarm.default_ports(engine)[1]
+    return {} if port in (0, DATA_PATH_PORT) else {"DataPathPort": port}
 
 
 async def _show_membership(node: NodeApi) -> Json:

@@ -1,4 +1,4 @@
-"""The filters of `docker network prune`."""
+"""The filters of `docker network prune` and `docker container prune`."""
 
 from collections.abc import Mapping
 from datetime import datetime
@@ -12,9 +12,11 @@ from manager.control.filters import has_labels
 
 
 class PruneFilter:
-    """Selects objects by labels and age. Raises InvalidArgument for an invalid time."""
+    """Selects objects by labels and age. Raises InvalidArgument for an unknown filter or an invalid time."""
 
     def __init__(self, filters: Filters) -> None:
+        for key in sorted(filters.keys() - {"label", "label!", "until"}):
+            raise InvalidArgument(f"invalid filter '{key}': use label, label! or until")
         self._labels = filters.get("label", ())
         self._excluded = filters.get("label!", ())
         self._until = min((_moment(text) for text in filters.get("until", ())), default=None)
@@ -32,7 +34,7 @@ def _moment(text: str) -> int:
     """
     try:
         return int(float(text) * SECOND)
-    except ValueError:
+    except (ValueError, OverflowError):
         pass
     try:
         return int(datetime.fromisoformat(text).timestamp()) * SECOND

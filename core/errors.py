@@ -22,6 +22,11 @@ PyswarmError
 `code` is the name of the error's gRPC status. core.rpc converts errors to statuses and back.
 """
 
+LEAVE_DELETES = (
+    "On a cluster's only manager, leaving deletes all services and secrets: copy the state folder first, and "
+    "`pyswarm restore` a backup afterwards"
+)
+"""Follows each advice to leave by force that the only manager of a cluster can get."""
 MAY_BE_MADE = "The change may have been made: check before you repeat it"
 """The last sentence of an error message after a change with an unknown outcome."""
 
@@ -110,7 +115,7 @@ class Untrusted(Unavailable):
             "the server has no valid certificate of this node's cluster: the server belongs to another cluster, or its "
             "certificate has expired according to this node's clock. Check the address, and the clocks of both nodes. "
             "If this node's state came from another cluster, run `pyswarm leave --force` and join again "
-            f"(TLS: {why})"
+            f"(TLS: {why}). {LEAVE_DELETES}"
         )
 
 

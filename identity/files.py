@@ -12,7 +12,7 @@ from pathlib import Path
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from core.errors import FailedPrecondition, PyswarmError
+from core.errors import LEAVE_DELETES, FailedPrecondition, PyswarmError
 from core.files import make_private_folder, replace_private_file
 from identity.certificates import load_certificate, read_leaf, signed_by
 from identity.credentials import Credentials
@@ -89,7 +89,9 @@ def load_identity(folder: Path) -> NodeIdentity | None:
 
 
 def _damaged(path: Path, error: Exception) -> FailedPrecondition:
-    return FailedPrecondition(f"{path} is damaged: {error}; run `pyswarm leave --force`, then join again")
+    return FailedPrecondition(
+        f"{path} is damaged: {error}; run `pyswarm leave --force`, then join again. {LEAVE_DELETES}"
+    )
 
 
 def _parse(data: bytes, unlock_key: bytes) -> NodeKeys:

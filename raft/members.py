@@ -87,7 +87,8 @@ class Members:
         remaining = configuration.voters - {node_id}
         if not remaining:
             raise FailedPrecondition(
-                "the last manager cannot be removed; to end the whole cluster, run `pyswarm leave --force` on it"
+                "the last manager cannot be removed; to end the whole cluster, run `pyswarm leave --force` on it, "
+                "which deletes all services and secrets"
             )
         reachable = sum(map(self._view.reachable, remaining))
         if reachable < len(remaining) // 2 + 1:

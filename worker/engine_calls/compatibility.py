@@ -53,8 +53,8 @@ _CHANGES = (
         "volume",
         "all unused volumes, including named ones",
         "unused anonymous volumes, and named ones only with the filter all=true",
-        "To remove a named volume, use `docker volume rm`. To remove all unused volumes, use "
-        "`DOCKER_API_VERSION=1.42 docker volume prune --all`",
+        "To remove a named volume, use `docker volume rm`. To remove all unused volumes, also the data of stopped "
+        "services, use `DOCKER_API_VERSION=1.42 docker volume prune --all`",
     ),
     _Change(
         "POST",

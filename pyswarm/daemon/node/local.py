@@ -13,7 +13,7 @@ from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
+from core.errors import LEAVE_DELETES, FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
 from core.faults import describe, keep_running
 from core.late_imports import import_late
 from core.logs import logger
@@ -148,7 +148,8 @@ class LocalNodeApi:
         keychain = load_keychain(self._state.certificates, self._unlock_key)
         if keychain is None:
             raise FailedPrecondition(
-                f"{self._state.certificates} holds no certificate; run `pyswarm leave --force`, then join again"
+                f"{self._state.certificates} holds no certificate; run `pyswarm leave --force`, then join again. "
+                f"{LEAVE_DELETES}"
             )
         self._locked = False
         member = Member(self._config, self._state, membership, keychain.credentials, keychain)

@@ -7,7 +7,7 @@ from random import Random
 
 from core.backoff import Backoff
 from core.clock import SECOND, Clock
-from core.errors import PyswarmError, Unavailable
+from core.errors import LEAVE_DELETES, PyswarmError, Unavailable
 from core.logs import logger
 from core.model import Role
 from identity.credentials import Credentials
@@ -172,7 +172,8 @@ class Renewer:
         if self._credentials.expires_at <= self._clock.now() and not isinstance(error, _ClocksDiffer):
             reason = (
                 "this node's certificate has expired, so managers refuse it: if this node's clock is wrong, correct "
-                f"the clock; if not, run `pyswarm leave --force` and join again with a token ({reason})"
+                f"the clock; if not, run `pyswarm leave --force` and join again with a token ({reason}). "
+                f"{LEAVE_DELETES}"
             )
         self.problem = reason
         log.warning("certificate not renewed", reason=reason)

@@ -9,12 +9,10 @@ from copy import deepcopy
 from typing import Any
 
 from core.errors import FailedPrecondition
+from core.labels import NO_NODE, STOPPED
 
 Json = Any
 
-LABEL = "pyswarm.stopped"
-NO_NODE = "node.id==stopped-by-pyswarm-migrate"
-"""The constraint that stops a global service or job, which has no number of tasks."""
 _OWN_LABELS = "pyswarm."
 """These labels can refer to published ports, or start the router."""
 _COUNTS = {"Replicated": "Replicas", "ReplicatedJob": "TotalCompletions"}
@@ -22,7 +20,7 @@ _COUNTS = {"Replicated": "Replicas", "ReplicatedJob": "TotalCompletions"}
 
 def is_stopped(spec: Json) -> bool:
     """Return whether `stopped` has made this spec, and nobody has started the service since."""
-    return LABEL in (spec.get("Labels") or {}) and not _wants_tasks(spec)
+    return STOPPED in (spec.get("Labels") or {}) and not _wants_tasks(spec)
 
 
 def is_job(spec: Json) -> bool:
@@ -31,7 +29,7 @@ def is_job(spec: Json) -> bool:
 
 def origin_of(spec: Json) -> str:
     """Return the `origin` with which the spec was stopped, or an empty string."""
-    return str(_saved(spec).get("Origin", "")) if LABEL in (spec.get("Labels") or {}) else ""
+    return str(_saved(spec).get("Origin", "")) if STOPPED in (spec.get("Labels") or {}) else ""
 
 
 def stopped(spec: Json, origin: str = "") -> Json:
@@ -48,7 +46,7 @@ def stopped(spec: Json, origin: str = "") -> Json:
         "Labels": {key: value for key, value in labels.items() if key.startswith(_OWN_LABELS)},
     }
     text = json.dumps({key: value for key, value in saved.items() if value}, separators=(",", ":"), sort_keys=True)
-    spec["Labels"] = {key: value for key, value in labels.items() if key not in saved["Labels"]} | {LABEL: text}
+    spec["Labels"] = {key: value for key, value in labels.items() if key not in saved["Labels"]} | {STOPPED: text}
     mode = next(iter(spec["Mode"]))
     if mode in _COUNTS:
         spec["Mode"][mode][_COUNTS[mode]] = 0
@@ -63,10 +61,10 @@ def resumed(spec: Json) -> Json:
     Raises FailedPrecondition if the label is damaged.
     """
     spec = deepcopy(spec)
-    if LABEL not in (spec.get("Labels") or {}):
+    if STOPPED not in (spec.get("Labels") or {}):
         return spec
     saved = _saved(spec)
-    del spec["Labels"][LABEL]
+    del spec["Labels"][STOPPED]
     spec["Labels"] = saved.get("Labels", {}) | spec["Labels"]
     if not _wants_tasks(spec):
         spec["Mode"] = saved["Mode"]
@@ -86,7 +84,7 @@ def _replaces(port: Json, saved: Json) -> bool:
 
 def _saved(spec: Json) -> Json:
     try:
-        saved = json.loads(spec["Labels"][LABEL])
+        saved = json.loads(spec["Labels"][STOPPED])
         is_valid = (
             saved["Mode"].keys() == spec["Mode"].keys()
             and all(isinstance(item, dict) for item in (*saved["Mode"].values(), saved.get("Labels", {})))
@@ -96,7 +94,7 @@ def _saved(spec: Json) -> Json:
         is_valid = False
     if not is_valid:
         raise FailedPrecondition(
-            f"the label {LABEL} of service {spec['Name']} is damaged: deploy the service again, or remove the label "
+            f"the label {STOPPED} of service {spec['Name']} is damaged: deploy the service again, or remove the label "
             "and set its replicas and ports with `service update`"
         )
     return saved

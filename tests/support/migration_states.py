@@ -24,6 +24,12 @@ def service(name: str, template: Json = None, container: Json = None, **spec: Js
     return {"ID": f"id-{name}", "Spec": defaults | spec}
 
 
+def running(name: str, **fields: Json) -> Json:
+    """Return a running task of the service `name`."""
+    task = {"ServiceID": f"id-{name}", "NodeID": "swarm-m1", "CreatedAt": "2026-01-01T00:00:00Z", "Spec": {}}
+    return {**task, "DesiredState": "running", "Status": {"State": "running"}, **fields}
+
+
 def network(name: str, **fields: Json) -> Json:
     return {"Id": f"id-{name}", "Name": name, "Driver": "overlay", "Internal": False, **fields}
 

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from core.clock import SECOND
+from core.labels import NO_NODE, STOPPED
 from core.model import Service, ServiceMode, Task, UpdateState
 from core.routes import ROUTER_NAME, is_router
 from core.words import pluralize
@@ -29,6 +30,8 @@ _OF_ROUTER = f"read `pyswarm service logs {ROUTER_NAME}`; `pyswarm router update
 def of_service(view: View, service: Service, now: int) -> list[Finding]:
     """Return the findings about the service, the most severe first."""
     live = [task for task in view.tasks_of_service(service.id) if is_live(task)]
+    if not live and (stopped := _stopped_by_migration(service)):
+        return [stopped]
     stable = without_canary(service)
     found = [
         *_update(view, service, now),
@@ -51,6 +54,24 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
     if is_router(service.spec.task):
         found = [replace(item, remedy=_OF_ROUTER) if item.kind in _ABOUT_THE_SPEC else item for item in found]
     return in_order(found)
+
+
+def _stopped_by_migration(service: Service) -> Finding | None:
+    spec = service.spec
+    if STOPPED not in spec.labels:
+        return None
+    if spec.task.placement is not None and NO_NODE in spec.task.placement.constraints:
+        start = f"update --constraint-rm {NO_NODE} {spec.name}"
+    elif 0 in (spec.replicas, spec.total_completions):
+        start = f"scale {spec.name}=1"
+    else:
+        return None
+    return Finding(
+        Kind.REPLICAS,
+        Severity.NOTE,
+        f"{spec.name} is stopped by a migration from Docker Swarm",
+        f"see `pyswarm migrate status`. If it no longer runs in Swarm, start it with: pyswarm service {start}",
+    )
 
 
 def _update(view: View, service: Service, now: int) -> Iterator[Finding]:

@@ -7,9 +7,9 @@ from core.model.network import ENCRYPTED, MTU, is_encrypted
 from core.socket_mounts import service_notes
 from core.units import format_size
 from pyswarm.client.migration.copies import original, with_assigned_ports
+from pyswarm.client.migration.handover import is_idle
 from pyswarm.client.migration.nodes import hostname, matching_nodes
 from pyswarm.client.migration.state import ClusterState, Json, Phase, State, labels_of, stack_of
-from pyswarm.client.stopping import is_job
 
 NEVER_COPIED = (
     "These never carry over: ids, addresses in networks, logs, the history of tasks, specs for rollbacks, join tokens "
@@ -137,8 +137,11 @@ def _of_service(state: State, name: str) -> Iterator[str]:
         )
     if phase not in (Phase.NOT_COPIED, Phase.COPIED):
         return
-    if is_job(spec):
-        yield f"service {name} is a job, which a move does not run again: the next `pyswarm stack deploy` does"
+    if is_idle(state, name):
+        yield (
+            f"service {name} is a job or has finished, so it stays stopped after a move: to run it, deploy its stack, "
+            f"or see `pyswarm service explain {name}`"
+        )
     if (update := (service.get("UpdateStatus") or {}).get("State")) in ("updating", "paused", "rollback_paused"):
         yield (
             f"service {name} has an unfinished update in Swarm ({update}), and only its newest spec is copied: finish "

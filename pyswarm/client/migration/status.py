@@ -1,8 +1,8 @@
 """The table of `migrate status`."""
 
 from pyswarm.client.migration.copies import is_outdated
+from pyswarm.client.migration.handover import is_idle
 from pyswarm.client.migration.state import ClusterState, Phase, State, stack_of
-from pyswarm.client.stopping import is_job
 
 HEADINGS = ("STACK", "SERVICE", "SWARM", "PYSWARM", "STATE", "NEXT")
 _NEXT = {
@@ -24,8 +24,8 @@ def status_rows(state: State) -> list[tuple[str, ...]]:
         text, step = str(phase), _NEXT[phase].format(stack=stack, name=name)
         if is_outdated(state, name):
             text, step = "changed in Swarm", _NEXT[Phase.NOT_COPIED]
-        elif phase is Phase.COPIED and is_job(service["Spec"]):
-            text, step = "copied, a job", ""
+        elif phase is Phase.COPIED and is_idle(state, name):
+            text, step = "copied, stays stopped", ""
         rows.append((stack, name, _running(state.swarm, name), _running(state.own, name), text, step))
     return sorted(rows)
 

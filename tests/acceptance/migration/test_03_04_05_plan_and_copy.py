@@ -161,7 +161,8 @@ def test_04_copy_starts_no_task_and_continues_after_the_advice_is_followed(swarm
     assert objects(swarm) == before
     assert cluster.api("m1").get("/tasks") == []
     assert not any(service["Endpoint"].get("Ports") for service in cluster.api("m1").get("/services"))
-    print(cluster.pyswarm("m1", "service", "ls"), cluster.pyswarm("m1", "stack", "explain", "shop", check=False))
+    for name in ("shop_web", "shop_api", "shop_seed", "sweep"):
+        assert "is stopped by a migration" in cluster.pyswarm("m1", "service", "explain", name)
 
 
 def test_05_large_binary_secret_arrives_unchanged_and_is_in_no_file(swarm: Swarm, cluster: Cluster) -> None:
@@ -273,3 +274,10 @@ def test_04_stack_plan_shows_no_change_after_the_move(swarm: Swarm, cluster: Clu
     migrate(cluster, "copy")
     assert objects(swarm) == before
     assert "moved" in migrate(cluster, "status")
+
+
+def test_04_job_runs_with_the_command_that_explain_gives(cluster: Cluster) -> None:
+    for name, count in (("shop_seed", 1), ("sweep", 2)):
+        command = cluster.pyswarm("m1", "service", "explain", name).partition("start it with: pyswarm ")[2]
+        cluster.pyswarm("m1", *command.splitlines()[0].split())
+        assert [task["Status"]["State"] for task in cluster.tasks(name)] == ["complete"] * count

@@ -1,8 +1,9 @@
 import pytest
 
 from core.errors import FailedPrecondition
+from core.labels import STOPPED
 from manager.control.validation import validate_service_spec
-from pyswarm.client.stopping import LABEL, is_stopped, origin_of, resumed, stopped
+from pyswarm.client.stopping import is_stopped, origin_of, resumed, stopped
 from pyswarm.daemon.wire.service import read_service_spec, show_service_spec
 from tests.support.migration_states import service
 
@@ -29,7 +30,7 @@ def test_stopped_spec_is_valid_has_no_ports_and_resumes_as_it_was(mode):
     stored = read_service_spec(stopped(stopped(spec, "digest")))
     validate_service_spec(stored)
     assert not stored.endpoint.ports
-    assert stored.labels.keys() == {"team", LABEL}
+    assert stored.labels.keys() == {"team", STOPPED}
     shown = show_service_spec(stored)
     assert (is_stopped(spec), is_stopped(shown), origin_of(shown)) == (False, True, "digest")
     assert resumed(shown) == spec
@@ -60,6 +61,6 @@ def test_replicas_and_ports_that_were_set_after_the_stop_stay():
 )
 def test_damaged_label_is_refused_with_advice(text):
     spec = stopped(web())
-    spec["Labels"][LABEL] = text
+    spec["Labels"][STOPPED] = text
     with pytest.raises(FailedPrecondition, match="is damaged: deploy the service again"):
         resumed(spec)

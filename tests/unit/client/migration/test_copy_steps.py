@@ -5,7 +5,7 @@ from pyswarm.client.migration.notes import node_differences, notes, of_other_run
 from pyswarm.client.migration.status import status_rows
 from pyswarm.client.migration.steps import copy_steps, lines_of
 from pyswarm.client.stopping import stopped
-from tests.support.migration_states import copy_of, network, node, secret, service, state_of
+from tests.support.migration_states import copy_of, network, node, running, secret, service, state_of
 
 ENCRYPTED = {"encrypted": ""}
 
@@ -87,7 +87,7 @@ def test_only_stopped_copies_of_active_services_are_updated():
     changed = {name: service(name, Labels={"a": "1"}) for name in ("between", "both", "changed", "moved", "new")}
     for name in ("between", "moved"):
         changed[name]["Spec"] = stopped(changed[name]["Spec"])
-    state = state_of({"services": [*changed.values(), service("same")]}, {"services": own})
+    state = state_of({"services": [*changed.values(), service("same")], "tasks": [running("same")]}, {"services": own})
     assert plan(state) == '~ service changed\n    Labels.a: (none) -> "1"\n+ service new'
     assert [row[1:2] + row[4:] for row in status_rows(state)] == [
         ("between", "stopped in both", "migrate move or back between"),
@@ -102,7 +102,7 @@ def test_only_stopped_copies_of_active_services_are_updated():
 
 def reserving(memory):
     reservation = {"Resources": {"Reservations": {"MemoryBytes": memory}}}
-    task = {"ServiceID": "id-web", "NodeID": "a", "Status": {"State": "running"}, "Spec": reservation}
+    task = running("web", NodeID="a", Spec=reservation)
     small = node("a", "w1") | {"Description": {"Hostname": "w1", "Resources": {"MemoryBytes": 1000}}}
     return {"nodes": [small], "tasks": [task], "services": [service("web")]}
 
@@ -120,7 +120,12 @@ W1 = {"nodes": [node("A", "w1")]}
         (reserving(501), W1, "while web runs in both clusters"),
         ({"networks": [network("back", Options={"encrypted": "false"})]}, {}, "Swarm encrypts it anyway"),
         ({"networks": [network("back", Attachable=True)]}, {"networks": [network("back")]}, "Attachable only in Swarm"),
-        ({"services": [service("web") | {"UpdateStatus": {"State": "paused"}}]}, {}, "unfinished update"),
+        (
+            {"services": [service("web") | {"UpdateStatus": {"State": "paused"}}], "tasks": [running("web")]},
+            {},
+            "unfinished update",
+        ),
+        ({"services": [service("web", Mode={"GlobalJob": {}})]}, {}, "stays stopped after a move"),
         ({"services": [service("web")]}, {"services": [service("web")]}, "active in both clusters"),
     ],
 )

@@ -1,0 +1,74 @@
+"""Nodes that cannot encrypt, in a cluster that has encrypted networks."""
+
+import json
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from core.model.tunnels import USERSPACE
+from pyswarm.common.socket_path import DEFAULT_SOCKET
+from tests.support.encryption import Capture, userspace_wireguard
+from tests.support.lab import Cluster, new_hosts
+from tests.support.versions import LAST_RELEASE, unpack
+from tests.support.waiting import wait_for
+from worker.network.namespace import call_in
+from worker.network.plan import DEFAULT_PORT
+from worker.network.tunnel.wireguard import encryption_problem
+
+NO_KERNEL = "the kernel has no WireGuard"
+OLD = "its version of pyswarm does not support encrypted networks: update pyswarm"
+pytestmark = pytest.mark.skipif(not encryption_problem(userspace=False), reason="needs a kernel without WireGuard")
+
+
+def check(cluster: Cluster, name: str, *flags: str) -> tuple[str, str]:
+    output = cluster.host(name).run("pyswarm", "check", "--format=json", *flags, check=False).stdout.decode()
+    (row,) = (row for row in map(json.loads, output.splitlines()) if row["Check"] == "encryption")
+    return row["Status"], row["Details"]
+
+
+def test_05_node_without_wireguard_and_old_node_get_no_such_task_or_network(tmp_path: Path) -> None:
+    with new_hosts(1, 2) as cluster:
+        assert [check(cluster, "w1", *flags)[0] for flags in ((), ("--encrypt-networks",))] == ["warning", "error"]
+        assert NO_KERNEL in check(cluster, "w1")[1]
+        cluster.start_daemon_from(unpack(LAST_RELEASE, tmp_path), "w2")
+        for name, refusal in (("w1", NO_KERNEL), ("w2", "update pyswarm")):
+            assert refusal in cluster.pyswarm(name, "init", "--encrypt-networks", check=False)
+            assert cluster.api(name).get("/info")["Swarm"]["LocalNodeState"] == "inactive"
+        with userspace_wireguard():
+            cluster.start_daemons("m1")
+            status, details = check(cluster, "m1", "--encrypt-networks")
+            assert (status, USERSPACE in details) == ("ok", True)
+        cluster.form()
+        cluster.pyswarm("m1", "network", "rm", "ingress")
+        cluster.pyswarm("m1", "network", "create", "--ingress", "--opt=encrypted", "ingress")
+        cluster.pyswarm("m1", "network", "create", "--attachable", "--opt=encrypted", "back")
+
+        with closing(call_in(Path(f"/proc/{cluster.host('m1').pid}/ns/net"), Capture, "m1")) as capture:
+            cluster.serve("web", 3, 8080, "m1", "--detach")
+            flags = ("--detach", "--name=inner", "--network=back", "--mode=global")
+            cluster.pyswarm("m1", "service", "create", *flags, "busybox", "sleep", "100000")
+            tasks = cluster.wait_running("web", 3) + cluster.wait_running("inner", 1)
+            assert {task["NodeID"] for task in tasks} == {cluster.nodes()["m1"]["ID"]}
+            for host in cluster.hosts:  # the relays forward over TLS
+                cluster.answers(host, 8080, 3)
+        assert not capture.to_port(DEFAULT_PORT)
+
+        explained = cluster.pyswarm("m1", "service", "explain", "inner", check=False)
+        print(explained)
+        for name, reason in (("w1", NO_KERNEL), ("w2", OLD)):
+            assert reason in " ".join(explained.split())
+            assert reason in cluster.pyswarm("m1", "node", "inspect", "--pretty", name)
+            host = cluster.host(name)
+            wait_for("no VXLAN device", lambda host=host: not host.run("ip", "link", "show", "type", "vxlan").stdout)
+            run = ("docker", "--host", f"unix://{DEFAULT_SOCKET}", "run", "--network=back", "busybox", "true")
+            assert reason in host.run(*run, check=False).stderr.decode()
+
+
+def test_05_leader_of_the_last_release_refuses_an_encrypted_network(tmp_path: Path) -> None:
+    with userspace_wireguard(), new_hosts(2, 0) as cluster:
+        cluster.start_daemon_from(unpack(LAST_RELEASE, tmp_path), "m1")
+        cluster.form()
+        for name in ("m1", "m2"):
+            refused = cluster.pyswarm(name, "network", "create", "--opt=encrypted", "back", check=False)
+            assert "no node of the cluster supports encrypted networks" in refused

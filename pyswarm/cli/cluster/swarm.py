@@ -14,6 +14,7 @@ from click.core import ParameterSource
 
 from core import engine_swarm
 from core.errors import PyswarmError
+from core.model import tunnels
 from core.ports import JOINING_OFFSET, RELAY_PORT
 from core.progress import JOINING
 from core.volumes import Policy
@@ -158,6 +159,13 @@ def _with_settings(spec: Json, given: dict[str, Any]) -> Json:
     "other managers first, because they could form a second cluster.",
 )
 @click.option("--autolock", is_flag=True, help="Require the unlock key after a manager's restart.")
+@click.option(
+    "--encrypt-networks",
+    is_flag=True,
+    help="Encrypt the packets between nodes in all networks, also in the ingress network, unless a network has the "
+    "option encrypted=false. Traffic from clients and to the outside is not covered. Nodes need WireGuard, and "
+    "UDP port 7948.",
+)
 @_setting_options
 @click.pass_context
 def init(
@@ -175,6 +183,7 @@ def init(
     availability: str,
     force_new_cluster: bool,
     autolock: bool,
+    encrypt_networks: bool,
     **settings: Any,
 ) -> None:
     if ssh is not None:
@@ -186,6 +195,8 @@ def init(
         raise click.UsageError("--package and --context-name need --ssh")
     keep_listen_addr = force_new_cluster and ctx.get_parameter_source("listen_addr") is ParameterSource.DEFAULT
     ensure_daemon(ctx.obj)
+    if encrypt_networks and ctx.obj.feature_level() < tunnels.SINCE:
+        raise click.ClickException("the daemon cannot encrypt networks: update pyswarm, and restart the daemon")
     if not ctx.obj.is_remote:
         warn_about_machine(ctx.obj, data_path_port)
     node_id = ctx.obj.post(
@@ -200,7 +211,7 @@ def init(
             "Availability": availability,
             "ForceNewCluster": force_new_cluster,
             "AutoLockManagers": autolock,
-            "Spec": _with_settings({"Labels": {}}, settings),
+            "Spec": _with_settings({"Labels": {}} | ({"EncryptNetworks": True} if encrypt_networks else {}), settings),
         },
     )
     click.echo(f"Swarm initialized: current node ({node_id}) is now a manager.\n")
@@ -263,9 +274,10 @@ def _print_next_steps(client: Client) -> None:
     text = "\nDocker Swarm keeps running on this machine, and the `docker` command still talks to it.\n"
     if cluster := info["Swarm"].get("Cluster"):
         port = int(manager_address(client).rpartition(":")[2])
+        udp = f"{cluster['DataPathPort']}{f' and {tunnels.PORT}' if cluster['Spec'].get('EncryptNetworks') else ''}"
         text += (
             f"In firewalls between the nodes, open TCP {port} and {port + JOINING_OFFSET} on managers, and TCP "
-            f"{RELAY_PORT} and UDP {cluster['DataPathPort']} on all nodes.\n"
+            f"{RELAY_PORT} and UDP {udp} on all nodes.\n"
         )
     click.echo(f"{text}When all machines have joined, run `pyswarm migrate plan` on a manager of both.", err=True)
 

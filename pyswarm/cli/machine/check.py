@@ -34,9 +34,23 @@ _FINDINGS = Listing(
     help="The cluster's UDP port for the packets of overlay networks (default: that of this node's cluster, or else "
     "the one that `init` would choose).",
 )
+@click.option(
+    "--encrypt-networks",
+    is_flag=True,
+    help="Require what encrypted networks need: WireGuard, and its UDP port 7948 (default on a manager of a cluster "
+    "that was created with this flag).",
+)
 @format_option
 @click.pass_obj
-def check(client: Client, remote: str, state_dir: Path, engine: str, data_path_port: int | None, template: str) -> int:
+def check(
+    client: Client,
+    remote: str,
+    state_dir: Path,
+    engine: str,
+    data_path_port: int | None,
+    encrypt_networks: bool,
+    template: str,
+) -> int:
     """Return the exit code: 1 if a finding is an error, else 0."""
     import asyncio
 
@@ -48,7 +62,9 @@ def check(client: Client, remote: str, state_dir: Path, engine: str, data_path_p
         daemon, failure = client.get("/info") if client.is_up() else None, []
     except PyswarmError as error:
         daemon, failure = None, [Finding("node", Status.UNKNOWN, error.message)]
-    found = asyncio.run(_findings(remote, state_dir, engine, data_path_port, daemon["Swarm"] if daemon else {}))
+    membership = daemon["Swarm"] if daemon else {}
+    encrypts = encrypt_networks or (membership.get("Cluster") or {}).get("Spec", {}).get("EncryptNetworks", False)
+    found = asyncio.run(_findings(remote, state_dir, engine, data_path_port, membership, encrypts))
     found += list(node_findings(daemon, found)) if daemon else failure
     rows = [Row(Check=name, Status=status.value, Details=details) for name, status, details in found]
     print_listing(_FINDINGS, rows, template, quiet=False)
@@ -56,7 +72,7 @@ def check(client: Client, remote: str, state_dir: Path, engine: str, data_path_p
 
 
 async def _findings(
-    remote: str, state_dir: Path, engine: str, data_path_port: int | None, membership: Json
+    remote: str, state_dir: Path, engine: str, data_path_port: int | None, membership: Json, encrypts: bool
 ) -> "list[Finding]":
     """Check this machine. If `remote` is given, also check the connection to that node.
 
@@ -66,17 +82,20 @@ async def _findings(
     from core import engine_swarm
     from pyswarm.daemon.node.addresses import parse_host_port
     from pyswarm.daemon.node.engine import engine_info
-    from pyswarm.tools.check.findings import RELAY, Port, manager_ports, node_ports, swarm_findings
-    from pyswarm.tools.check.machine import quick_findings, slow_findings
+    from pyswarm.tools.check.findings import RELAY, TUNNEL, Port, manager_ports, node_ports, swarm_findings
+    from pyswarm.tools.check.machine import encryption_findings, quick_findings, slow_findings
     from pyswarm.tools.check.peer import peer_findings
 
     info = await engine_info(engine)
     manager_port, udp_port = node_ports(membership, engine_swarm.default_ports(info))
     peer = parse_host_port(remote, manager_port) if remote else None
     vxlan = Port("UDP", data_path_port or udp_port)
-    ports = (*manager_ports(manager_port), RELAY, vxlan)
+    ports = (*manager_ports(manager_port), RELAY, vxlan, *([TUNNEL] if encrypts else []))
     found = [*quick_findings(info, state_dir, ports), *swarm_findings(info, ports), *slow_findings(state_dir)]
-    return found + [finding async for finding in peer_findings(peer, vxlan)] if peer is not None else found
+    found += encryption_findings(encrypts)
+    if peer is not None:
+        found += [finding async for finding in peer_findings(peer, vxlan, encrypts)]
+    return found
 
 
 def warn_about_machine(client: Client, data_path_port: int = 0) -> None:

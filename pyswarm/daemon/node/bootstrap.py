@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from core.clock import WallClock
-from core.errors import Unavailable
+from core.errors import FailedPrecondition, Unavailable
 from core.ids import new_id
 from core.model import NodeDescription, NodeStatus
 from core.volumes import Policy
@@ -25,6 +25,7 @@ from pyswarm.daemon.node_api import InitRequest
 from worker.engine.calls import Engine, EngineError, EngineGone
 from worker.executor.docker.describe import swarm_subnets
 from worker.network.routes import host_routes, host_subnets
+from worker.network.tunnel.wireguard import encryption_problem
 
 
 async def create_cluster(config: DaemonConfig, state: StateDir, request: InitRequest) -> Member:
@@ -33,6 +34,8 @@ async def create_cluster(config: DaemonConfig, state: StateDir, request: InitReq
     Raises InvalidArgument for invalid addresses or settings.
     """
     validate_cluster_spec(request.spec)
+    if request.spec.encrypt_networks and (problem := encryption_problem(config.userspace_wireguard)):
+        raise FailedPrecondition(f"this node cannot encrypt networks: {problem}")
     engine = await engine_info(config.engine)
     request = with_data_path_port(with_listen_port(request, engine), engine)
     membership = Membership(request.advertise_addr, request.listen_addr, data_path=request.data_path_addr)

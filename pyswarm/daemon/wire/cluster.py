@@ -27,7 +27,10 @@ def read_update(body: object, current: ClusterSpec) -> tuple[ClusterSpec, Rotati
     """
     if body in (None, {}):
         return current, Rotations()
-    return read_cluster_spec(Fields(body), current.force_rotate)
+    spec, rotations = read_cluster_spec(Fields(body), current.force_rotate)
+    if isinstance(body, dict) and "EncryptNetworks" in body and spec.encrypt_networks != current.encrypt_networks:
+        raise InvalidArgument("EncryptNetworks cannot be changed: set the option encrypted of each new network")
+    return spec, rotations
 
 
 def read_cluster_spec(fields: Fields, force_rotate: int = 0) -> tuple[ClusterSpec, Rotations]:
@@ -41,6 +44,7 @@ def read_cluster_spec(fields: Fields, force_rotate: int = 0) -> tuple[ClusterSpe
         force_rotate=force_rotate,
         volume_placement=_read_volume_placement(fields),
         image_cache=fields.text("ImageCache"),
+        encrypt_networks=fields.flag("EncryptNetworks"),
         **_read_orchestration(fields.child("Orchestration")),
         **_read_raft(fields.child("Raft")),
     )
@@ -115,6 +119,7 @@ def show_cluster_spec(spec: ClusterSpec) -> Json:
         "TaskDefaults": omit_none(LogDriver=spec.log_driver and show_log_driver(spec.log_driver)),
         "EncryptionConfig": {"AutoLockManagers": spec.auto_lock},
         **omit_zero(VolumePlacement=spec.volume_placement, ImageCache=spec.image_cache),  # not in Docker's API
+        **omit_zero(EncryptNetworks=spec.encrypt_networks),
     }
 
 

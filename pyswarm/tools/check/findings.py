@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 from core import engine_swarm
 from core.clock import SECOND
+from core.model import tunnels
 from core.ports import DATA_PATH_PORT, JOINING_OFFSET, MANAGER_PORT, RELAY_PORT
 from core.units import format_duration, format_size
 from worker.network import firewall_requirements
@@ -51,6 +52,7 @@ class Port(NamedTuple):
 
 
 RELAY = Port("TCP", RELAY_PORT)
+TUNNEL = Port("UDP", tunnels.PORT)
 
 
 class Listener(NamedTuple):
@@ -147,9 +149,9 @@ def port_findings(ports: Collection[Port], listeners: Iterable[Listener]) -> Ite
         advice = f"stop the program's service (see `systemctl status {pid}`)"
         if program.endswith("dockerd"):
             advice = "move the services of its Swarm to pyswarm (see `pyswarm migrate --help`)"
-        if port.protocol == "UDP":
+        if port.protocol == "UDP" and port != TUNNEL:
             advice += ", or create the cluster with another --data-path-port"
-        elif port != RELAY:
+        elif port not in (RELAY, TUNNEL):
             status = Status.WARNING
             advice = f"a manager needs this port; {advice}, or choose another port with --listen-addr"
         yield Finding("ports", status, f"{program} (process {pid}) uses port {port}: {advice}")
@@ -161,10 +163,13 @@ def firewall_findings(
     rulesets: Sequence[Ruleset], ports: Collection[Port], published: Collection[tuple[str, int]]
 ) -> Iterator[Finding]:
     """Judge whether the firewalls drop packets that this node needs. For `ports`, see `port_findings`."""
-    data_path = [port.number for port in ports if port.protocol == "UDP"]
+    data_path = [port.number for port in ports if port.protocol == "UDP" and port != TUNNEL]
     managers = [port.number for port in ports if port.protocol == "TCP" and port != RELAY]
     wanted = {
-        Status.ERROR: (firewall_requirements.FORWARDING, *firewall_requirements.between_nodes(data_path)),
+        Status.ERROR: (
+            firewall_requirements.FORWARDING,
+            *firewall_requirements.between_nodes(data_path, encrypts=TUNNEL in ports),
+        ),
         Status.WARNING: (
             *firewall_requirements.with_managers(managers),
             *firewall_requirements.for_published(published),
@@ -180,8 +185,10 @@ def firewall_findings(
 
 
 def _is_ours(command: Sequence[str]) -> bool:
-    """Return whether the command line is that of the daemon or of the relay."""
-    return "ingress.relay" in command or any(part.rpartition("/")[2] == "pyswarm" for part in command[:3])
+    """Return whether the command line is that of the daemon, of the relay, or of the tunnel's wireguard-go."""
+    programs = [part.rpartition("/")[2] for part in command[:3]]
+    is_tunnel = programs[:1] == [tunnels.USERSPACE] and command[-1].startswith("pwg")
+    return "ingress.relay" in command or "pyswarm" in programs or is_tunnel
 
 
 def space_findings(free: Mapping[str, int]) -> Iterator[Finding]:
@@ -229,12 +236,12 @@ def clock_finding(host: str, difference: int | None) -> Finding:
 def reply_findings(host: str, replies: Mapping[Port, Reply]) -> Iterator[Finding]:
     """Judge the reply from each port of the node `host`.
 
-    The first ports in `replies` are those of `manager_ports`. The last two are RELAY and the VXLAN port.
+    The first ports in `replies` are those of `manager_ports`. RELAY and the UDP ports follow.
 
     A refusal shows that packets reach the node. The refusal is an error only if other ports show that pyswarm runs on
     the node.
     """
-    *managers, _, _ = replies
+    managers = list(replies)[:2]
     is_node = Reply.OPEN in replies.values()
     is_manager = any(replies[port] is Reply.OPEN for port in managers)
     for port, reply in replies.items():
@@ -245,7 +252,8 @@ def reply_findings(host: str, replies: Mapping[Port, Reply]) -> Iterator[Finding
         status, details = Status.OK, f"{host} answers on port {port}"
         if reply is Reply.REFUSED:
             details = f"packets reach port {port} of {host}, where no program listens"
-            if is_manager or (is_node and port not in managers):
+            # A node opens TUNNEL only while it has an encrypted network.
+            if port != TUNNEL and (is_manager or (is_node and port not in managers)):
                 status, details = (
                     Status.ERROR,
                     f"{host} refuses packets to port {port}: if pyswarm runs on {host}, {opening}",

@@ -16,6 +16,8 @@ import psutil
 from core.errors import PyswarmError
 from core.linux.conntrack import check_table
 from core.linux.nftables import Nftables
+from core.model.tunnels import USERSPACE
+from pyswarm.daemon.config import USERSPACE_WIREGUARD
 from pyswarm.tools.check import apparmor
 from pyswarm.tools.check.findings import (
     PROGRAMS,
@@ -34,6 +36,7 @@ from pyswarm.tools.check.findings import (
 )
 from worker.network import probe
 from worker.network.firewalls import firewalls, published_ports
+from worker.network.tunnel.wireguard import encryption_problem
 
 _SYNCS = 9
 _SYNCED_BYTES = 4096
@@ -63,6 +66,15 @@ def slow_findings(state_dir: Path) -> Iterator[Finding]:
         yield sync_finding(str(folder), _sync_seconds(folder))
     except OSError as error:
         yield unwritable_finding(str(folder), error.strerror or str(error))
+
+
+def encryption_findings(is_required: bool) -> Iterator[Finding]:
+    """Judge whether this machine can encrypt networks."""
+    userspace = os.environ.get(USERSPACE_WIREGUARD) == "1"
+    problem = encryption_problem(userspace)
+    problems = [f"this machine cannot have encrypted networks: {problem}"] if problem else []
+    fine = f"{USERSPACE if userspace else 'the kernel'} can encrypt networks"
+    yield from judged("encryption", problems, fine, Status.ERROR if is_required else Status.WARNING)
 
 
 def _apparmor_problems() -> Iterator[str]:

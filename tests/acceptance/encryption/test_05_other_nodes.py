@@ -1,18 +1,17 @@
 """Nodes that cannot encrypt, in a cluster that has encrypted networks."""
 
 import json
-from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from core.model.tunnels import USERSPACE
 from pyswarm.common.socket_path import DEFAULT_SOCKET
-from tests.support.encryption import Capture, userspace_wireguard
+from tests.support.encrypted_cluster import captured
+from tests.support.encryption import userspace_wireguard
 from tests.support.lab import Cluster, new_hosts
 from tests.support.versions import LAST_RELEASE, unpack
 from tests.support.waiting import wait_for
-from worker.network.namespace import call_in
 from worker.network.plan import DEFAULT_PORT
 from worker.network.tunnel.wireguard import encryption_problem
 
@@ -44,7 +43,7 @@ def test_05_node_without_wireguard_and_old_node_get_no_such_task_or_network(tmp_
         cluster.pyswarm("m1", "network", "create", "--ingress", "--opt=encrypted", "ingress")
         cluster.pyswarm("m1", "network", "create", "--attachable", "--opt=encrypted", "back")
 
-        with closing(call_in(Path(f"/proc/{cluster.host('m1').pid}/ns/net"), Capture, "m1")) as capture:
+        with captured(cluster.host("m1")) as capture:
             cluster.serve("web", 3, 8080, "m1", "--detach")
             flags = ("--detach", "--name=inner", "--network=back", "--mode=global")
             cluster.pyswarm("m1", "service", "create", *flags, "busybox", "sleep", "100000")

@@ -5,11 +5,10 @@ import os
 import socket
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing
 from io import BytesIO
 from itertools import permutations
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
@@ -18,16 +17,14 @@ from core.routes import ROUTER_NAME
 from manager.backup.sealed import unseal
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev import Host
-from tests.support.containers import ANSWER, ECHO, SERVER, Container, Talk, containers
-from tests.support.encryption import MARKER, Capture, Stream, userspace_wireguard
+from tests.support.containers import ECHO, SERVER, Container, Talk, containers
+from tests.support.encrypted_cluster import captured, stream
+from tests.support.encryption import MARKER, userspace_wireguard
 from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts
-from tests.support.namespaces import udp_client, udp_server
 from tests.support.routes import create_backend, curl, wait_for_status
 from tests.support.waiting import wait_for
-from worker.network.namespace import call_in
 from worker.network.plan import DEFAULT_PORT
 
-T = TypeVar("T")
 STATE = "/var/lib/pyswarm"
 BACKUP = "/srv/host/backup"
 PASSPHRASE = "a long passphrase"
@@ -35,8 +32,16 @@ SLEEP = ("busybox", "sleep", "100000")
 QUICK = ("--detach", "--restart-delay=0s", "--stop-grace-period=1s")
 STACK = {
     "services": {
-        "db": {"image": "busybox", "command": SERVER[1:], "deploy": {"placement": {"constraints": ["node.hostname==w1"]}}},
-        "app": {"image": "busybox", "command": SLEEP[1:], "deploy": {"placement": {"constraints": ["node.hostname==m1"]}}},
+        "db": {
+            "image": "busybox",
+            "command": SERVER[1:],
+            "deploy": {"placement": {"constraints": ["node.hostname==w1"]}},
+        },
+        "app": {
+            "image": "busybox",
+            "command": SLEEP[1:],
+            "deploy": {"placement": {"constraints": ["node.hostname==m1"]}},
+        },
     }
 }
 
@@ -50,31 +55,6 @@ def cluster() -> Iterator[Cluster]:
         cluster.pyswarm("m1", "service", "create", *QUICK, "--name=server", "--mode=global", "--network=back", *SERVER)
         cluster.wait_running("server", 3)
         yield cluster
-
-
-def on_host(host: Host, function: Callable[[], T]) -> T:
-    return call_in(Path(f"/proc/{host.pid}/ns/net"), function, host.name)
-
-
-def in_container(container: Container, function: Callable[[], T]) -> T:
-    pid = container.host.run("docker", "inspect", "-f", "{{.State.Pid}}", container.id).stdout.decode().strip()
-    return call_in(container.host.path(f"/proc/{pid}/ns/net"), function, container.id)
-
-
-@contextmanager
-def captured(host: Host) -> Iterator[Capture]:
-    with closing(on_host(host, Capture)) as capture:
-        yield capture
-
-
-@contextmanager
-def stream(sender: Container, receiver: Container) -> Iterator[Stream]:
-    (address,) = receiver.run("ip -4 -o address show eth0 | awk '{ print $4 }' | cut -d/ -f1")
-    server = in_container(receiver, lambda: udp_server(0))
-    client = in_container(sender, lambda: udp_client(address, server.getsockname()[1]))
-    with closing(Stream(client, server)) as found:
-        found.wait()
-        yield found
 
 
 def echoed(client: Container, name: str) -> bool:

@@ -6,7 +6,7 @@ import pytest
 
 from pyswarm.cli.main import cli
 from pyswarm.tools.check import machine, peer
-from pyswarm.tools.check.findings import Port, Reply, Status
+from pyswarm.tools.check.findings import RELAY, Port, Reply, Status
 
 
 @pytest.mark.programs("ip")
@@ -41,3 +41,25 @@ def test_missing_programs_are_warnings_that_name_the_features(monkeypatch, tmp_p
     finding = next(machine.slow_findings(tmp_path))
     assert (finding.check, finding.status) == ("programs", Status.WARNING)
     assert finding.details == "restic is missing; backups and restores of volumes need it: run `apt install restic`"
+
+
+@pytest.mark.root
+def test_check_for_encrypted_networks_requires_wireguard_and_tries_its_port(monkeypatch, tmp_path, capsys):
+    async def reply(address: str, port: Port) -> Reply:
+        return Reply.OPEN if port == RELAY else Reply.REFUSED
+
+    monkeypatch.setattr(machine, "quick_findings", lambda *arguments: [])
+    monkeypatch.setattr(machine, "encryption_problem", lambda userspace: "no module")
+    monkeypatch.setattr(peer, "_reply", reply)
+    flags = [
+        "--engine",
+        f"unix://{tmp_path}/none.sock",
+        "--state-dir",
+        str(tmp_path),
+        "--format={{.Status}} {{.Details}}",
+    ]
+    for extra, status in (([], "warning"), (["--encrypt-networks"], "error")):
+        cli.main(["check", *flags, *extra, "127.0.0.1"], "pyswarm", standalone_mode=False)
+        output = capsys.readouterr().out
+        assert f"{status} this machine cannot have encrypted networks: no module" in output
+        assert ("ok packets reach port UDP 7948" in output) == bool(extra)

@@ -106,7 +106,6 @@ def _comparable(spec: Json, network_names: Mapping[str, str]) -> Json:
         network_names.get(item["Target"], item["Target"]): {**item, "Target": None, "Joined": True}
         for item in template.get("Networks") or spec.get("Networks") or ()
     }
-    mode = {"Replicated": {"Replicas": 1}} if spec["Mode"] == {"Replicated": {}} else spec["Mode"]
     endpoint = {"Mode": "vip", **(spec.get("EndpointSpec") or {})}
     endpoint["Ports"] = [_short_port(port) for port in endpoint.get("Ports") or ()]
     updates = {key: {**_UPDATE, **spec[key]} for key in ("UpdateConfig", "RollbackConfig") if spec.get(key) is not None}
@@ -119,10 +118,17 @@ def _comparable(spec: Json, network_names: Mapping[str, str]) -> Json:
         **route_settings(spec),
         "Networks": None,
         "Volumes": volumes,
-        "Mode": mode,
+        "Mode": _with_default_counts(spec["Mode"]),
         "EndpointSpec": endpoint,
         "TaskTemplate": {**template, "ContainerSpec": container, "Networks": networks, "RestartPolicy": restart},
     }
+
+
+def _with_default_counts(mode: Json) -> Json:
+    if (job := mode.get("ReplicatedJob")) is not None:
+        concurrency = job.get("MaxConcurrent", 1)
+        return {"ReplicatedJob": {"MaxConcurrent": concurrency, "TotalCompletions": concurrency, **job}}
+    return {"Replicated": {"Replicas": 1}} if mode == {"Replicated": {}} else mode
 
 
 def route_settings(spec: Json) -> dict[str, str]:

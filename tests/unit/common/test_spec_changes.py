@@ -85,3 +85,11 @@ def test_new_content_of_a_project_path_is_shown_by_the_path_and_restarts_tasks()
     (change,) = changes(mounting("1"), mounting("2"), {})
     assert (change.field, change.restarts_tasks) == ("TaskTemplate.ContainerSpec.ProjectFiles./www", True)
     assert change.values == '"./html (content 111111111111)" -> "./html (content 222222222222)"'
+
+
+def test_default_counts_of_a_job_are_no_change():
+    def job(**counts):
+        return spec(Mode={"ReplicatedJob": counts})
+
+    assert changes(job(MaxConcurrent=1, TotalCompletions=1), job(), {}) == []
+    assert [change.values for change in changes(job(MaxConcurrent=1, TotalCompletions=3), job(), {})] == ["3 -> 1"]

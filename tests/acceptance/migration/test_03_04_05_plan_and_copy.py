@@ -11,6 +11,7 @@ from typing import Any
 import psutil
 import pytest
 
+from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.support.engine_api import EngineApi
 from tests.support.lab import ENGINE_SOCKET, PYSWARM, Cluster, end
 from tests.support.registry import ADDRESS, PASSWORD, USER, push_busybox, registry_command
@@ -18,7 +19,7 @@ from tests.support.swarm import Swarm, both_clusters, web_service
 from tests.support.waiting import wait_for
 
 MARK = os.urandom(12).hex().encode()
-"""Occurs many times in the large secret, at each offset that matters for base64."""
+"""Occurs many times in the large secret. Its length is a multiple of 3, so its base64 is part of the secret's."""
 LARGE = b"".join(MARK + os.urandom(976) for _ in range(400))
 LOOSE = ("--detach", "--no-resolve-image", "--endpoint-mode", "dnsrr", "--stop-grace-period", "1s")
 READERS = {"filters": {"label": {"pyswarm.secret-reader": True}}}
@@ -68,7 +69,6 @@ def shop(swarm: Swarm, tmp_path_factory: pytest.TempPathFactory) -> Path:
 def migrate(cluster: Cluster, *arguments: str, status: int = 0) -> str:
     done = cluster.host("m1").run("pyswarm", "migrate", *arguments, check=False, timeout=300)
     output = (done.stdout + done.stderr).decode()
-    print(output)
     assert done.returncode == status, output
     return output
 
@@ -177,18 +177,32 @@ def test_05_large_binary_secret_arrives_unchanged_and_is_in_no_file(swarm: Swarm
     assert subprocess.run(search, capture_output=True, text=True).stdout.split() == [str(control)]
 
 
-def test_05_reader_is_removed_although_the_command_is_killed(swarm: Swarm, cluster: Cluster) -> None:
-    swarm.docker("m1", "secret", "create", "late", "-", input=b"\0late\n")
-    with subprocess.Popen(cluster.host("m1").command(PYSWARM, "migrate", "copy")) as command:
+def kill_while_reading(swarm: Swarm, with_children: bool) -> None:
+    """Start `migrate copy`, and kill it once its service exists in Swarm."""
+    with subprocess.Popen(swarm.cluster.host("m1").command(PYSWARM, "migrate", "copy")) as command:
         wait_for("the reader exists", lambda: swarm.api().get("/services", READERS))
-        for child in psutil.Process(command.pid).children():
-            child.kill()
-    assert "late" not in cluster.pyswarm("m1", "secret", "ls")
+        for process in psutil.Process(command.pid).children(recursive=with_children):
+            process.kill()
+    assert "late" not in [secret["Spec"]["Name"] for secret in swarm.cluster.api("m1").get("/secrets")]
+
+
+def test_05_reader_is_removed_although_the_command_is_killed(swarm: Swarm) -> None:
+    swarm.docker("m1", "secret", "create", "late", "-", input=b"\0late\n")
+
+    kill_while_reading(swarm, with_children=False)
 
     wait_for("the reader is removed", lambda: leftovers(swarm) == [])
 
+
+def test_05_reader_ends_by_itself_if_all_processes_are_killed(swarm: Swarm, cluster: Cluster) -> None:
+    kill_while_reading(swarm, with_children=True)
+
+    name = swarm.api().get("/services", READERS)[0]["Spec"]["Name"]
+    wait_for("the reader ends", lambda: "Complete" in swarm.docker("m1", "service", "ps", name), 120)
+    assert name not in migrate(cluster, "status")
     migrate(cluster, "copy")
     assert has_data(cluster, "late", b"\0late\n")
+    assert leftovers(swarm) == []
 
 
 def test_04_copy_follows_changes_in_swarm(swarm: Swarm, cluster: Cluster) -> None:
@@ -281,3 +295,17 @@ def test_04_job_runs_with_the_command_that_explain_gives(cluster: Cluster) -> No
         command = cluster.pyswarm("m1", "service", "explain", name).partition("start it with: pyswarm ")[2]
         cluster.pyswarm("m1", *command.splitlines()[0].split())
         assert [task["Status"]["State"] for task in cluster.tasks(name)] == ["complete"] * count
+
+
+def test_03_commands_say_where_they_must_run(swarm: Swarm, cluster: Cluster) -> None:
+    assert "not a manager of a Docker Swarm" in cluster.pyswarm("w1", "migrate", "plan", check=False)
+    assert "not the socket of a Docker Engine" in migrate(
+        cluster, "plan", f"--engine=unix://{DEFAULT_SOCKET}", status=1
+    )
+    assert "Cannot connect to the Docker Engine" in migrate(cluster, "copy", "--engine=unix:///srv/host/none", status=1)
+    swarm.docker("m1", "secret", "create", "last", "-", input=b"1")
+    swarm.docker("m1", "node", "update", "--availability", "drain", "m1")
+
+    assert "docker node update --availability active m1" in migrate(cluster, "copy", status=1)
+
+    assert cluster.nodes()["m1"]["Spec"]["Availability"] == "active", "a repeated copy must not drain moved services"

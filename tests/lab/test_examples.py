@@ -105,7 +105,7 @@ def test_prometheus_scrapes_every_node_and_service_and_finds_a_new_service(appli
 @pytest.fixture
 async def browser(applications: Cluster) -> AsyncIterator[Browser]:
     wait_for("the installation page finds the database", lambda: has_database(applications.host("m1")))
-    opened = Browser(applications.host("m1"))
+    opened = Browser(applications.host("m1"), applications.pyswarm("m1", "cert", "root"))
     async with opened.session:
         yield opened
 

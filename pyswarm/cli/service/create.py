@@ -12,6 +12,7 @@ from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import ENV, ENV_FILE, LABEL, MOUNT, PUBLISH, Choice, mapping
 from pyswarm.cli.service.change import env_key
+from pyswarm.cli.service.consent import offer_consent
 from pyswarm.cli.service.explain import print_explanation
 from pyswarm.cli.service.flags import apply_shared, shared_flags
 from pyswarm.cli.service.lists import by_key, create_lists, set_lists
@@ -79,6 +80,7 @@ def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: A
         print_plan(client, [spec])
         check_services(client, [spec], Console())
         return
+    offer_consent(client, [spec])
     created = client.post("/services/create", spec, headers=headers)
     for text in filter(None, (*(created.get("Warnings") or ()), warning)):
         print_once(text)

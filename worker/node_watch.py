@@ -70,13 +70,14 @@ class NodeWatch:
         return dataclasses.replace(found, daemon_errors=self._errors())
 
     async def _read(self) -> NodeDescription:
+        found = await self._executor.describe()
         return dataclasses.replace(
-            await self._executor.describe(),
+            found,
             network_features=self._networks.features,
             network_problems=self._networks.problems,
             encryption_problem=self._networks.encryption_problem,
             host_subnets=self._networks.host_subnets,
-            host_routes=self._networks.host_routes,
+            host_routes=(*self._networks.host_routes, *found.host_routes),
             volume_features=self._volumes.features if self._volumes is not None else (),
         )
 

@@ -89,5 +89,5 @@ def new_swarm(managers: int, workers: int, on_disk: bool = False) -> Iterator[Sw
 def both_clusters(managers: int, workers: int, on_disk: bool = False) -> Iterator[tuple[Swarm, Cluster]]:
     """Create hosts that are nodes of Swarm and of pyswarm, with the same roles in both."""
     with new_swarm(managers, workers, on_disk) as swarm:
-        swarm.cluster.form("--default-addr-pool", "10.128.0.0/16")
+        swarm.cluster.form()
         yield swarm, swarm.cluster

@@ -142,6 +142,7 @@ class StreamRequest(_message.Message):
     PORT_CONNECTION_FIELD_NUMBER: _builtins.int
     USAGE_FIELD_NUMBER: _builtins.int
     FACTS_FIELD_NUMBER: _builtins.int
+    SWARM_LEAVE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def engine_call(self) -> Global___EngineCall: ...
     @_builtins.property
@@ -154,6 +155,10 @@ class StreamRequest(_message.Message):
     def facts(self) -> Global___FactsRequest:
         """answered with one `facts` frame"""
 
+    @_builtins.property
+    def swarm_leave(self) -> Global___SwarmLeave:
+        """answered with `end`"""
+
     def __init__(
         self,
         *,
@@ -161,12 +166,13 @@ class StreamRequest(_message.Message):
         port_connection: Global___PortConnection | None = ...,
         usage: _usage_pb2.UsageRequest | None = ...,
         facts: Global___FactsRequest | None = ...,
+        swarm_leave: Global___SwarmLeave | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_leave", b"swarm_leave", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_leave", b"swarm_leave", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts", "swarm_leave"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -381,6 +387,27 @@ class PortConnection(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PortConnection: _TypeAlias = PortConnection  # noqa: Y015
+
+@_typing.final
+class SwarmLeave(_message.Message):
+    """Makes the node's Docker Engine leave its Docker Swarm, in which it must be the worker `node_id`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.str
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_id", b"node_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SwarmLeave: _TypeAlias = SwarmLeave  # noqa: Y015
 
 @_typing.final
 class FactsRequest(_message.Message):

@@ -52,7 +52,7 @@ PURE_MODULES = {
     " document fixed_addresses interpolation merge mounts names networks normal output section"
     " services shell_words start_order unsupported",
     "pyswarm/client/deployment": "existing_networks options port_order reporter",
-    "pyswarm/client/migration": "copies notes status steps nodes state",
+    "pyswarm/client/migration": "copies leftovers notes status steps nodes state",
     "pyswarm/client/project_files": "layout",
     "pyswarm/client/images": "dockerfile dockerignore",
     "pyswarm/client/hosts": "facts",

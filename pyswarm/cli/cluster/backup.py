@@ -25,7 +25,7 @@ _WRONG_PASSPHRASE = "the passphrase is wrong"  # noqa: S105 - an error message o
 _LONGEST_LIST = 1000
 _BYTE_ORDER_MARK = "\ufeff"
 
-_passphrase_option = click.option(
+passphrase_option = click.option(
     "--passphrase-file",
     default="",
     type=click.Path(),
@@ -36,7 +36,7 @@ _passphrase_option = click.option(
 
 @command("backup", "Write the cluster's state and keys to FILE, encrypted with a passphrase.")
 @click.argument("file", type=click.Path(path_type=Path))
-@_passphrase_option
+@passphrase_option
 @click.option("-f", "--force", is_flag=True, help="Replace FILE if it exists.")
 @click.option("--with-images", is_flag=True, help="Include the images and files of projects that the cluster stores.")
 @click.pass_obj
@@ -65,7 +65,7 @@ def backup(client: Client, file: Path, passphrase_file: str, force: bool, with_i
     "first; otherwise, two clusters run.",
 )
 @click.argument("file", type=click.Path(path_type=Path))
-@_passphrase_option
+@passphrase_option
 @advertise_option
 @listen_option
 @click.pass_obj

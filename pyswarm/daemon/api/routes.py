@@ -78,6 +78,7 @@ ROUTES: tuple[Route, ...] = (
     ("GET", "/nodes/{ref}", nodes.inspect),
     ("POST", "/nodes/{ref}/update", nodes.update),
     ("DELETE", "/nodes/{ref}", nodes.remove),
+    ("POST", "/pyswarm/nodes/{ref}/leave-docker-swarm", nodes.leave_docker_swarm),
     ("GET", "/services", services.list_services),
     ("POST", "/services/create", services.create),
     ("GET", "/services/{ref}", services.inspect),

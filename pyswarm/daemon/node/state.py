@@ -30,7 +30,7 @@ from dataclasses import asdict, dataclass
 from fnmatch import fnmatch
 from pathlib import Path
 
-from core.errors import FailedPrecondition
+from core.errors import LEAVE_DELETES, FailedPrecondition
 from core.files import make_private_folder, replace_private_file, sync_folder
 
 NODE_FILE = "node.json"
@@ -137,7 +137,7 @@ class StateDir:
             return None
         except (ValueError, TypeError, KeyError) as error:
             raise FailedPrecondition(
-                f"{self._node} is damaged ({error}); run `pyswarm leave --force`, then join again"
+                f"{self._node} is damaged ({error}); run `pyswarm leave --force`, then join again. {LEAVE_DELETES}"
             ) from None
 
     def save(self, membership: Membership) -> None:

@@ -4,13 +4,16 @@ from collections.abc import Callable
 
 from aiohttp import web
 
+from core.errors import InvalidArgument
 from core.ids import is_id
 from core.model import Node
 from manager.control.cluster import read_cluster, without_keys
+from proto.streams_pb2 import StreamRequest, SwarmLeave
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import JSON_CACHE, NODE, control, filters, flag, version
 from pyswarm.daemon.http.response import done, list_response
+from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.node import read_node_spec, show_node
 from pyswarm.daemon.wire.tls import Roots, roots_of
 
@@ -35,6 +38,21 @@ async def update(request: web.Request) -> web.Response:
 
 async def remove(request: web.Request) -> web.Response:
     await rpc(control(request).remove_node(request.match_info["ref"], flag(request, "force")))
+    return done()
+
+
+async def leave_docker_swarm(request: web.Request) -> web.Response:
+    """Make the node's Docker Engine leave its Docker Swarm, if it has one.
+
+    The engine must be a worker of that Swarm, with the id in the body's field `SwarmNodeID`.
+    """
+    cluster, swarm_id = control(request), Fields(await read_body(request)).text("SwarmNodeID")
+    if not swarm_id:
+        raise InvalidArgument("SwarmNodeID is missing: set it to the node's id in Docker Swarm")
+    node = await rpc(cluster.get_node(request.match_info["ref"]))
+    leave = StreamRequest(swarm_leave=SwarmLeave(node_id=swarm_id))
+    async with request.app[NODE].streams().open(node.id, leave) as stream:
+        await stream.receive()
     return done()
 
 

@@ -31,14 +31,18 @@ EXAMPLE = EXAMPLES / "traefik/compose.yml"
 PORT = 80
 
 
+def import_images(hosts: Cluster) -> None:
+    import_traefik(hosts.host("m1"))
+    # Like the real whoami, the server ends at once at its stop signal.
+    changes = ("--change", "CMD " + json.dumps(["sh", "-c", f"trap exit TERM; ({SERVE}) & wait"]))
+    for host in hosts.hosts:
+        host.run("docker", "import", *changes, "-", "traefik/whoami", input=built_from_busybox())
+
+
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=1) as hosts:
-        import_traefik(hosts.host("m1"))
-        # Like the real whoami, the server ends at once at its stop signal.
-        changes = ("--change", "CMD " + json.dumps(["sh", "-c", f"trap exit TERM; ({SERVE}) & wait"]))
-        for host in hosts.hosts:
-            host.run("docker", "import", *changes, "-", "traefik/whoami", input=built_from_busybox())
+        import_images(hosts)
         hosts.form(*SLOW_HEARTBEAT)
         yield hosts
 
@@ -59,10 +63,10 @@ def update(cluster: Cluster) -> None:
     cluster.pyswarm("m1", "service", "update", "--detach=false", "--force", "s_whoami")
 
 
-def wait_for_routes(cluster: Cluster) -> None:
-    """Wait until the running tasks of whoami, and only these, answer through Traefik."""
+def wait_for_routes(cluster: Cluster, entry: str = "w1") -> None:
+    """Wait until the running tasks of whoami, and only these, answer through Traefik on the host `entry`."""
     wanted = {task["Status"]["ContainerStatus"]["ContainerID"][:12] for task in cluster.running("s_whoami")}
-    address = cluster.host("w1").address
+    address = cluster.host(entry).address
     wait_for("Traefik routes to all tasks", lambda: {fetch(address, PORT) for _ in range(12)} == wanted, timeout=90)
 
 
@@ -79,36 +83,42 @@ def relay(cluster: Cluster) -> set[int]:
     return {pid for pid, command in cluster.host("m1").processes().items() if "ingress.relay" in command}
 
 
+def check_updates_after_restarts(cluster: Cluster, folder: Path, entry: str) -> None:
+    """Restart, kill and upgrade the daemon. The same task of Traefik must follow an update after each."""
+
+    def check() -> None:
+        update(cluster)
+        wait_for_routes(cluster, entry)
+        assert [task["ID"] for task in cluster.tasks("s_traefik")] == [traefik["ID"]]
+
+    (traefik,) = cluster.running("s_traefik")
+    with load_on([(cluster.host(entry).address, PORT)]) as load:
+        cluster.stop_daemon("m1")
+        before = load.requests()
+        wait_for("more requests while no daemon runs", lambda: load.requests() > before + 3000, timeout=120)
+        cluster.start_daemons("m1")
+        before = load.requests()
+        wait_for("more requests", lambda: load.requests() > before + 500)
+    assert load.seen.failures == []
+    check()
+
+    os.kill(cluster.daemon("m1"), signal.SIGKILL)
+    wait_for("the daemon has ended", ignoring_errors(lambda: not cluster.api("m1").is_up()))
+    cluster.start_daemons("m1")
+    check()
+
+    old_relay = relay(cluster)
+    cluster.stop_daemon("m1")
+    cluster.start_daemon_from(next_version(folder), "m1")
+    wait_for("a new relay", lambda: relay(cluster) - old_relay)
+    check()
+
+
 def test_tutorial_follows_an_update_after_the_daemon_was_restarted_killed_and_upgraded(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    def check() -> None:
-        update(cluster)
-        wait_for_routes(cluster)
-        assert [task["ID"] for task in cluster.tasks("s_traefik")] == [traefik["ID"]]
-
     with deployed(cluster, TUTORIAL):
-        (traefik,) = cluster.running("s_traefik")
-        with load_on([(cluster.host("w1").address, PORT)]) as load:
-            cluster.stop_daemon("m1")
-            before = load.requests()
-            wait_for("more requests while no daemon runs", lambda: load.requests() > before + 3000, timeout=120)
-            cluster.start_daemons("m1")
-            before = load.requests()
-            wait_for("more requests", lambda: load.requests() > before + 500)
-        assert load.seen.failures == []
-        check()
-
-        os.kill(cluster.daemon("m1"), signal.SIGKILL)
-        wait_for("the daemon has ended", ignoring_errors(lambda: not cluster.api("m1").is_up()))
-        cluster.start_daemons("m1")
-        check()
-
-        old_relay = relay(cluster)
-        cluster.stop_daemon("m1")
-        cluster.start_daemon_from(next_version(tmp_path), "m1")
-        wait_for("a new relay", lambda: relay(cluster) - old_relay)
-        check()
+        check_updates_after_restarts(cluster, tmp_path, "w1")
 
 
 def test_tutorial_works_again_after_a_power_cut(cluster: Cluster) -> None:

@@ -15,7 +15,8 @@ def test_06_port_that_the_engine_holds_is_taken_over_without_a_failed_request() 
         swarm.deploy("site", {"version": "3.8", "services": {"web": web_service(PORT)}})
         swarm.wait_running("site_web", 2)
         migrate(cluster, "copy")
-        cluster.pyswarm("m1", "service", "update", "--detach", "--publish-add", f"{PORT}:80", "site_web")
+        flags = ("--detach", "--endpoint-mode", "vip", "--publish-add", f"{PORT}:80")
+        cluster.pyswarm("m1", "service", "update", *flags, "site_web")
         addresses = [(host.address, PORT) for host in cluster.hosts]
         before = {wait_for("Swarm answers", lambda address=address: fetch(*address)) for address in addresses}
         with load_on(addresses) as load:

@@ -1,6 +1,6 @@
 """The service label with which `pyswarm migrate` moves published ports between Docker Swarm and pyswarm."""
 
-LABEL = "pyswarm.migration.ports"
+LABEL = "pyswarm.port-handover"
 CLOSED = "closed"
 """No node opens the service's ports in mode ingress, so its tasks can start while Swarm serves the clients."""
 TAKE_OVER = "take-over"

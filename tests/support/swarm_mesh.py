@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from tests.support.handovers import migrate
 from tests.support.lab import fetch
-from tests.support.swarm import form_beside, new_swarm, web_service
+from tests.support.swarm import new_swarm, web_service
 from tests.support.waiting import wait_for
 
 PORT = 8080
@@ -27,7 +27,7 @@ def main() -> None:
         cluster, addresses = swarm.cluster, [host.address for host in swarm.cluster.hosts]
         web = web_service(ports=[f"{PORT}:80"], deploy={"endpoint_mode": "vip"})
         swarm.deploy("site", {"version": "3.8", "services": {"web": web}})
-        form_beside(cluster, "--dispatcher-heartbeat", "20s")
+        cluster.form("--dispatcher-heartbeat", "20s")
         wait_for("Swarm answers on all nodes", lambda: all(fetch(address, PORT) for address in addresses), _TIMEOUT)
         migrate(cluster, "copy")
         for command in ("move", "back", "move"):

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from pyswarm.client.migration.copies import is_outdated
 from pyswarm.client.migration.mounts import data_of, mounts_engine_socket, written_by
-from pyswarm.client.migration.nodes import hostname, is_ready
+from pyswarm.client.migration.nodes import hostname, is_ready, matching_nodes
 from pyswarm.client.migration.state import ClusterState, Json, Phase, State, stack_of
 from pyswarm.client.migration.tasks import is_live, replicas_of, running_tasks, wanted_count
 from pyswarm.client.stopping import is_job, is_stopped, resumed
@@ -118,6 +118,8 @@ def _step(state: State, direction: Direction, name: str, is_chosen: bool) -> Ste
     is_prepared = not is_active(target, name)
     if is_first:
         _require_reachable(source, direction.source, name)
+    if is_first and direction == MOVE:
+        _require_watched(state, name)
     if is_first and is_active(source, name) and not is_prepared and replicas_of(specs[-1]) != 0:
         if running_tasks(source, name) and running_tasks(target, name):
             raise FailedPrecondition(
@@ -136,6 +138,18 @@ def _require_reachable(cluster: ClusterState, title: str, name: str) -> None:
             raise FailedPrecondition(
                 f"{name} may still run on {host}, which is down in {title}: start that node. If it is off for good, "
                 f"remove it with `{'docker' if title == MOVE.source else 'pyswarm'} node rm {host}`"
+            )
+
+
+def _require_watched(state: State, name: str) -> None:
+    """Raise FailedPrecondition unless pyswarm's nodes can tell when Swarm's containers have ended."""
+    watched = {swarm_id for swarm_id, node in matching_nodes(state).items() if is_ready(node)}
+    others = {node["ID"]: hostname(node) for node in state.swarm.nodes if node["ID"] not in watched}
+    for task in filter(is_live, state.swarm.tasks_of(name)):
+        if host := others.get(task.get("NodeID")):
+            raise FailedPrecondition(
+                f"Swarm runs {name} on {host}, which is not a ready node of pyswarm: run `pyswarm join` there, or "
+                "start its daemon"
             )
 
 

@@ -4,6 +4,7 @@ import errno
 import socket
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 from typing import NamedTuple
@@ -26,9 +27,9 @@ from pyswarm.client.migration.handover import BACK, MOVE, Direction, Step
 from pyswarm.client.migration.mounts import data_of
 from pyswarm.client.migration.nodes import hostname, is_ready, matching_nodes
 from pyswarm.client.migration.places import Places, places_of
+from pyswarm.client.migration.remnants import Remnant, remnants, tasks_of
 from pyswarm.client.migration.startup import Startup
 from pyswarm.client.migration.state import ClusterState, Phase, State
-from pyswarm.client.migration.tasks import is_live
 from pyswarm.client.progress.report import Line, Report
 from pyswarm.client.retry import with_retries
 from pyswarm.client.volumes import VOLUMES
@@ -38,6 +39,7 @@ _STABLE = 3.0
 _POLL = 0.1
 _PORTS_TIMEOUT = 60 * SECOND
 _UPDATE_ATTEMPTS = 10
+_NODES_AT_ONCE = 16
 _NO_ADVICE = "A cluster does not answer."
 
 
@@ -121,6 +123,7 @@ class _Handover:
         self._own, self._direction, self._request, self._reporter = clusters.own, direction, request, reporter
         self._source, self._target = clusters if direction == MOVE else reversed(clusters)
         self._state = state = read_state(clusters)
+        self._nodes = matching_nodes(state)
         names, self._skipped = handover.select(state, request.stacks)
         self._warnings = handover.check_links(state, direction, names)
         self._steps = handover.steps_of(state, direction, names, request.stop_first)
@@ -188,8 +191,8 @@ class _Handover:
             changed = handover.changed_images(self._state, [step.name for step in self._steps if step.is_prepared])
             warnings += [f"Swarm starts {name} with its earlier image {image}" for name, image in changed.items()]
         else:
-            matched = matching_nodes(self._state)
-            alone = [hostname(node) for node in self._state.swarm.nodes if is_ready(node) and node["ID"] not in matched]
+            nodes = self._state.swarm.nodes
+            alone = [hostname(node) for node in nodes if is_ready(node) and node["ID"] not in self._nodes]
             warnings += [f"{host} is no node of pyswarm, so it will not serve published ports" for host in alone]
             for name in self._skipped:
                 self._reporter.info(f"Skipping {name}, which is a job or has ended: the next `stack deploy` runs it")
@@ -269,54 +272,57 @@ class _Handover:
             startup = Startup([step.name for step in steps], self._direction.target, stable, launch_only)
             self._wait(self._target, startup.report, self._request.timeout)
 
-    def _is_guarded(self, step: Step, task: Json) -> bool:
-        """Return whether pyswarm's agent holds the service's new task back until Swarm's `task` has ended.
-
-        The new task can then be prepared meanwhile. Swarm must have decided to stop `task`, or it could replace it.
-        """
-        if self._direction == BACK or step.replicas != 1:
-            return False
-        node = matching_nodes(self._state).get(task.get("NodeID", ""), {}).get("ID")
-        volumes = (
-            data.name_in(1) for data in data_of(self._state.swarm.services[step.name]["Spec"]) if data.is_written
-        )
-        is_stopping = task["Status"]["State"] == "running" and task["DesiredState"] in ("shutdown", "remove")
-        return is_stopping and node is not None and any(self._places.homes.get(name) == node for name in volumes)
-
     def _wait_until_stopped(self, client: Client, steps: Sequence[Step], is_guard_enough: bool = False) -> None:
         title = self._direction.source if client is self._source else self._direction.target
+        read_containers = self._evicted_containers if client is self._own else self._swarm_containers
 
         def report(cluster: ClusterState, _: float) -> Report:
-            lines = []
-            for step in steps:
-                if handover.is_active(cluster, step.name):
-                    return Report(error=f"{step.name} was started again in {title}")
-                tasks = self._remaining(client, cluster, step)
-                if not all(is_guard_enough and self._is_guarded(step, task) for task in tasks):
-                    lines.append(Line(step.name, f"waiting until its tasks in {title} have ended"))
+            if active := [step.name for step in steps if handover.is_active(cluster, step.name)]:
+                return Report(error=f"{active[0]} was started again in {title}")
+            containers = with_retries(lambda: read_containers(cluster, steps), _NO_ADVICE)
+            lines = [
+                Line(step.name, f"waiting until its tasks in {title} have ended")
+                for step in steps
+                if not all(
+                    is_guard_enough and self._is_guarded(step, item) for item in remnants(cluster, step, containers)
+                )
+            ]
             return Report(lines, done=not lines)
 
         if steps:
             self._wait(client, report, self._request.timeout)
 
-    def _remaining(self, client: Client, cluster: ClusterState, step: Step) -> list[Json]:
-        """Return the tasks whose containers may still run. Those on nodes that are down matter only for data."""
-        if step.name in cluster.services:
-            tasks = cluster.tasks_of(step.name)
-        else:
-            known = {service["ID"] for service in cluster.services.values()}
-            tasks = [task for task in cluster.tasks if task.get("ServiceID") and task["ServiceID"] not in known]
-        ready = {node["ID"] for node in cluster.nodes if is_ready(node)}
-        placed = (task for task in tasks if step.stops_first or task.get("NodeID") in ready)
-        return [task for task in placed if is_live(task) or (client is self._own and self._runs_after_eviction(task))]
+    def _is_guarded(self, step: Step, remnant: Remnant) -> bool:
+        """Return whether pyswarm's agent holds the service's new task back until Swarm's container has ended.
 
-    def _runs_after_eviction(self, task: Json) -> bool:
-        """Return whether the container of a task still runs that pyswarm's managers have rejected."""
-        container = (task["Status"].get("ContainerStatus") or {}).get("ContainerID")
-        if task["Status"]["State"] != "rejected" or not container:
+        The new task can then be prepared meanwhile, which shortens the outage.
+        """
+        if self._direction == BACK or step.replicas != 1 or not remnant.is_last or remnant.node not in self._nodes:
             return False
-        found = unless_not_found(self._own.get, f"/containers/{container}/json")
-        return found is not None and bool(found["State"]["Running"])
+        written = (data for data in data_of(self._state.swarm.services[step.name]["Spec"]) if data.is_written)
+        return any(self._places.homes.get(data.name_in(1)) == self._nodes[remnant.node]["ID"] for data in written)
+
+    def _swarm_containers(self, cluster: ClusterState, steps: Sequence[Step]) -> dict[str, list[Json]]:
+        """Return Swarm's containers, as pyswarm's nodes see them. The keys are Swarm's ids of the nodes."""
+        paths = {
+            swarm_id: f"/pyswarm/nodes/{node['ID']}/docker-swarm-containers"
+            for swarm_id, node in self._nodes.items()
+            if is_ready(node)
+        }
+        with ThreadPoolExecutor(_NODES_AT_ONCE) as threads:
+            return dict(zip(paths, threads.map(self._own.get, paths.values()), strict=True))
+
+    def _evicted_containers(self, cluster: ClusterState, steps: Sequence[Step]) -> dict[str, list[Json]]:
+        """Return the running containers of tasks that pyswarm's managers have rejected."""
+        found: dict[str, list[Json]] = {}
+        for name, task in ((step.name, task) for step in steps for task in tasks_of(cluster, step.name)):
+            container = (task["Status"].get("ContainerStatus") or {}).get("ContainerID")
+            if task["Status"]["State"] == "rejected" and container:
+                details = unless_not_found(self._own.get, f"/containers/{container}/json")
+                if details is not None and details["State"]["Running"]:
+                    entry = {"TaskID": task["ID"], "Service": name, "State": "running"}
+                    found.setdefault(task["NodeID"], []).append(entry)
+        return found
 
     def _take_over_ports(self) -> None:
         self._label_ports(port_handover.TAKE_OVER)

@@ -13,7 +13,7 @@ from core.errors import FailedPrecondition
 
 Json = Any
 
-LABEL = "pyswarm.migration.pins"
+LABEL = "pyswarm.pins"
 
 
 class Pins(NamedTuple):

@@ -2,16 +2,27 @@
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
+from core.engine_swarm import owns_container
 from core.model import MountType, Task
 from core.paths import is_data
 from core.socket_mounts import normal_path
 from worker.engine.calls import Engine, EngineError
-from worker.executor.docker.containers import task_of
 from worker.task_errors import BlockedError
 
-_SWARM_TASK, _SWARM_SERVICE = "com.docker.swarm.task.id", "com.docker.swarm.service.name"
+
+class SwarmTask(NamedTuple):
+    id: str
+    service: str
+
+
+def swarm_task_of(entry: Mapping[str, Any]) -> SwarmTask | None:
+    """Return the task of a container in the engine's list, or None unless Docker Swarm has created the container."""
+    labels = entry["Labels"] or {}
+    if not owns_container(labels=labels, names=entry["Names"] or ()):
+        return None
+    return SwarmTask(labels["com.docker.swarm.task.id"], labels.get("com.docker.swarm.service.name", ""))
 
 
 class SwarmWriters:
@@ -26,9 +37,8 @@ class SwarmWriters:
         """Raise BlockedError if a container of Swarm writes to the task's data. Expand the task's templates first."""
         sources = _written_by(task)
         for entry in await self._engine.live_containers_with(sources) if sources else ():
-            labels = entry["Labels"] or {}
-            if _SWARM_TASK in labels and not task_of(entry) and (source := _common(entry, sources)):
-                self._blocker, service = entry["Id"], labels.get(_SWARM_SERVICE, "")
+            if (other := swarm_task_of(entry)) and (source := _common(entry, sources)):
+                self._blocker, service = entry["Id"], other.service
                 raise BlockedError(
                     f"Docker Swarm's service {service} writes to {source} on this node, and two writers would damage "
                     "the data. Move that service with `pyswarm migrate`, or stop it in Swarm"

@@ -12,6 +12,7 @@ from pyswarm.client.migration.copies import origin
 from pyswarm.client.migration.handover import BACK, MOVE, Direction, Step, check_links, select, steps_of
 from pyswarm.client.migration.pins import LABEL, Pins, pinned, pins_of, unpinned
 from pyswarm.client.migration.places import Places, places_of
+from pyswarm.client.migration.remnants import Remnant, remnants
 from pyswarm.client.migration.startup import STALL_LIMIT, Startup
 from pyswarm.client.migration.state import ClusterState, State
 from pyswarm.client.stopping import resumed, stopped
@@ -191,7 +192,7 @@ def test_node_with_data_must_be_usable_in_both_clusters() -> None:
     with pytest.raises(FailedPrecondition, match="b, which is not a ready and active node of pyswarm"):
         world.places()
     del world.state.own.nodes[1]
-    with pytest.raises(FailedPrecondition, match="b, which is no node of pyswarm"):
+    with pytest.raises(FailedPrecondition, match="b, which is not a ready node of pyswarm"):
         world.places()
     world = World().add("db", "b", volume()).moved("db", "b")
     world.state.own.nodes[1]["Status"]["State"] = "down"
@@ -255,6 +256,20 @@ def test_pins_leave_the_users_constraints() -> None:
 def test_damaged_label_of_pins_is_refused(text: str) -> None:
     with pytest.raises(FailedPrecondition, match="is damaged"):
         pins_of({"Name": "db", "Labels": {LABEL: text}})
+
+
+def test_container_counts_even_if_swarm_has_deleted_or_rejected_its_task() -> None:
+    world = World().add("db", "b", volume())
+    (step,), swarm = world.steps(), world.state.swarm
+
+    def found(state: str, service: str = "db") -> list[Remnant]:
+        return list(remnants(swarm, step, {"sb": [{"TaskID": "db1rejected", "Service": service, "State": state}]}))
+
+    assert found("running", "other") == [Remnant("sb", is_last=False)]
+    world.run(swarm, "db", "")
+    assert (found("running"), found("created")) == ([Remnant("sb", True)], [Remnant("sb", False)])
+    world.run(swarm, "db", "b", "rejected")
+    assert (found("running"), found("created")) == ([Remnant("sb", True)], [])
 
 
 def test_startup_is_done_when_the_same_tasks_have_run_for_a_while() -> None:

@@ -325,7 +325,7 @@ def test_label_of_a_migration_closes_the_ports_or_takes_them_over() -> None:
         assert world.put(replace(service, spec=replace(service.spec, labels=labels))).is_new
         return [port.takes_over for port in world.table.state().ports]
 
-    assert put_labels({"pyswarm.migration.ports": "closed"}) == []
-    assert put_labels({"pyswarm.migration.ports": "take-over"}) == [True]
+    assert put_labels({"pyswarm.port-handover": "closed"}) == []
+    assert put_labels({"pyswarm.port-handover": "take-over"}) == [True]
     assert world.backends() == backends
     assert put_labels({}) == [False]

@@ -1,8 +1,11 @@
 """A service without volumes moves without a failed request."""
 
+import sys
+
 from tests.support.handovers import migrate
 from tests.support.lab import fetch
 from tests.support.load import load_on
+from tests.support.qemu import run_in_qemu
 from tests.support.swarm import both_clusters, web_service
 from tests.support.waiting import wait_for
 
@@ -33,3 +36,8 @@ def test_06_port_that_the_engine_holds_is_taken_over_without_a_failed_request() 
         assert not [key for key in service["Spec"]["Labels"] if key.startswith("pyswarm.")]
         for host in cluster.hosts:
             host.run("curl", "--fail", "--silent", f"http://127.0.0.1:{PORT}/")
+
+
+def test_06_port_moves_between_the_routing_meshes_without_a_failed_request() -> None:
+    """Swarm's routing mesh needs IPVS, so the lab runs on Debian's kernel."""
+    print(run_in_qemu([sys.executable, "-u", "-m", "tests.support.swarm_mesh"], timeout=1700, memory=3072))

@@ -1,6 +1,5 @@
 """A database keeps its node and its rows, and never runs twice: in both directions, and through kills and failures."""
 
-import time
 from collections.abc import Iterator
 from itertools import count
 from typing import Any
@@ -52,11 +51,24 @@ def deploy(swarm: Swarm, stack: str, **others: Any) -> Database:
     return database
 
 
+def outage_of_restart(swarm: Swarm) -> float:
+    """Return the seconds for which the database is away during `docker restart`, without any cluster."""
+    port = next(_PORTS)
+    flags = ("--stop-signal", "SIGINT", "--env", f"POSTGRES_PASSWORD={PASSWORD}", "--publish", f"{port}:5432")
+    swarm.docker("w1", "run", "--detach", "--name", "plain", "--volume", f"plain:{DATA}", *flags, IMAGE)
+    database = Database(swarm.cluster, port)
+    database.create_table()
+    with database.writing() as writer:
+        swarm.docker("w1", "restart", "plain")
+        writer.check()
+    swarm.docker("w1", "rm", "--force", "plain")
+    return writer.longest_outage()
+
+
 def test_07_database_keeps_its_node_and_rows_when_moved_moved_back_and_moved_again(
     swarm: Swarm, cluster: Cluster
 ) -> None:
     database = deploy(swarm, "shop", web=web_service())
-    (task,) = swarm.running("shop_db")
     with recording_runs(swarm, "shop_db") as runs:
         for command in ("move", "back", "move"):
             with database.writing() as writer:
@@ -72,12 +84,7 @@ def test_07_database_keeps_its_node_and_rows_when_moved_moved_back_and_moved_aga
 
     swarm.docker("m1", "service", "rollback", "--detach", "shop_db")
     assert swarm.api().get("/services/shop_db")["Spec"]["Mode"] == {"Replicated": {"Replicas": 0}}
-    with database.writing() as writer:
-        (task,) = cluster.running("shop_db")
-        begin = time.monotonic()
-        swarm.docker("w1", "stop", task["Status"]["ContainerStatus"]["ContainerID"])
-        print(f"its own stop takes {time.monotonic() - begin:.2f} s")
-        writer.check()
+    print(f"a restart of a plain container: {outage_of_restart(swarm):.2f} s")
 
 
 def test_08_back_follows_a_volume_that_has_moved_in_pyswarm(swarm: Swarm, cluster: Cluster) -> None:
@@ -92,28 +99,46 @@ def test_08_back_follows_a_volume_that_has_moved_in_pyswarm(swarm: Swarm, cluste
     assert [run[:2] for run in runs] == [("w1", "Swarm"), ("w1", "pyswarm"), ("m1", "pyswarm"), ("m1", "Swarm")]
 
 
-@pytest.mark.parametrize("turns", [False, True], ids=["repeated", "reversed"])
-def test_08_command_that_is_killed_after_any_change_can_be_continued(
-    turns: bool, swarm: Swarm, cluster: Cluster
-) -> None:
-    stack = f"killed{turns:d}"
-    database = deploy(swarm, stack, web=web_service())
-    with database.writing(pause=0.3) as writer, recording_runs(swarm, f"{stack}_db") as runs:
-        for command, other in (("move", "back"), ("back", "move")):
+def test_08_killed_command_continues_when_it_is_repeated(swarm: Swarm, cluster: Cluster) -> None:
+    database = deploy(swarm, "again", web=web_service())
+    with database.writing(pause=0.3) as writer, recording_runs(swarm, "again_db") as runs:
+        for command in ("move", "back"):
+            assert next(number for number in count(1) if not migrate_until(cluster, number, command, "again")) > 3
+            writer.check()
+    assert [run[:2] for run in runs] == [("w1", name) for name in ("Swarm", "pyswarm", "Swarm")]
+
+
+def test_08_command_that_is_killed_after_any_change_can_be_reversed(swarm: Swarm, cluster: Cluster) -> None:
+    database = deploy(swarm, "killed", web=web_service())
+    with database.writing(pause=0.3) as writer, recording_runs(swarm, "killed_db") as runs:
+        for command, other, web_tasks in (("move", "back", [1, 0]), ("back", "move", [0, 1])):
+            if command == "back":
+                migrate(cluster, "move", "killed")
             for changes in count(1):
-                is_killed = migrate_until(cluster, changes, command, stack)
-                if not turns:
-                    migrate(cluster, command, stack)
-                    writer.check()
-                migrate(cluster, other, stack)
+                is_killed = migrate_until(cluster, changes, command, "killed")
+                migrate(cluster, other, "killed")
                 writer.check()
-                source, target = (swarm, cluster) if other == "move" else (cluster, swarm)
-                assert [len(each.running(f"{stack}_web")) for each in (source, target)] == [0, 1]
+                assert [len(each.running("killed_web")) for each in (swarm, cluster)] == web_tasks
                 if not is_killed:
                     break
             assert changes > 5
-            migrate(cluster, command, stack)
     assert {run.host for run in runs} == {"w1"}
+
+
+def test_08_nothing_starts_until_a_slow_container_has_ended(swarm: Swarm, cluster: Cluster) -> None:
+    """Swarm deletes the task before that. The service has no volume, so no agent's guard can help."""
+    slow = web_service(stop_grace_period="15s", command=["sleep", "999"])
+    swarm.deploy("slow", {"version": "3.8", "services": {"app": slow}})
+    swarm.wait_running("slow_app", 1)
+    migrate(cluster, "copy")
+    arguments = ("--stop-first", "slow_app", "slow")
+    with recording_runs(swarm, "slow_app") as runs:
+        for command in ("back", "move"):
+            assert migrate_until(cluster, 2, "move", *arguments)
+            assert swarm.api().get("/services/slow_app")["Spec"]["Mode"] == {"Replicated": {"Replicas": 0}}
+            swarm.docker("m1", "service", "update", "--detach", "slow_app")
+            migrate(cluster, command, *arguments)
+    assert [run.cluster for run in runs] == ["Swarm", "Swarm", "pyswarm"]
 
 
 def test_07_move_that_fails_returns_the_database_to_swarm(swarm: Swarm, cluster: Cluster) -> None:
@@ -128,7 +153,7 @@ def test_07_move_that_fails_returns_the_database_to_swarm(swarm: Swarm, cluster:
     assert [len(each.running("broken_web")) for each in (swarm, cluster)] == [1, 0]
 
 
-def test_07_missing_image_stops_the_move_before_the_database_stops(swarm: Swarm, cluster: Cluster) -> None:
+def test_07_service_that_finds_no_node_stops_the_move_before_the_database_stops(swarm: Swarm, cluster: Cluster) -> None:
     deploy(swarm, "early", web=web_service())
     cluster.pyswarm("m1", "service", "update", "--detach", "--constraint-add", "node.labels.a==b", "early_web")
     with recording_runs(swarm, "early_db") as runs:

@@ -40,8 +40,8 @@ class SwarmWriters:
             if (other := swarm_task_of(entry)) and (source := _common(entry, sources)):
                 self._blocker, service = entry["Id"], other.service
                 raise BlockedError(
-                    f"Docker Swarm's service {service} writes to {source} on this node, and two writers would damage "
-                    "the data. Move that service with `pyswarm migrate`, or stop it in Swarm"
+                    f"Docker Swarm's service {service} writes to {source} on this node, so the task waits until Swarm "
+                    "has stopped it (see `pyswarm migrate status`)"
                 )
 
     async def wait(self) -> None:

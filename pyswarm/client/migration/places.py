@@ -113,6 +113,8 @@ class _Finder:
                 )
             if data.is_per_slot:
                 self._check_slots(step, data, nodes, one_way)
+        if self._direction == MOVE and step.replicas and self._runs(name):
+            self._check_homes(step)
         if step.replicas == 1 and len(nodes) > 1:
             raise FailedPrecondition(f"the data of {name} is on several nodes: use `pyswarm volume move` first")
         usable = {
@@ -123,6 +125,21 @@ class _Finder:
                 raise FailedPrecondition(
                     f"the data of {name} is on {self._host(node)}, which is not a ready and active node of {title}: "
                     "change that, and repeat this command"
+                )
+
+    def _check_homes(self, step: Step) -> None:
+        """Refuse to replace a home: its data may be the right one, or belong to another service."""
+        used: dict[str, set[str]] = {}
+        for task in running_tasks(self._source, step.name):
+            for data in self._data(step.name):
+                used.setdefault(data.name_in(task["Slot"]), set()).add(self._own_ids[task["NodeID"]])
+        for source, nodes in used.items():
+            if source in self._homes and self._homes[source] not in nodes:
+                host, home = self._host(min(nodes)), self._host(self._homes[source])
+                noun = "path" if source.startswith("/") else "volume"
+                raise FailedPrecondition(
+                    f"{step.name} uses {source} on {host}, but its home in pyswarm is {home}. "
+                    f"If {host} has the right data, run `pyswarm {noun} adopt {source} --node {host}`"
                 )
 
     def _check_slots(self, step: Step, data: Data, nodes: Collection[str], one_way: bool) -> None:
@@ -158,7 +175,7 @@ class _Finder:
         swarm_ids = [self._swarm_ids[node] for node in nodes if node in self._swarm_ids]
         own = pins_to(nodes, [node["ID"] for node in self._state.own.nodes], is_global)
         follows_homes = all(data.can_have_home for data in self._data(step.name)) and self._names(step) <= set(homes)
-        if follows_homes and not is_global and (step.replicas == 1 or len(nodes) == 1 or self._has_slots(step.name)):
+        if follows_homes and not is_global and (step.replicas == 1 or self._has_slots(step.name)):
             own = Pins(own.nodes)
         return Place(pins_to(swarm_ids, [node["ID"] for node in self._state.swarm.nodes], is_global), own)
 

@@ -186,6 +186,16 @@ def test_one_name_with_different_data_is_refused() -> None:
         World().add("db", "a", volume()).add("dump", "b", volume(ReadOnly=True)).places()
 
 
+def test_home_on_another_node_is_not_replaced() -> None:
+    with pytest.raises(FailedPrecondition, match=r"its home in pyswarm is c.*volume adopt data --node b"):
+        World().add("db", "b", volume()).places(homes={"data": "pc"})
+
+
+def test_several_replicas_get_pins_even_if_their_volume_has_a_home() -> None:
+    places = World().add("db", "bb", volume()).places(homes={"data": "pb"})
+    assert places.services["db"].own.constraints == ("node.id==pb",)
+
+
 def test_node_with_data_must_be_usable_in_both_clusters() -> None:
     world = World().add("db", "b", volume())
     world.state.own.nodes[1]["Spec"]["Availability"] = "drain"

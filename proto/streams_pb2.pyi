@@ -143,6 +143,7 @@ class StreamRequest(_message.Message):
     USAGE_FIELD_NUMBER: _builtins.int
     FACTS_FIELD_NUMBER: _builtins.int
     SWARM_LEAVE_FIELD_NUMBER: _builtins.int
+    SWARM_CONTAINERS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def engine_call(self) -> Global___EngineCall: ...
     @_builtins.property
@@ -159,6 +160,10 @@ class StreamRequest(_message.Message):
     def swarm_leave(self) -> Global___SwarmLeave:
         """answered with `end`"""
 
+    @_builtins.property
+    def swarm_containers(self) -> Global___SwarmContainersRequest:
+        """answered with JSON in `data` frames"""
+
     def __init__(
         self,
         *,
@@ -167,12 +172,13 @@ class StreamRequest(_message.Message):
         usage: _usage_pb2.UsageRequest | None = ...,
         facts: Global___FactsRequest | None = ...,
         swarm_leave: Global___SwarmLeave | None = ...,
+        swarm_containers: Global___SwarmContainersRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_leave", b"swarm_leave", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_leave", b"swarm_leave", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["engine_call", b"engine_call", "facts", b"facts", "kind", b"kind", "port_connection", b"port_connection", "swarm_containers", b"swarm_containers", "swarm_leave", b"swarm_leave", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts", "swarm_leave"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["engine_call", "port_connection", "usage", "facts", "swarm_leave", "swarm_containers"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -408,6 +414,21 @@ class SwarmLeave(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SwarmLeave: _TypeAlias = SwarmLeave  # noqa: Y015
+
+@_typing.final
+class SwarmContainersRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SwarmContainersRequest: _TypeAlias = SwarmContainersRequest  # noqa: Y015
 
 @_typing.final
 class FactsRequest(_message.Message):

@@ -79,6 +79,7 @@ ROUTES: tuple[Route, ...] = (
     ("POST", "/nodes/{ref}/update", nodes.update),
     ("DELETE", "/nodes/{ref}", nodes.remove),
     ("POST", "/pyswarm/nodes/{ref}/leave-docker-swarm", nodes.leave_docker_swarm),
+    ("GET", "/pyswarm/nodes/{ref}/docker-swarm-containers", nodes.docker_swarm_containers),
     ("GET", "/services", services.list_services),
     ("POST", "/services/create", services.create),
     ("GET", "/services/{ref}", services.inspect),

@@ -44,6 +44,7 @@ from worker.engine_calls.cleanup import Cleanup
 from worker.engine_calls.facts import serve_facts
 from worker.engine_calls.local_engine import LocalEngine
 from worker.engine_calls.serving import EngineCalls
+from worker.engine_calls.swarm_containers import serve_swarm_containers
 from worker.engine_calls.swarm_leave import serve_swarm_leave
 from worker.executor.docker import DockerExecutor
 from worker.executor.docker.files import TaskFiles
@@ -195,6 +196,7 @@ class Member:
             "engine_call": calls.serve,
             "facts": partial(serve_facts, engine, lambda: self._agent.tasks),
             "port_connection": self._connect_port,
+            "swarm_containers": partial(serve_swarm_containers, engine),
             "swarm_leave": partial(serve_swarm_leave, engine),
             "usage": UsageServer(self.meter).serve,
         }

@@ -8,7 +8,7 @@ from core.errors import InvalidArgument
 from core.ids import is_id
 from core.model import Node
 from manager.control.cluster import read_cluster, without_keys
-from proto.streams_pb2 import StreamRequest, SwarmLeave
+from proto.streams_pb2 import StreamRequest, SwarmContainersRequest, SwarmLeave
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import JSON_CACHE, NODE, control, filters, flag, version
@@ -54,6 +54,14 @@ async def leave_docker_swarm(request: web.Request) -> web.Response:
     async with request.app[NODE].streams().open(node.id, leave) as stream:
         await stream.receive()
     return done()
+
+
+async def docker_swarm_containers(request: web.Request) -> web.Response:
+    """Return the node's containers of Docker Swarm that have not ended, each with `TaskID`, `Service` and `State`."""
+    node = await rpc(control(request).get_node(request.match_info["ref"]))
+    asked = StreamRequest(swarm_containers=SwarmContainersRequest())
+    async with request.app[NODE].streams().open(node.id, asked) as stream:
+        return web.Response(body=b"".join([data async for data in stream.data()]), content_type="application/json")
 
 
 def _shower(request: web.Request) -> Callable[[Node], bytes]:

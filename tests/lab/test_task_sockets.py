@@ -192,13 +192,13 @@ def is_encrypted(cluster: Cluster, node: str) -> bool:
     return False
 
 
-def test_info_names_an_engine_in_swarm_mode_and_its_advice_ends_only_that_swarm(hosts: Cluster) -> None:
+def test_info_names_an_engine_in_swarm_mode_until_it_leaves_that_swarm(hosts: Cluster) -> None:
     worker = hosts.host("w1")
     worker.run("docker", "swarm", "init", "--advertise-addr", worker.address, "--data-path-port", "4790")
-    advice = hosts.pyswarm("w1", "info").partition("If it was started by mistake, `")[2].partition("`")[0]
-    worker.run("env", f"DOCKER_HOST=unix://{SOURCES['pyswarm']}", "sh", "-c", advice)
+    assert "also part of a Docker Swarm" in hosts.pyswarm("w1", "info")
+    worker.run("docker", "swarm", "leave", "--force")
     info = hosts.pyswarm("w1", "info")
-    assert "swarm mode" not in info
+    assert "Docker Swarm" not in info
     assert "Swarm: active" in info
 
 

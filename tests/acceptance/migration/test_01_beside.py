@@ -16,7 +16,7 @@ from tests.support.waiting import wait_for
 
 def shop(port: int) -> dict[str, Any]:
     """Return a stack whose service `web` answers only if it reaches `api`, which runs on w1."""
-    serve = "mkdir /www; httpd -h /www; while :; do wget -qT2 -O /page api && mv /page /www/index.html; sleep 1; done"
+    serve = "mkdir /www; httpd -h /www; while :; do timeout 2 wget -qO p api && mv p /www/index.html; sleep 1; done"
     services = {
         "web": web_service(port, command=["sh", "-c", serve]),
         "api": web_service(hostname="api-{{.Node.ID}}", deploy={"placement": {"constraints": ["node.hostname==w1"]}}),
@@ -80,7 +80,7 @@ def test_01_init_join_and_deploy_need_no_flags(swarm: Swarm, tmp_path: Path) -> 
     for task in tasks:  # Swarm's network still carries packets between the nodes
         host = next(name for name, node in swarm.nodes().items() if node["ID"] == task["NodeID"])
         container = task["Status"]["ContainerStatus"]["ContainerID"]
-        assert swarm.nodes()["w1"]["ID"] in swarm.docker(host, "exec", container, "wget", "-qT5", "-O-", "api")
+        assert swarm.nodes()["w1"]["ID"] in swarm.docker(host, "exec", container, "wget", "-qO-", "api")
     assert_served(swarm, 8080, swarm.nodes()["w1"]["ID"])
     assert "UDP 4799" in cluster.pyswarm("w1", "check", cluster.host("m1").address)
 

@@ -93,9 +93,9 @@ def test_02_socket_never_lists_uses_or_removes_swarms_objects(swarm: Swarm) -> N
         assert not networks.keys() & set(docker(swarm, host, "network", "ls", "-q", "--no-trunc").split())
         listed = set(docker(swarm, host, "ps", "-aq", "--no-trunc").split())
         assert listed == set(cluster.containers(host, all=True)) - containers
-        events = docker(swarm, host, "events", "--since=1h", "--until=0s")
-        assert "container start" in events
-        assert not any(item in events for item in (*containers, *networks))
+        events = docker(swarm, host, "events", "--since=1h", "--until=0s", "--format={{.Actor.ID}}").split()
+        assert listed <= set(events)
+        assert not {*containers, *networks}.intersection(events)
         assert "network spare not found" in docker(swarm, host, "create", "--network=spare", "busybox")
 
     docker(swarm, "m1", "create", "--name=mine", "busybox")

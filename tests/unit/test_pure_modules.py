@@ -17,17 +17,17 @@ PURE_MODULES = {
     "ingress/kernel": "ages rules",
     "ingress/relay": "balance proxy_protocol",
     "ingress/dns": "table wire",
-    "manager": "controller_runner ingress_network path_access version_skew",
+    "manager": "controller_runner encryption ingress_network path_access version_skew",
     "manager/allocator": "*",
     "manager/attachments": "changes",
     "manager/certificates/acme": "addresses failure",
-    "manager/control": "address_warnings ambiguous_names canaries explain filters fixed_addresses kinds lookup"
-    " networks nodes objects overlaps port_errors proxied_ports references remedies router secrets_and_configs"
-    " services",
+    "manager/control": "address_warnings ambiguous_names canaries encryption_problems explain filters fixed_addresses"
+    " kinds lookup networks nodes objects overlaps port_errors proxied_ports references remedies router"
+    " secrets_and_configs services",
     "manager/control/findings": "*",
     "manager/control/validation": "*",
     "manager/dispatcher": "assignments images inbox info nodes reports volumes",
-    "manager/distribution": "change_log ingress_state network_entries network_log network_state"
+    "manager/distribution": "change_log ingress_state key_rotation network_entries network_log network_state"
     " route_claims route_servers router_state router_sync",
     "manager/images": "*",
     "manager/logbroker": "order part",

@@ -5,11 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from core.model.tunnels import USERSPACE
+from core.model.tunnels import PORT, USERSPACE
 from pyswarm.common.socket_path import DEFAULT_SOCKET
+from tests.support.containers import SERVER, containers
 from tests.support.encrypted_cluster import captured
 from tests.support.encryption import userspace_wireguard
-from tests.support.lab import Cluster, new_hosts
+from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.versions import LAST_RELEASE, unpack
 from tests.support.waiting import wait_for
 from worker.network.plan import DEFAULT_PORT
@@ -39,7 +40,7 @@ def test_05_node_without_wireguard_and_old_node_get_no_such_task_or_network(tmp_
             status, details = check(cluster, "m1", "--encrypt-networks")
             assert (status, USERSPACE in details) == ("ok", True)
         cluster.form()
-        cluster.pyswarm("m1", "network", "rm", "ingress")
+        cluster.pyswarm("m1", "network", "rm", "ingress", input=b"y\n")
         cluster.pyswarm("m1", "network", "create", "--ingress", "--opt=encrypted", "ingress")
         cluster.pyswarm("m1", "network", "create", "--attachable", "--opt=encrypted", "back")
 
@@ -71,3 +72,35 @@ def test_05_leader_of_the_last_release_refuses_an_encrypted_network(tmp_path: Pa
         for name in ("m1", "m2"):
             refused = cluster.pyswarm(name, "network", "create", "--opt=encrypted", "back", check=False)
             assert "no node of the cluster supports encrypted networks" in refused
+
+
+def test_05_closed_port_is_named_and_tasks_leave_a_node_that_loses_wireguard() -> None:
+    with new_hosts(1, 1) as cluster:
+        w1, rule = cluster.host("w1"), ("INPUT", "-p", "udp", "--dport", str(PORT), "-j", "DROP")
+        w1.run("iptables", "-I", *rule)
+        with userspace_wireguard():
+            cluster.form(*SLOW_HEARTBEAT)
+        assert not any("Tunnel" in node for node in cluster.nodes().values())
+        cluster.pyswarm("m1", "network", "create", "--opt=encrypted", "back")
+        flags = ("--detach", "--name=db", "--network=back", "--replicas=2", "--restart-delay=0s")
+        cluster.pyswarm("m1", "service", "create", *flags, "--stop-grace-period=1s", *SERVER)
+        one, other = containers(cluster, "db", 2)
+
+        def explained() -> str:
+            return " ".join(cluster.pyswarm("m1", "service", "explain", "db", check=False).split())
+
+        wait_for("explain names the peer", lambda: "encrypted networks do not reach w1" in explained())
+        print(explained())
+        assert f"open UDP port {PORT}" in cluster.pyswarm("m1", "node", "inspect", "--pretty", "m1")
+        w1.run("iptables", "-D", *rule)
+        wait_for("the tunnel works", lambda: one.ask(other.id) == {other.id})
+        wait_for("explain names no peer", lambda: "do not reach" not in explained())
+
+        with captured(cluster.host("m1")) as capture:
+            cluster.stop_daemon("w1")
+            cluster.start_daemons("w1")
+            wanted = [cluster.nodes()["m1"]["ID"]] * 2
+            wait_for("both tasks run on m1", lambda: [task["NodeID"] for task in cluster.running("db")] == wanted)
+            wait_for("w1 has no container", lambda: not cluster.containers("w1"))
+        assert "can no longer encrypt" in cluster.pyswarm("m1", "service", "ps", "--no-trunc", "db")
+        assert not capture.to_port(DEFAULT_PORT)

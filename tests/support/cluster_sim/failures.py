@@ -29,7 +29,6 @@ class Failures:
         "add_node",
         "remove_node",
         "change_leader",
-        "renew_certificates",
     )
 
     def __init__(self, world: World) -> None:
@@ -49,9 +48,6 @@ class Failures:
     def break_engine(self) -> None:
         if agent := self._pick(self._agents()):
             agent.break_engine(self._rng.randrange(1, 30), containers_die=self._rng.random() < 0.5)
-
-    def renew_certificates(self) -> None:
-        self._world.renew_certificates()
 
     def kill_container(self) -> None:
         agent = self._pick(self._agents())

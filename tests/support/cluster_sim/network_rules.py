@@ -141,7 +141,8 @@ class NetworkRules:
     def check_settled(self) -> None:
         """Each node must know exactly the networks that it uses, and all tasks in these networks.
 
-        In the ingress network, a node with tasks must know all nodes. The others know those with tasks and two samples.
+        In the ingress network, a node with tasks must know all nodes. The others know those with tasks, and two
+        samples unless it is encrypted.
         """
         check_tunnels(self._world)
         store = self._world.cluster.store
@@ -155,7 +156,8 @@ class NetworkRules:
             for network_id in ingress:
                 everyone = sorted(other.id for other in store.nodes())
                 serving = {task.node_id for task in tasks if _is_in(task, network_id)}
-                expected[network_id].update(everyone if node.id in serving else {node.id, *serving, *everyone[:2]})
+                samples = [] if self._is_encrypted(network_id) else everyone[:2]
+                expected[network_id].update(everyone if node.id in serving else {node.id, *serving, *samples})
             peers = self._world.agents[node.id].networks_held.peers
             assert {network_id: set(found) for network_id, found in peers.items()} == expected, node.id
             others = [found for network_id, found in peers.items() if network_id not in ingress]

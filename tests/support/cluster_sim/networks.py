@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 SLOW_UPDATES = 0.05
 """The share of slow updates. A node takes several seconds to apply a slow update."""
+WRITE_TIME = 300 * MILLISECOND
+"""The time (ns) from an acknowledgement until its keys are stored."""
 
 
 class _Timer:
@@ -115,4 +117,9 @@ class HeldNetworks:
     def _acknowledge(self, session: int, version: int, report: TunnelReport | None) -> None:
         if session == self._session and self._node_id in self._world.sessions:
             self._world.networks.acked(self._node_id, version)
+            if report is not None:
+                self._world.after(WRITE_TIME, partial(self._store, session, report))
+
+    def _store(self, session: int, report: TunnelReport) -> None:
+        if session == self._session and self._node_id in self._world.sessions:
             store_report(self._world, self._node_id, report)

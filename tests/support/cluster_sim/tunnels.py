@@ -41,13 +41,12 @@ class NodeKeys:
         return f"{self._node_id}/{self._made}".encode().ljust(KEY_SIZE)
 
 
-def store_report(world: "World", node_id: str, report: TunnelReport | None) -> None:
+def store_report(world: "World", node_id: str, report: TunnelReport) -> None:
     def write(tx: Transaction) -> None:
         update(tx, node_id, partial(with_report, tx, report=report))
 
-    if report is not None:
-        check_report(world.cluster.store, node_id, report)
-        world.cluster.write(write)
+    check_report(world.cluster.store, node_id, report)
+    world.cluster.write(write)
 
 
 def allow_switch(world: "World", node_id: str, key: bytes) -> None:

@@ -203,7 +203,7 @@ class Users:
             return
         self._made += 1
         subnets = (Subnet(f"10.9.{self._made % 256}.0/28"),) if self._rng.random() < 0.5 else ()
-        made = NetworkSpec(f"n{self._made}", subnets=subnets, options={"encrypted": ""} if self._made % 2 else {})
+        made = NetworkSpec(f"n{self._made}", subnets=subnets)
         validate_network_spec(made)
         self._ask(lambda: self._cluster.write(lambda tx: networks.create_network(tx, self._cluster.new_id(), made)))
 

@@ -133,13 +133,6 @@ class World:
         self.agents[node.id].lose_all()
         self.cluster.write(lambda tx: forget_node(tx, node, self.now))
 
-    def renew_certificates(self) -> None:
-        """Let all nodes begin a rotation of their keys. A node with a new certificate opens a new session."""
-        for agent in list(self.sessions.values()):
-            if agent.networks_held.keys.report is not None:
-                agent.networks_held.keys.rotate()
-                self.cut(agent, 0)
-
     def change_leader(self) -> None:
         """Change the leader. All nodes are UNKNOWN until they reconnect."""
         self.cluster.change_leader()

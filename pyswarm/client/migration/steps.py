@@ -173,6 +173,8 @@ def _service_steps(state: State, refused: Collection[Key]) -> Iterator[Step]:
             yield _refusal("service", name, *reasons)
         elif is_new:
             yield Step(Action.CREATE, "service", name)
+        elif state.own.services[name]["Spec"]["Mode"].keys() != state.swarm.services[name]["Spec"]["Mode"].keys():
+            yield _refusal("service", name, f"its mode has changed: remove its copy with `pyswarm service rm {name}`")
         else:
             copy, spec = resumed(state.own.services[name]["Spec"]), translated(state, name)
             details = [f"{item.field}: {item.values}" for item in changes(copy, spec, state.own.network_names)]

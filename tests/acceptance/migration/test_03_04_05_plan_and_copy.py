@@ -11,8 +11,11 @@ from typing import Any
 import psutil
 import pytest
 
+from pyswarm.client.connection import Client
+from pyswarm.client.stopping import resumed
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.support.engine_api import EngineApi
+from tests.support.handovers import migrate, migrate_until
 from tests.support.lab import ENGINE_SOCKET, PYSWARM, Cluster, end
 from tests.support.registry import ADDRESS, PASSWORD, USER, push_busybox, registry_command
 from tests.support.swarm import Swarm, both_clusters, web_service
@@ -66,18 +69,14 @@ def shop(swarm: Swarm, tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder / "shop.yml"
 
 
-def migrate(cluster: Cluster, *arguments: str, status: int = 0) -> str:
-    done = cluster.host("m1").run("pyswarm", "migrate", *arguments, check=False, timeout=300)
-    output = (done.stdout + done.stderr).decode()
-    assert done.returncode == status, output
-    return output
-
-
-def objects(swarm: Swarm) -> list[Any]:
-    """Return the specs and ids of both clusters' objects."""
-    paths = ("/services", "/secrets", "/configs", "/networks", "/nodes")
-    found = [item for api in (swarm.api(), swarm.cluster.api("m1")) for path in paths for item in api.get(path)]
+def specs(api: Client) -> list[str]:
+    """Return the ids and specs of a cluster's objects."""
+    found = [item for path in ("/services", "/secrets", "/configs", "/networks", "/nodes") for item in api.get(path)]
     return sorted(json.dumps([item.get("ID") or item["Id"], item.get("Spec")]) for item in found)
+
+
+def objects(swarm: Swarm) -> list[str]:
+    return [*specs(swarm.api()), *specs(swarm.cluster.api("m1"))]
 
 
 def copy_of(cluster: Cluster, service: str) -> Any:
@@ -111,7 +110,7 @@ def test_03_plan_changes_nothing_and_names_what_does_not_carry_over(swarm: Swarm
     swarm.wait_running("legacy", 1)
     before = objects(swarm)
 
-    plan = migrate(cluster, "plan", status=1)
+    plan = migrate(cluster, "plan", check=False)
 
     assert objects(swarm) == before
     for expected in (
@@ -137,7 +136,7 @@ def test_03_plan_changes_nothing_and_names_what_does_not_carry_over(swarm: Swarm
 
 
 def test_04_copy_starts_no_task_and_continues_after_the_advice_is_followed(swarm: Swarm, cluster: Cluster) -> None:
-    first = migrate(cluster, "copy", status=1)
+    first = migrate(cluster, "copy", check=False)
     assert "+ service shop_web" in first
     assert "! service legacy cannot be copied" in first
     cluster.pyswarm("m1", "network", "create", "--subnet=10.8.0.0/24", "fixed")
@@ -231,12 +230,50 @@ def test_04_copy_follows_changes_in_swarm(swarm: Swarm, cluster: Cluster) -> Non
     assert cluster.api("m1").get("/tasks") == []
 
 
+def test_04_copy_continues_after_a_kill_at_each_call(swarm: Swarm, cluster: Cluster) -> None:
+    swarm.docker("m1", "network", "create", "--driver", "overlay", "blog")
+    swarm.docker("m1", "config", "create", "theme", "-", input=b"dark")
+    flags = ("--replicas", "0", "--publish", "80", "--network", "blog", "--config", "theme", "--secret", "token")
+    for data in (b"first", b"second"):
+        swarm.docker("m1", "service", "rm", "blog", check=False)
+        swarm.docker("m1", "secret", "rm", "token", check=False)
+        swarm.docker("m1", "secret", "create", "token", "-", input=data)
+        swarm.docker("m1", "service", "create", "--detach", "--no-resolve-image", "--name", "blog", *flags, "busybox")
+        (port,) = wait_for(
+            "Swarm has chosen a port", lambda: swarm.api().get("/services/blog")["Endpoint"].get("Ports")
+        )
+
+        calls, before = 1, specs(cluster.api("m1"))
+        while migrate_until(cluster, calls, "copy"):
+            # After a change, the next run needs fewer calls. So begin again with the first.
+            now = specs(cluster.api("m1"))
+            calls, before = calls + 1 if now == before else 1, now
+
+        assert has_data(cluster, "token", data)
+        spec = resumed(copy_of(cluster, "blog"))
+        assert spec["EndpointSpec"]["Ports"] == [port]
+        (reference,) = spec["TaskTemplate"]["ContainerSpec"]["Secrets"]
+        assert reference["SecretID"] == cluster.api("m1").get("/secrets/token")["ID"]
+    wait_for("all readers are removed", lambda: leftovers(swarm) == [])
+
+
+def test_03_encrypted_network_is_never_copied_without_encryption(swarm: Swarm, cluster: Cluster) -> None:
+    swarm.docker("m1", "network", "create", "--driver", "overlay", "--opt", "encrypted", "private")
+
+    output = cluster.pyswarm("m1", "migrate", "copy", check=False)
+
+    # The result depends on whether this machine's kernel has WireGuard.
+    copies = [network for network in cluster.api("m1").get("/networks") if network["Name"] == "private"]
+    assert "encrypted" in (copies[0]["Options"] if copies else output.partition("! network private cannot")[2])
+    swarm.docker("m1", "network", "rm", "private")
+
+
 def test_03_secret_of_the_same_name_with_other_data_is_refused(swarm: Swarm, cluster: Cluster) -> None:
     for name, data in (("same", b"1"), ("other", b"2")):
         swarm.docker("m1", "secret", "create", name, "-", input=b"1")
         cluster.pyswarm("m1", "secret", "create", name, "-", input=data)
 
-    output = migrate(cluster, "copy", status=1)
+    output = migrate(cluster, "copy", check=False)
 
     assert "! secret other cannot be copied" in output
     assert "! secret same" not in output
@@ -300,12 +337,14 @@ def test_04_job_runs_with_the_command_that_explain_gives(cluster: Cluster) -> No
 def test_03_commands_say_where_they_must_run(swarm: Swarm, cluster: Cluster) -> None:
     assert "not a manager of a Docker Swarm" in cluster.pyswarm("w1", "migrate", "plan", check=False)
     assert "not the socket of a Docker Engine" in migrate(
-        cluster, "plan", f"--engine=unix://{DEFAULT_SOCKET}", status=1
+        cluster, "plan", f"--engine=unix://{DEFAULT_SOCKET}", check=False
     )
-    assert "Cannot connect to the Docker Engine" in migrate(cluster, "copy", "--engine=unix:///srv/host/none", status=1)
+    assert "Cannot connect to the Docker Engine" in migrate(
+        cluster, "copy", "--engine=unix:///srv/host/none", check=False
+    )
     swarm.docker("m1", "secret", "create", "last", "-", input=b"1")
     swarm.docker("m1", "node", "update", "--availability", "drain", "m1")
 
-    assert "docker node update --availability active m1" in migrate(cluster, "copy", status=1)
+    assert "docker node update --availability active m1" in migrate(cluster, "copy", check=False)
 
     assert cluster.nodes()["m1"]["Spec"]["Availability"] == "active", "a repeated copy must not drain moved services"

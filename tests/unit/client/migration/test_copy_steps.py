@@ -100,6 +100,12 @@ def test_only_stopped_copies_of_active_services_are_updated():
     ]
 
 
+def test_copy_cannot_follow_a_change_of_the_mode():
+    copy = copy_of(state_of({"services": [service("web")]}), "web")
+    state = state_of({"services": [service("web", Mode={"Global": {}})]}, {"services": [copy]})
+    assert plan(state).endswith("its mode has changed: remove its copy with `pyswarm service rm web`")
+
+
 def reserving(memory):
     reservation = {"Resources": {"Reservations": {"MemoryBytes": memory}}}
     task = running("web", NodeID="a", Spec=reservation)

@@ -112,6 +112,15 @@ class Stream:
         self._receiver.close()
 
 
+def arrives(server: socket.socket, timeout: float) -> bool:
+    """Return whether `server` receives a datagram with MARKER within `timeout` seconds."""
+    server.settimeout(timeout)
+    try:
+        return server.recv(2000).startswith(MARKER)
+    except TimeoutError:
+        return False
+
+
 def vxlan_frame(vni: int, source: str, destination: str, port: int) -> bytes:
     """Return the payload of a VXLAN packet, with a datagram that contains MARKER from one container to another."""
     datagram = struct.pack("!4H", port, port, 8 + len(MARKER), 0) + MARKER

@@ -18,7 +18,7 @@ from core.linux.nftables import Nftables
 from core.model import NetworkPeer, NetworkSettings, Subnet
 from core.model.tunnels import PORT, USERSPACE, Tunnel
 from tests.support.apt import install
-from tests.support.encryption import MARKER, Capture, Stream, vxlan_frame
+from tests.support.encryption import MARKER, Capture, Stream, arrives, vxlan_frame
 from tests.support.namespaces import Hosts, Namespace, run, udp_client, udp_server
 from tests.support.waiting import wait_for
 from worker.network.kernel import Kernel, interfaces
@@ -149,16 +149,9 @@ class World:
 def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
     if IS_USERSPACE:
         install(USERSPACE, USERSPACE)
+    print("the tunnels use", USERSPACE if IS_USERSPACE else "the kernel")
     with ExitStack() as stack:
         yield World(stack, tmp_path_factory.mktemp("keys"))
-
-
-def arrives(server: socket.socket, timeout: float) -> bool:
-    server.settimeout(timeout)
-    try:
-        return server.recv(2000).startswith(MARKER)
-    except TimeoutError:
-        return False
 
 
 @pytest.mark.parametrize("network", [SECRET, PLAIN], ids=["encrypted", "plain"])

@@ -45,29 +45,30 @@ echo "{end} $?"
 
 
 def run_in_qemu(command: Sequence[str], timeout: float, memory: int = 2048) -> str:
-    """Run `command` as root in the current folder, and return the console's output. `memory` is in MiB.
+    """Run `command` as root in the current folder, and print and return the console's output. `memory` is in MiB.
 
     Raises AssertionError if the command fails, or takes more than `timeout` seconds.
     """
     install(_QEMU, "qemu-system-x86")
     install("cpio", "cpio")
     install("depmod", "kmod")
-    kernel = _unpacked_kernel()
+    kernel, output = _unpacked_kernel(), ""
     with tempfile.TemporaryDirectory() as work:
         arguments = [
-            *(_QEMU, "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", str(memory), "-no-reboot"),
+            *(_QEMU, "-accel", "tcg", "-m", str(memory), "-no-reboot"),
             *("-nodefaults", "-display", "none", "-serial", "stdio"),
             *("-kernel", str(kernel), "-initrd", str(_ram_disk(Path(work), kernel, command))),
             *("-append", "console=ttyS0 quiet loglevel=1 panic=-1 mitigations=off"),
             *("-virtfs", "local,path=/,mount_tag=machine,security_model=none,readonly=on,multidevs=remap"),
         ]
-        try:
-            done = subprocess.run(arguments, stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout)
-        except subprocess.TimeoutExpired as error:
-            so_far = (error.stdout or b"").decode(errors="replace")
-            raise AssertionError(f"QEMU took more than {timeout:g} s:\n{so_far}") from None
-    output = (done.stdout + done.stderr).decode(errors="replace").replace("\r", "")
-    assert f"{_END} 0\n" in output, output
+        limited = ["timeout", str(timeout), *arguments]
+        with subprocess.Popen(limited, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as qemu:
+            assert qemu.stdout is not None
+            for data in qemu.stdout:
+                line = data.decode(errors="replace").replace("\r", "")
+                print(line, end="", flush=True)
+                output += line
+    assert f"{_END} 0\n" in output, f"the command has failed, or has not ended within {timeout:g} s"
     return output
 
 

@@ -7,7 +7,7 @@ import os
 import socket
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,7 +19,7 @@ from core.model import NetworkPeer, NetworkSettings, Subnet
 from core.model.tunnels import PORT, USERSPACE, Tunnel
 from tests.support.apt import install
 from tests.support.encryption import MARKER, Capture, Stream, arrives, vxlan_frame
-from tests.support.namespaces import Hosts, Namespace, run, udp_client, udp_server
+from tests.support.namespaces import Hosts, Namespace, run, tcp_client, udp_client, udp_server
 from tests.support.waiting import wait_for
 from worker.network.kernel import Kernel, interfaces
 from worker.network.namespace import call_in
@@ -283,6 +283,26 @@ def test_09_packet_of_the_full_mtu_is_not_fragmented(world: World, version: int,
     assert not any(
         frame[20] == 44 if version == 6 else frame[20] & 0x20 for frame in capture.frames if len(frame) > 1000
     )
+
+
+def test_10_speed_of_one_connection(world: World) -> None:
+    def receive(server: socket.socket) -> float:
+        with server.accept()[0] as connection:
+            began, size = time.monotonic(), 0
+            while (elapsed := time.monotonic() - began) < 2:
+                size += len(connection.recv(1 << 20))
+        return size / elapsed
+
+    for name, network in (("plain", PLAIN), ("encrypted", SECRET)):
+        sender, receiver = (world.nodes[number].containers[network] for number in (1, 2))
+        sender.ip(f"link set eth0 mtu {1390 if network == SECRET else 1450}")
+        with receiver.call(socket.create_server, ("", 7000)) as server:
+            speed = receiver.begin(receive, server)
+            with sender.call(tcp_client, address(network, 2), 7000) as client, suppress(ConnectionError):
+                while True:
+                    client.sendall(bytes(1 << 16))
+        print(f"{name}: {speed.result() / 1e6:.1f} MB/s")
+        assert speed.result() > 0
 
 
 def test_09_node_behind_a_nat_sends_keepalives_and_is_reached_at_another_port(world: World) -> None:

@@ -178,7 +178,8 @@ class NodeNetworks:
                 if encryption.device.is_check_due:
                     await asyncio.to_thread(encryption.check_handshakes)
             except (PyswarmError, OSError) as error:
-                log.warning("cannot check the tunnel for encrypted networks; retrying", reason=str(error))
+                log.warning("repairing the tunnel for encrypted networks", reason=str(error))
+                await self._repair()
                 await asyncio.sleep(RETRY_PERIOD)
             async with self._changed:
                 if self._ack.tunnel != encryption.report:

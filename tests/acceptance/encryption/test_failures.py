@@ -14,7 +14,7 @@ from pyswarm.tools.dev import Host
 from tests.support.containers import SERVER, Container, containers
 from tests.support.encrypted_cluster import address_of, captured, in_container, on_host, stream
 from tests.support.encryption import MARKER, arrives, userspace_wireguard, vxlan_frame
-from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab import Cluster, ignoring_errors, new_hosts
 from tests.support.namespaces import udp_client, udp_server
 from tests.support.waiting import wait_for
 from worker.network.namespace import call_in
@@ -43,7 +43,7 @@ def cluster() -> Iterator[Cluster]:
     with userspace_wireguard(), new_hosts(1, 2, hardened=["w1"]) as cluster:
         hidden = cluster.host("w2")
         hidden.run("sh", "-ec", NAT.format(address=hidden.address))
-        cluster.form(*SLOW_HEARTBEAT, hosts=cluster.hosts[:2])
+        cluster.form("--dispatcher-heartbeat=20s", hosts=cluster.hosts[:2])  # a restart must not replace the tasks
         cluster.join("w2", "worker", AdvertiseAddr=hidden.address)
         cluster.wait_ready(3)
         assert not any(namespaces(host) for host in cluster.hosts)
@@ -114,7 +114,7 @@ def test_04_restart_of_the_daemon_loses_no_packet(cluster: Cluster, servers: lis
         firsts = outgoing.wait(), incoming.wait()
         os.kill(cluster.daemon("w1"), end)
         wait_for("the daemon has ended", lambda: not any(" daemon" in c for c in other.host.processes().values()))
-        cluster.start_daemons("w1")
+        wait_for("the daemon runs", ignoring_errors(lambda: cluster.start_daemons("w1") or True))
         flags = ("--name=later", "--network=back", "--constraint=node.hostname==w1", "--stop-grace-period=1s")
         cluster.pyswarm("m1", "service", "create", "--detach", *flags, *SERVER)
         cluster.wait_running("later", 1)

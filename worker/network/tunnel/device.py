@@ -18,6 +18,7 @@ from core.errors import FailedPrecondition
 from core.linux.filter_tables import replacement
 from core.linux.nftables import Nftables
 from core.model.tunnels import PORT
+from worker.network import rtnetlink
 from worker.network.links import query, run_all, run_batch
 from worker.network.namespace import call_in
 from worker.network.tunnel.plan import (
@@ -96,7 +97,7 @@ class TunnelDevice:
         return self._is_current and (has_new_peers or now > self._checked + CHECK_PERIOD)
 
     def check_handshakes(self) -> None:
-        """Begin the missing handshakes and keepalives, and update `unreachable`."""
+        """Begin the missing handshakes and keepalives, and update `unreachable`. Damage raises an error."""
         if self._is_current and (plan := self._plan) is not None:
             self._inside(lambda: self._check_handshakes(plan))
 
@@ -112,10 +113,8 @@ class TunnelDevice:
         """Return whether a complete device with this MTU exists. If so, set `underlay`."""
         self.underlay = ""
         with suppress(FailedPrecondition):  # the namespace or the device is missing
-            link, routes = self._inside(
-                lambda: (query("ip", "-details", "link", "show", self.name)[0], query("ip", "route", "show", "default"))
-            )
-            if routes and (link["mtu"], link["linkinfo"]["info_kind"]) == (mtu, self._wireguard.kind):
+            (link,) = self._inside(lambda: query("ip", "-details", "link", "show", self.name))
+            if self._inside(_has_route) and (link["mtu"], link["linkinfo"]["info_kind"]) == (mtu, self._wireguard.kind):
                 self._set_underlay(link["ifindex"])
         return bool(self.underlay)
 
@@ -176,6 +175,8 @@ class TunnelDevice:
 
     def _check_handshakes(self, plan: TunnelPlan) -> None:
         self._checked = now = time.monotonic()
+        if not _has_route():
+            raise FailedPrecondition(f"another program has changed the device {self.name}")
         states = {key: state for key, state in self._wireguard.peers(self.name).items() if key in plan.nodes}
         new = {key for key, since in self._waiting.items() if now < since + HANDSHAKE_DELAY}
         lacking = set(waiting_for_handshake(states, self._states, self._waiting, time.time()))
@@ -185,7 +186,8 @@ class TunnelDevice:
         peers = configured({key: states[key] for key in wanted}, wanted, time.time())
         if changes := peer_changes(peers, wanted):
             self._wireguard.set(self.name, plan.key.private, changes)
-        _begin_handshakes(plan, lacking - new)
+        # A keepalive needs no response, so it would not show that a rebooted peer has lost the NAT's endpoint.
+        _begin_handshakes(plan, (lacking - new) | {key for key, peer in wanted.items() if peer.keepalive})
         self._find_unreachable(plan)
 
     def _find_unreachable(self, plan: TunnelPlan) -> None:
@@ -193,8 +195,13 @@ class TunnelDevice:
         self.unreachable = tuple(sorted(plan.nodes[key] for key in failed))
 
 
+def _has_route() -> bool:
+    """Return whether the namespace has its route. The kernel deletes it when the device goes down."""
+    return any(route.is_main for route in rtnetlink.routes(4))
+
+
 def _begin_handshakes(plan: TunnelPlan, keys: Iterable[bytes]) -> None:
-    """Send an empty datagram to each peer. Its filter drops the datagram."""
+    """Send an empty datagram to each peer, which needs a session. The peer's filter drops the datagram."""
     for key in keys:
         # Waiting packets would fill the buffer of a shared socket.
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock, suppress(OSError):

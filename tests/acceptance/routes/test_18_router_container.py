@@ -54,7 +54,7 @@ def test_router_stops_by_itself_and_leaves_no_files(cluster: Cluster) -> None:
     cluster.wait_running(ROUTER_NAME, 2)
     ended = [task["Status"] for task in cluster.tasks(ROUTER_NAME) if task["Status"]["State"] == "shutdown"]
     assert {status["ContainerStatus"]["ExitCode"] for status in ended if "ContainerStatus" in status} == {0}
-    assert "All workers exited" in cluster.pyswarm("m1", "service", "logs", ROUTER_NAME)
+    assert b"All workers exited" in cluster.host("m1").run("pyswarm", "service", "logs", ROUTER_NAME).stderr
 
 
 async def test_18_lost_manager_with_a_task_and_a_restarted_daemon_cost_no_request(cluster: Cluster) -> None:
@@ -70,14 +70,11 @@ async def test_18_lost_manager_with_a_task_and_a_restarted_daemon_cost_no_reques
         return found["client"], found["task"]
 
     addresses = {network["IPAddress"] for network in router["NetworkSettings"]["Networks"].values()}
-    while True:  # find a connection to the router on w1
-        async with aiohttp.ClientSession(headers={"Host": "web.test"}) as session:
-            if (await ask(session))[0] not in addresses:
-                continue
-            assert len({await ask(session) for _ in range(10)}) == 2  # the router now has idle connections to both
-            cluster.host("m1").poweroff()
-            assert len({await ask(session) for _ in range(10)}) == 1  # like a browser, aiohttp repeats a GET once
-            break
+    wait_for("w1 uses its own router", lambda: curl(w1, "https://web.test/").json["client"] in addresses)
+    async with aiohttp.ClientSession(headers={"Host": "web.test"}) as session:
+        assert len({await ask(session) for _ in range(10)}) == 2  # the router now has idle connections to both
+        cluster.host("m1").poweroff()
+        assert len({await ask(session) for _ in range(10)}) == 1  # like a browser, aiohttp repeats a GET once
     await asyncio.to_thread(cluster.stop_daemon, "w1")
     assert curl(w1, "https://web.test/").status == 200
     w1.start_daemon()

@@ -9,10 +9,11 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
+from pyswarm.client.migration import pins
 from pyswarm.client.migration.copies import is_outdated
 from pyswarm.client.migration.mounts import data_of, mounts_engine_socket, written_by
 from pyswarm.client.migration.nodes import hostname, is_ready, matching_nodes
-from pyswarm.client.migration.state import ClusterState, Json, Phase, State, stack_of
+from pyswarm.client.migration.state import ClusterState, Json, Phase, State, labels_of, stack_of
 from pyswarm.client.migration.tasks import is_live, replicas_of, running_tasks, wanted_count
 from pyswarm.client.stopping import is_job, is_stopped, resumed
 
@@ -63,12 +64,17 @@ def is_idle(state: State, name: str) -> bool:
     is_unused = state.phase(name) in (Phase.NOT_COPIED, Phase.COPIED) and replicas_of(spec) != 0
     newest = sorted(tasks, key=lambda task: task["CreatedAt"])[-1:]
     has_ended = not any(map(is_live, tasks)) and all(task["Status"]["State"] == "complete" for task in newest)
-    return is_unused and has_ended
+    return is_unused and has_ended and bool(tasks or not has_returned(state, name))
 
 
 def has_begun(state: State, direction: Direction, names: Collection[str]) -> bool:
     """Return whether a service has stopped in the source, so that the others may be failing."""
     return not all(is_active(direction.clusters(state)[0], name) for name in names)
+
+
+def has_returned(state: State, name: str) -> bool:
+    """Return whether `back` has started the service in Swarm. If it fails there, `move` must still work."""
+    return pins.LABEL in labels_of(state.swarm.services[name])
 
 
 def is_active(cluster: ClusterState, name: str) -> bool:
@@ -93,7 +99,8 @@ def steps_of(state: State, direction: Direction, names: Sequence[str], stop_firs
     source, _ = direction.clusters(state)
     if direction == MOVE and not has_begun(state, direction, names):
         for name in names:
-            _require_running(source, name)
+            if not has_returned(state, name):
+                _require_running(source, name)
     return [_step(state, direction, name, name in stop_first) for name in names]
 
 

@@ -63,7 +63,6 @@ def pinned(spec: Json, pins: Pins) -> Json:
     added = [item for item in pins.constraints if item not in own]
     if added:
         spec["TaskTemplate"]["Placement"] = {**placement, "Constraints": [*own, *added]}
-    if pins.nodes:
-        text = json.dumps({"Nodes": pins.nodes, "Constraints": added}, separators=(",", ":"))
-        spec["Labels"] = {**(spec.get("Labels") or {}), LABEL: text}
+    text = json.dumps({"Nodes": pins.nodes, "Constraints": added}, separators=(",", ":"))
+    spec["Labels"] = {**(spec.get("Labels") or {}), LABEL: text}
     return spec

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from core.errors import FailedPrecondition
 from core.words import pluralize
-from pyswarm.client.migration.handover import BACK, MOVE, Direction, Step, is_active
+from pyswarm.client.migration.handover import BACK, MOVE, Direction, Step, has_returned, is_active
 from pyswarm.client.migration.mounts import Data, data_of
 from pyswarm.client.migration.nodes import hostname, is_ready, matching_nodes
 from pyswarm.client.migration.pins import Pins, pins_of, pins_to
@@ -71,7 +71,8 @@ class _Finder:
         recorded = self._recorded(self._target, name)
         tasks = self._source.tasks_of(name) if is_active(self._source, name) else ()
         used = [task["NodeID"] for task in tasks if (task["Status"].get("ContainerStatus") or {}).get("ContainerID")]
-        is_outdated = self._direction == BACK and not self._converted(self._source, name, used) <= recorded
+        may_have_moved = self._direction == BACK or has_returned(self._state, name)
+        is_outdated = may_have_moved and not self._converted(self._source, name, used) <= recorded
         if step.replicas != 0 and (is_outdated or not (recorded or not is_active(self._source, name))):
             raise FailedPrecondition(
                 f"cannot tell which nodes have the data of {name}, because not all its tasks run in "

@@ -25,8 +25,13 @@ def to_stop(service: Json, replicas: int | None, pins: Pins | None, origin: str)
 
 
 def to_start(service: Json, ports: str | None) -> Json:
-    """Return the resumed spec. `ports` is the value of the label in `core.port_handover`."""
+    """Return the resumed spec. `ports` is the value of the label in `core.port_handover`, or None for Swarm.
+
+    Swarm's service keeps the label of its pins in any case, for `handover.has_returned`.
+    """
     spec = resumed(service["Spec"])
+    if ports is None:
+        return spec
     return _labelled(spec if pins_of(spec).constraints else unpinned(spec), ports)
 
 

@@ -108,20 +108,23 @@ def test_08_killed_command_continues_when_it_is_repeated(swarm: Swarm, cluster: 
     assert [run[:2] for run in runs] == [("w1", name) for name in ("Swarm", "pyswarm", "Swarm")]
 
 
-def test_08_command_that_is_killed_after_any_change_can_be_reversed(swarm: Swarm, cluster: Cluster) -> None:
-    database = deploy(swarm, "killed", web=web_service())
-    with database.writing(pause=0.3) as writer, recording_runs(swarm, "killed_db") as runs:
-        for command, other, web_tasks in (("move", "back", [1, 0]), ("back", "move", [0, 1])):
-            if command == "back":
-                migrate(cluster, "move", "killed")
-            for changes in count(1):
-                is_killed = migrate_until(cluster, changes, command, "killed")
-                migrate(cluster, other, "killed")
-                writer.check()
-                assert [len(each.running("killed_web")) for each in (swarm, cluster)] == web_tasks
-                if not is_killed:
-                    break
-            assert changes > 5
+@pytest.mark.parametrize(("command", "other"), [("move", "back"), ("back", "move")], ids=["forward", "backward"])
+def test_08_command_that_is_killed_after_any_change_can_be_reversed(
+    command: str, other: str, swarm: Swarm, cluster: Cluster
+) -> None:
+    stack = f"killed-{command}"
+    database = deploy(swarm, stack, web=web_service())
+    with database.writing(pause=0.3) as writer, recording_runs(swarm, f"{stack}_db") as runs:
+        migrate(cluster, other, stack)
+        for changes in count(1):
+            is_killed = migrate_until(cluster, changes, command, stack)
+            migrate(cluster, other, stack)
+            writer.check()
+            counts = [len(each.running(f"{stack}_web")) for each in (swarm, cluster)]
+            assert counts == ([1, 0] if other == "back" else [0, 1])
+            if not is_killed:
+                break
+    assert changes > 5
     assert {run.host for run in runs} == {"w1"}
 
 

@@ -85,7 +85,7 @@ class World:
 
     def moved(self, name: str, hosts: str, state: str = "running") -> "World":
         self.stop_in_swarm()
-        self.state.own.services[name]["Spec"] = specs.to_start(self.state.own.services[name], None)
+        self.state.own.services[name]["Spec"] = specs.to_start(self.state.own.services[name], "closed")
         self.run(self.state.own, name, hosts, state)
         return self
 
@@ -146,6 +146,20 @@ def test_back_follows_the_home_or_the_running_tasks() -> None:
     assert constraints(World().add("db", "ab", volume()).moved("db", "a", "failed")) == ("node.id!=sc",)
     with pytest.raises(FailedPrecondition, match="cannot tell which nodes have the data of db"):
         constraints(World().add("db", "b", BIND).moved("db", "c", "failed"))
+
+
+@pytest.mark.parametrize("hosts", ["", "b"])
+def test_move_is_the_way_out_if_the_service_does_not_come_up_after_back(hosts: str) -> None:
+    world = World().add("db", "b", BIND)
+    before, swarm = world.places(), world.state.swarm
+    world.stop_in_swarm()
+    swarm.services["db"]["Spec"] = specs.to_start(swarm.services["db"], None)
+    world.run(swarm, "db", hosts, "failed")
+    assert select(world.state, ["d"]) == (["db"], [])
+    assert world.places() == before
+    world.run(swarm, "db", "c", "failed")
+    with pytest.raises(FailedPrecondition, match="cannot tell"):
+        world.places()
 
 
 def test_number_of_replicas_carries_over() -> None:

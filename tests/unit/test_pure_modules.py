@@ -52,7 +52,8 @@ PURE_MODULES = {
     " document fixed_addresses interpolation merge mounts names networks normal output section"
     " services shell_words start_order unsupported",
     "pyswarm/client/deployment": "existing_networks options port_order reporter",
-    "pyswarm/client/migration": "copies leftovers notes status steps nodes state",
+    "pyswarm/client/migration": "copies leftovers notes status steps nodes state "
+    "handover mounts pins places remnants specs startup tasks",
     "pyswarm/client/project_files": "layout",
     "pyswarm/client/images": "dockerfile dockerignore",
     "pyswarm/client/hosts": "facts",

@@ -8,7 +8,7 @@ from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import ApiError, OperationFailed, unless_not_found
 from pyswarm.client.migration.clusters import Clusters, read_state
 from pyswarm.client.migration.copying import plan_copy
-from pyswarm.client.migration.leftovers import consequences, obstacles, reachable_nodes
+from pyswarm.client.migration.leftovers import consequences, obstacles, reachable_nodes, stopping_services
 from pyswarm.client.migration.nodes import hostname, is_ready
 from pyswarm.client.migration.secret_reader import remove_readers
 from pyswarm.client.retry import with_retries
@@ -21,7 +21,12 @@ def check_finish(clusters: Clusters) -> list[str]:
     state = read_state(clusters)
     steps = plan_copy(clusters, state)
     attachments = clusters.swarm.get("/tasks", {"filters": {"runtime": {"attachment": True}}})
-    if found := list(obstacles(state, steps, attachments)):
+    containers = [
+        container
+        for node in reachable_nodes(state).values()
+        for container in clusters.own.get(f"/pyswarm/nodes/{node['ID']}/docker-swarm-containers")
+    ]
+    if found := [*obstacles(state, steps, attachments), *stopping_services(state, containers)]:
         raise OperationFailed("\n".join([*found, "Swarm is still needed, so nothing was changed."]))
     return list(consequences(state, steps))
 

@@ -46,6 +46,17 @@ def obstacles(state: State, steps: Sequence[Step], attachments: Sequence[Json]) 
         yield f"node {name} is not a ready node of pyswarm: run `pyswarm join` there, or start its daemon"
 
 
+def stopping_services(state: State, containers: Sequence[Json]) -> Iterator[str]:
+    """Yield a reason to keep Swarm for each service with a running container whose task Swarm has already deleted.
+
+    `containers` are Swarm's, as pyswarm's nodes report them. A leave would kill a database that is still stopping.
+    """
+    known = {task.get("ID") for task in state.swarm.tasks}
+    running = (item for item in containers if item["State"] != "created" and item["TaskID"] not in known)
+    for name in sorted({container["Service"] for container in running}):
+        yield f"service {name} has a container that Swarm is still stopping: wait until it has ended"
+
+
 def consequences(state: State, steps: Sequence[Step]) -> Iterator[str]:
     """Yield what the user should know before Swarm ends. `steps` are those that `migrate copy` would make."""
     for name in state.swarm.services:

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pyswarm.client.migration.leftovers import consequences, obstacles
+from pyswarm.client.migration.leftovers import consequences, obstacles, stopping_services
 from pyswarm.client.migration.state import State
 from pyswarm.client.migration.steps import copy_steps
 from pyswarm.client.stopping import stopped
@@ -38,6 +38,12 @@ def test_live_task_keeps_swarm(task, blocks):
     state = state_of({"services": [STOPPED], "tasks": [task], "nodes": [DOWN]}, {"services": [WEB]})
     assert ("service web has tasks in Swarm: run `pyswarm migrate move web`" in reasons(state)) is blocks
     assert bool(reasons(state)) is blocks
+
+
+def test_container_that_outlives_its_task_keeps_swarm():
+    containers = [{"TaskID": "t1", "Service": "db", "State": "running"}]
+    assert "service db has a container" in next(stopping_services(state_of(), containers))
+    assert not any(stopping_services(state_of({"tasks": [running("db", ID="t1")]}), containers))
 
 
 def test_interrupted_move_keeps_swarm():

@@ -98,8 +98,10 @@ def test_02_socket_never_lists_uses_or_removes_swarms_objects(swarm: Swarm) -> N
         assert not {*containers, *networks}.intersection(events)
         assert "network spare not found" in docker(swarm, host, "create", "--network=spare", "busybox")
 
-    docker(swarm, "m1", "create", "--name=mine", "busybox")
+    mine = docker(swarm, "m1", "create", "--name=mine", "busybox").strip()
+    assert mine in cluster.containers("m1", all=True)
     docker(swarm, "m1", "network", "create", "mine")
+    assert swarm.api().get("/networks/mine")
     for ref in ("spare", next(key for key, name in networks.items() if name == "spare")):
         for command in (("inspect", ref), ("rm", ref), ("connect", ref, "mine")):
             output = docker(swarm, "m1", "network", *command)
@@ -110,7 +112,7 @@ def test_02_socket_never_lists_uses_or_removes_swarms_objects(swarm: Swarm) -> N
     cluster.pyswarm("m1", "stack", "rm", "shop")
     docker(swarm, "m1", "system", "prune", "--force")
 
-    assert not cluster.containers("m1", all=True, name=["mine"])
+    assert mine not in cluster.containers("m1", all=True)
     left = {item["Id"]: item["Name"] for item in swarm.api().get("/networks")}
     assert "mine" not in left.values()
     assert networks.items() <= left.items()

@@ -21,6 +21,7 @@ from core.errors import PyswarmError
 from pyswarm.client.connection import Client
 from pyswarm.client.lookups import manager_address
 from pyswarm.common.socket_path import DEFAULT_SOCKET
+from pyswarm.daemon.node.addresses import parse_host_port
 from pyswarm.tools.dev import Host, Lab, LabConfig, LabError
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.engine_api import EngineApi
@@ -112,7 +113,8 @@ class Cluster:
         labelled address.
         """
         self.start_daemons(name)
-        remotes, token = [manager_address(self.api(manager))], self.token(role, manager)
+        port = parse_host_port(manager_address(self.api(manager))).port
+        remotes, token = [f"{self.host(manager).address}:{port}"], self.token(role, manager)
         request = {"RemoteAddrs": remotes, "JoinToken": token, "AdvertiseAddr": self._advertised(name), **fields}
         self.api(name).post("/swarm/join", request)
 

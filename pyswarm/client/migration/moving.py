@@ -145,8 +145,11 @@ class _Handover:
             # After an interrupted handover, the target's earlier containers may still be stopping.
             self._wait_until_stopped(self._target, [step for step in self._first if step.is_prepared])
             self._stop(self._first)
-            self._wait_until_stopped(self._source, self._first, is_guard_enough=True)
-            self._start(self._first, port_handover.TAKE_OVER)
+            stopping = self._first
+            while stopping:  # a database must not wait for another service that stops slowly
+                ended = self._wait_for_an_end(self._source, stopping, is_guard_enough=True)
+                self._start(ended, port_handover.TAKE_OVER)
+                stopping = [step for step in stopping if step not in ended]
         self._wait_until_up(self._steps, stable=0 if self._first else _STABLE)
         if self._direction == MOVE:
             self._take_over_ports()
@@ -272,7 +275,14 @@ class _Handover:
             startup = Startup([step.name for step in steps], self._direction.target, stable, launch_only)
             self._wait(self._target, startup.report, self._request.timeout)
 
-    def _wait_until_stopped(self, client: Client, steps: Sequence[Step], is_guard_enough: bool = False) -> None:
+    def _wait_until_stopped(self, client: Client, steps: Sequence[Step]) -> None:
+        while steps:
+            ended = self._wait_for_an_end(client, steps)
+            steps = [step for step in steps if step not in ended]
+
+    def _wait_for_an_end(self, client: Client, steps: Sequence[Step], is_guard_enough: bool = False) -> list[Step]:
+        """Wait until nothing runs of at least one of the stopped services, and return these."""
+        ended: list[Step] = []
         title = self._direction.source if client is self._source else self._direction.target
         read_containers = self._evicted_containers if client is self._own else self._swarm_containers
 
@@ -280,17 +290,15 @@ class _Handover:
             if active := [step.name for step in steps if handover.is_active(cluster, step.name)]:
                 return Report(error=f"{active[0]} was started again in {title}")
             containers = with_retries(lambda: read_containers(cluster, steps), _NO_ADVICE)
-            lines = [
-                Line(step.name, f"waiting until its tasks in {title} have ended")
-                for step in steps
-                if not all(
-                    is_guard_enough and self._is_guarded(step, item) for item in remnants(cluster, step, containers)
-                )
-            ]
-            return Report(lines, done=not lines)
+            for step in steps:
+                found = remnants(cluster, step, containers)
+                if all(is_guard_enough and self._is_guarded(step, item) for item in found):
+                    ended.append(step)
+            lines = [Line(step.name, f"waiting until its tasks in {title} have ended") for step in steps]
+            return Report(() if ended else lines, done=bool(ended))
 
-        if steps:
-            self._wait(client, report, self._request.timeout)
+        self._wait(client, report, self._request.timeout)
+        return ended
 
     def _is_guarded(self, step: Step, remnant: Remnant) -> bool:
         """Return whether pyswarm's agent holds the service's new task back until Swarm's container has ended.

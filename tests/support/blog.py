@@ -30,12 +30,16 @@ class Node(AbstractResolver):
 
 
 class Browser:
-    """Requests pages of the blog through its route. `root` is the certificate of the cluster's authority."""
+    """Requests pages of the blog through its route. `root` is the certificate of the cluster's authority.
 
-    def __init__(self, host: Host, root: str) -> None:
+    Without `root`, it uses the published port.
+    """
+
+    def __init__(self, host: Host, root: str | None = None) -> None:
         self.node, trust = Node(host), ssl.create_default_context(cadata=root)
+        url = BLOG if root else "http://blog.test:8080"
         connector = aiohttp.TCPConnector(resolver=self.node, use_dns_cache=False, force_close=True, ssl=trust)
-        self.session = aiohttp.ClientSession(BLOG, connector=connector, timeout=aiohttp.ClientTimeout(60))
+        self.session = aiohttp.ClientSession(url, connector=connector, timeout=aiohttp.ClientTimeout(60))
 
     async def get(self, path: str) -> str:
         async with self.session.get(path) as response:

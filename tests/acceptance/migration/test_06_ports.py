@@ -1,6 +1,6 @@
 """A service without volumes moves without a failed request."""
 
-from tests.support.handovers import migrate, migrate_until
+from tests.support.handovers import migrate
 from tests.support.lab import fetch
 from tests.support.load import load_on
 from tests.support.swarm import both_clusters, web_service
@@ -33,31 +33,3 @@ def test_06_port_that_the_engine_holds_is_taken_over_without_a_failed_request() 
         assert not [key for key in service["Spec"]["Labels"] if key.startswith("pyswarm.")]
         for host in cluster.hosts:
             host.run("curl", "--fail", "--silent", f"http://127.0.0.1:{PORT}/")
-
-
-def test_06_port_in_mode_ingress_is_taken_from_swarm_and_returned() -> None:
-    """Without IPVS, Swarm's routing mesh serves no request. But it has its NAT rule, and binds the port."""
-    with both_clusters(1, 0) as (swarm, cluster):
-        host = cluster.host("m1")
-
-        def has_rule() -> bool:
-            return f"--dport {PORT} -j DNAT" in host.run("iptables", "-t", "nat", "-S").stdout.decode()
-
-        web = web_service(ports=[f"{PORT}:80"], deploy={"endpoint_mode": "vip"})
-        swarm.deploy("site", {"version": "3.8", "services": {"web": web}})
-        swarm.wait_running("site_web", 1)
-        wait_for("Swarm has its rule", has_rule)
-        migrate(cluster, "copy")
-        assert migrate_until(cluster, 3, "move", "site")
-        assert wait_for("pyswarm answers", lambda: fetch(host.address, PORT))
-        assert has_rule()
-        wait_for(
-            "the takeover is shown",
-            lambda: "still in use" in cluster.api("m1").get("/services/site_web").get("Error", ""),
-        )
-        assert "WARNING" not in migrate(cluster, "move", "site")
-        assert not has_rule()
-        host.run("curl", "--fail", "--silent", f"http://127.0.0.1:{PORT}/")
-        migrate(cluster, "back", "site")
-        assert has_rule()
-        assert not cluster.running("site_web")

@@ -78,7 +78,11 @@ def is_installed(host: Host) -> bool:
 
 async def test_08_posts_are_kept_through_move_back_and_move(swarm: Swarm) -> None:
     hosts = swarm.cluster.hosts
-    swarm.deploy("blog", for_swarm(EXAMPLES / "blog/docker-compose.yml"))
+    project = for_swarm(EXAMPLES / "blog/docker-compose.yml")
+    # WordPress waits for these names, which Swarm's resolver cannot look up without the internet.
+    names = ("api.wordpress.org", "wordpress.org", "blog.test")
+    project["services"]["wordpress"]["extra_hosts"] = [f"{name}:127.0.0.1" for name in names]
+    swarm.deploy("blog", project)
     wait_for("the blog finds its database", lambda: all(map(has_database, hosts)), TIMEOUT)
     browser = Browser(hosts[0])
     async with browser.session:

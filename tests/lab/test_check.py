@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from core.ports import DATA_PATH_PORT
 from tests.support.api_server import serve
 from tests.support.fake_engine import FakeEngine
 from tests.support.fake_node import FakeNode
 from tests.support.namespaces import Hosts, Namespace, run, udp_server
-from worker.network.plan import DEFAULT_PORT
 
 pytestmark = pytest.mark.lab
 
@@ -72,7 +72,7 @@ async def test_check_finds_problems_on_this_machine_and_on_the_way_to_another_ma
     own.call(run, "nft", FIREWALL)
     own.call(run, "iptables", "-A", "INPUT", "-p", "tcp", "--dport", "2377:7947", "-j", "DROP")
     other.call(run, "nft", CLOSED)
-    with closing(own.call(udp_server, DEFAULT_PORT)):
+    with closing(own.call(udp_server, DATA_PATH_PORT)):
         code, found = await check(own, engine, tmp_path, "192.168.55.2")
     assert code == 1
     assert "run `sysctl -w net.ipv4.conf.all.rp_filter=2`" in found["settings error"][0]

@@ -9,11 +9,12 @@ from contextlib import ExitStack, closing
 import pytest
 
 from core.model import NetworkPeer, NetworkSettings, Subnet
+from core.ports import DATA_PATH_PORT
 from tests.support.lab import CONFIG, Cluster, ignoring_errors, new_hosts
 from tests.support.namespaces import Hosts, Namespace, run, udp_server
 from tests.support.waiting import wait_for
 from worker.network.kernel import Kernel
-from worker.network.plan import DEFAULT_PORT, bridge_name
+from worker.network.plan import bridge_name
 from worker.network.routes import host_subnets, overlapping_subnet
 from worker.network.state import KnownNetwork
 
@@ -24,7 +25,7 @@ PEER = NetworkPeer("task", ("10.7.0.10",), "node1", "192.168.55.1")
 NETWORKS = {ID: KnownNetwork(ID, NetworkSettings("back", 4096, (Subnet("10.7.0.0/16", "10.7.0.1"),)), {"task": PEER})}
 FIREWALL = "add table inet office; add chain inet office fw { type filter hook forward priority 0; policy drop; }"
 PREPARE = "from worker.network.probe import prepare; print(prepare())"
-PROGRAM = f"import socket, time; s = socket.socket(type=2); s.bind(('', {DEFAULT_PORT})); time.sleep(600)"
+PROGRAM = f"import socket, time; s = socket.socket(type=2); s.bind(('', {DATA_PATH_PORT})); time.sleep(600)"
 
 
 @pytest.fixture
@@ -74,7 +75,7 @@ def test_small_mtu_of_the_link_to_other_nodes_is_reported(host: Namespace, kerne
 
 def test_program_on_the_vxlan_port_is_reported(host: Namespace, kernel: Kernel) -> None:
     host.ip(f"link add {bridge_name(ID)} type bridge")
-    with closing(host.call(udp_server, DEFAULT_PORT)):
+    with closing(host.call(udp_server, DATA_PATH_PORT)):
         errors = host.call(kernel.apply, NETWORKS)
     assert errors[ID].startswith("another program uses the UDP port that overlay networks need: stop that program")
     assert host.call(kernel.apply, NETWORKS) == {}

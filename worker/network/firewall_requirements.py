@@ -4,8 +4,8 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from core.model import tunnels
-from core.ports import DNS_PORT, RELAY_PORT
-from worker.network.plan import BRIDGE_PREFIX, DEFAULT_PORT
+from core.ports import DATA_PATH_PORT, DNS_PORT, RELAY_PORT
+from worker.network.plan import BRIDGE_PREFIX
 from worker.network.rulesets import FORWARD, INPUT, OUTPUT, Packet, Ruleset, dropping_chain
 from worker.network.state import Networks
 
@@ -74,7 +74,7 @@ def of_networks(networks: Networks, node_id: str) -> Iterator[Requirement]:
     peers = (peer for network in networks.values() for peer in network.peers.values())
     if other := next((peer.node_addr for peer in peers if peer.node_id != node_id and peer.node_addr), ""):
         plain = [network for network in networks.values() if not network.is_encrypted]
-        ports = {network.settings.data_path_port or DEFAULT_PORT for network in plain}
+        ports = {network.settings.data_path_port or DATA_PATH_PORT for network in plain}
         yield from between_nodes(ports, 6 if ":" in other else 4, encrypts=len(plain) < len(networks))
 
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from core.model.ingress import IngressNetwork
 from core.model.network import node_mac_address
+from core.ports import DATA_PATH_PORT
 from worker.network.state import KnownNetwork, Networks
 
 BRIDGE_PREFIX = "psw"
@@ -18,7 +19,6 @@ DEVICE_PREFIX = "pvx"
 LOOPBACK = "lo"
 ROUTE_PROTOCOL = "140"
 """Marks this program's routes."""
-DEFAULT_PORT = 4789
 _OVERHEAD_IPV4, _OVERHEAD_IPV6 = 50, 70
 """The bytes that VXLAN adds to a packet."""
 _TUNNEL_IPV4, _TUNNEL_IPV6 = 60, 80
@@ -131,7 +131,7 @@ def plan(networks: Networks, node_id: str, link: NodeLink = DEFAULT_LINK, has_tu
         name, settings, is_encrypted = device_name(network.id), network.settings, network.is_encrypted
         if is_encrypted and not has_tunnel:
             continue
-        port = settings.data_path_port or DEFAULT_PORT
+        port = settings.data_path_port or DATA_PATH_PORT
         local = "" if is_encrypted else link.address
         devices[name] = Device(bridge_name(network.id), settings.vni, port, local, mtu(network, link), is_encrypted)
         for peer in network.peers.values():

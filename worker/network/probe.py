@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from worker.network.plan import DEFAULT_PORT, DEVICE_PREFIX, NodeLink
+from core.ports import DATA_PATH_PORT
+from worker.network.plan import DEVICE_PREFIX, NodeLink
 
 OVERLAY, IPV6 = "overlay", "ipv6"
 PUBLISHED_PORTS = "published-ports"
@@ -61,7 +62,7 @@ def _vxlan_problem(name: str) -> str:
     try:
         subprocess.run(delete, capture_output=True)  # a killed process may have left this device
         added = subprocess.run(
-            ["ip", "link", "add", name, "type", "vxlan", "id", "1", "dstport", str(DEFAULT_PORT)],
+            ["ip", "link", "add", name, "type", "vxlan", "id", "1", "dstport", str(DATA_PATH_PORT)],
             capture_output=True,
             text=True,
         )

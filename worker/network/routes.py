@@ -8,9 +8,10 @@ from ipaddress import IPv4Network, ip_address, ip_network
 from itertools import islice
 
 from core.limits import SITE_PREFIX
+from core.ports import DATA_PATH_PORT
 from worker.network import rtnetlink
 from worker.network.dns.resolvers import dns_servers
-from worker.network.plan import BRIDGE_PREFIX, DEFAULT_PORT
+from worker.network.plan import BRIDGE_PREFIX
 from worker.network.rtnetlink import IPAddress, IPNetwork, Route
 from worker.network.state import Networks
 
@@ -123,6 +124,6 @@ def _source_for(address: IPAddress) -> IPAddress | None:
     """Return the address from which the host reaches `address`; None if there is no route. No packet is sent."""
     family = socket.AF_INET if address.version == 4 else socket.AF_INET6
     with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
-        probe.connect((str(address), DEFAULT_PORT))
+        probe.connect((str(address), DATA_PATH_PORT))
         return ip_address(probe.getsockname()[0])
     return None

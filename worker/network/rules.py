@@ -16,9 +16,10 @@ from string import Template
 
 from core.linux.filter_tables import Table
 from core.model.network import NetworkPeer, node_mac_address
+from core.ports import DATA_PATH_PORT
 from worker.network.dns.rules import QUERY
 from worker.network.fast_path import CLIENT_PORTS
-from worker.network.plan import BRIDGE_PREFIX, DEFAULT_PORT, bridge_name, mac_address
+from worker.network.plan import BRIDGE_PREFIX, bridge_name, mac_address
 from worker.network.state import KnownNetwork, Networks, has_external_access, memberships
 
 TABLE = "inet pyswarm"
@@ -122,7 +123,7 @@ _RULES = {
 
 
 def rules(networks: Networks, node_id: str) -> Table:
-    ports = ", ".join(sorted({str(network.settings.data_path_port or DEFAULT_PORT) for network in networks.values()}))
+    ports = ", ".join(sorted({str(network.settings.data_path_port or DATA_PATH_PORT) for network in networks.values()}))
     chains = {
         **_RULES,
         # Without `notrack`, the kernel would track each connection between containers twice.
@@ -234,7 +235,7 @@ def _from_others(networks: Networks) -> Iterator[str]:
     """
     by_port: dict[int, list[KnownNetwork]] = {}
     for network in networks.values():
-        by_port.setdefault(network.settings.data_path_port or DEFAULT_PORT, []).append(network)
+        by_port.setdefault(network.settings.data_path_port or DATA_PATH_PORT, []).append(network)
     for port, members in sorted(by_port.items()):
         identifiers = ", ".join(str(vni) for vni in sorted({network.settings.vni for network in members}))
         yield f"udp dport {port} @th,96,24 {{ {identifiers} }} fib daddr type local drop"

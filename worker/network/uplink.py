@@ -4,8 +4,9 @@ import socket
 from contextlib import suppress
 from ipaddress import ip_address
 
+from core.ports import DATA_PATH_PORT
 from worker.network import rtnetlink
-from worker.network.plan import DEFAULT_LINK, DEFAULT_PORT, NodeLink
+from worker.network.plan import DEFAULT_LINK, NodeLink
 
 _MTU_OPTIONS = {socket.AF_INET: (socket.IPPROTO_IP, 14), socket.AF_INET6: (socket.IPPROTO_IPV6, 24)}
 """The socket options IP_MTU and IPV6_MTU."""
@@ -32,7 +33,7 @@ def _mtu_to(address: str) -> int:
     with suppress(OSError, ValueError):
         family = socket.AF_INET if ip_address(address).version == 4 else socket.AF_INET6
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
-            probe.connect((address, DEFAULT_PORT))
+            probe.connect((address, DATA_PATH_PORT))
             return probe.getsockopt(*_MTU_OPTIONS[family])
     return 0
 

@@ -6,10 +6,9 @@ from socketserver import BaseRequestHandler, ThreadingUDPServer
 from threading import Thread
 
 from core.model import tunnels
-from core.ports import DNS_PORT, JOINING_OFFSET, MANAGER_PORT, RELAY_PORT
+from core.ports import DATA_PATH_PORT, DNS_PORT, JOINING_OFFSET, MANAGER_PORT, RELAY_PORT
 from ingress.dns.resolvers import RESOLV_CONF, nameservers
 from pyswarm.tools.dev.shell import run
-from worker.network.plan import DEFAULT_PORT
 
 PUBLISHED_PORTS = "8000:8999"
 """The range that the firewall opens for published ports."""
@@ -33,7 +32,7 @@ def start_firewall() -> None:
             "-m conntrack --ctstate RELATED,ESTABLISHED",
             f"-p {icmp}",
             *(f"-p tcp --dport {port}" for port in (MANAGER_PORT, MANAGER_PORT + JOINING_OFFSET, RELAY_PORT)),
-            *(f"-p udp --dport {port}" for port in (DEFAULT_PORT, tunnels.PORT)),
+            *(f"-p udp --dport {port}" for port in (DATA_PATH_PORT, tunnels.PORT)),
             *(f"-p {protocol} --dport {PUBLISHED_PORTS}" for protocol in ("tcp", "udp")),
         ):
             run(command, "-A", "INPUT", *rule.split(), "-j", "ACCEPT")

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from core.model.tunnels import PORT, USERSPACE
+from core.ports import DATA_PATH_PORT
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.support.containers import SERVER, containers
 from tests.support.encrypted_cluster import captured
@@ -13,7 +14,6 @@ from tests.support.encryption import userspace_wireguard
 from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.versions import LAST_RELEASE, unpack
 from tests.support.waiting import wait_for
-from worker.network.plan import DEFAULT_PORT
 from worker.network.tunnel.wireguard import encryption_problem
 
 NO_KERNEL = "the kernel has no WireGuard"
@@ -52,7 +52,7 @@ def test_05_node_without_wireguard_and_old_node_get_no_such_task_or_network(tmp_
             assert {task["NodeID"] for task in tasks} == {cluster.nodes()["m1"]["ID"]}
             for host in cluster.hosts:  # the relays forward over TLS
                 cluster.answers(host, 8080, 3)
-        assert not capture.to_port(DEFAULT_PORT)
+        assert not capture.to_port(DATA_PATH_PORT)
 
         explained = cluster.pyswarm("m1", "service", "explain", "inner", check=False)
         print(explained)
@@ -103,4 +103,4 @@ def test_05_closed_port_is_named_and_tasks_leave_a_node_that_loses_wireguard() -
             wait_for("both tasks run on m1", lambda: [task["NodeID"] for task in cluster.running("db")] == wanted)
             wait_for("w1 has no container", lambda: not cluster.containers("w1"))
         assert "can no longer encrypt" in cluster.pyswarm("m1", "service", "ps", "--no-trunc", "db")
-        assert not capture.to_port(DEFAULT_PORT)
+        assert not capture.to_port(DATA_PATH_PORT)

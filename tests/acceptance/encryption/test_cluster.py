@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from core.model.tunnels import PORT
+from core.ports import DATA_PATH_PORT
 from core.routes import ROUTER_NAME
 from manager.backup.sealed import unseal
 from pyswarm.common.socket_path import DEFAULT_SOCKET
@@ -23,7 +24,6 @@ from tests.support.encryption import MARKER, userspace_wireguard
 from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.routes import create_backend, curl, wait_for_status
 from tests.support.waiting import wait_for
-from worker.network.plan import DEFAULT_PORT
 
 STATE = "/var/lib/pyswarm"
 BACKUP = "/srv/host/backup"
@@ -96,7 +96,7 @@ def test_01_names_virtual_ips_ipv6_and_attached_containers(cluster: Cluster) -> 
             assert {name for item in addresses if (":" in item) == is_ipv6 for name in servers[0].ask(item)} == everyone
         assert echoed(servers[0], "guest")
     w2.run("docker", "--host", f"unix://{DEFAULT_SOCKET}", "rm", "-f", "guest")
-    assert (capture.count(MARKER), capture.to_port(DEFAULT_PORT)) == (0, [])
+    assert (capture.count(MARKER), capture.to_port(DATA_PATH_PORT)) == (0, [])
     assert capture.to_port(PORT)
     assert "Encrypt Networks: true" in cluster.pyswarm("m1", "info")
     assert "Implementation:\twireguard-go" in cluster.pyswarm("m1", "node", "inspect", "--pretty", "w1")
@@ -162,7 +162,7 @@ def test_01_route_reaches_a_task_on_another_node_through_the_encrypted_ingress_n
         cluster.pyswarm("m1", "service", "update", "--force", "--update-order=start-first", "web")
         rotate(cluster, "m1", "w1", "w2")
         assert [curl(host, "https://shop.test/", *header).status for host in cluster.hosts] == [200] * 3
-    assert [(capture.count(MARKER), capture.to_port(DEFAULT_PORT)) for capture in captures] == [(0, [])] * 3
+    assert [(capture.count(MARKER), capture.to_port(DATA_PATH_PORT)) for capture in captures] == [(0, [])] * 3
     cluster.pyswarm("m1", "service", "rm", "web")
 
 

@@ -10,6 +10,7 @@ from contextlib import ExitStack
 import pytest
 
 from core.model.tunnels import PORT
+from core.ports import DATA_PATH_PORT
 from pyswarm.tools.dev import Host
 from tests.support.containers import SERVER, Container, containers
 from tests.support.encrypted_cluster import address_of, captured, in_container, on_host, stream
@@ -18,7 +19,6 @@ from tests.support.lab import Cluster, ignoring_errors, new_hosts
 from tests.support.namespaces import udp_client, udp_server
 from tests.support.waiting import wait_for
 from worker.network.namespace import call_in
-from worker.network.plan import DEFAULT_PORT
 
 IDLE = 300
 """Seconds. The NAT forgets an idle connection after 30 s."""
@@ -78,7 +78,7 @@ def test_02_first_connections_of_new_tasks_succeed_and_are_encrypted(cluster: Cl
             wait_for(
                 "the response", lambda name=f"from-{node}": "secret" in cluster.pyswarm("m1", "service", "logs", name)
             )
-    assert (capture.count(MARKER), capture.to_port(DEFAULT_PORT)) == (0, [])
+    assert (capture.count(MARKER), capture.to_port(DATA_PATH_PORT)) == (0, [])
     cluster.pyswarm("m1", "service", "rm", "first", "from-w1", "from-w2")
 
 
@@ -91,7 +91,7 @@ def test_03_cleartext_frame_of_a_member_is_dropped_without_any_rule(cluster: Clu
     tunnel_address = tunnel.stdout.split()[-1].decode().removesuffix("/32")
     with ExitStack() as stack:
         server = stack.enter_context(in_container(target, lambda: udp_server(7000)))
-        clear = stack.enter_context(on_host(member.host, lambda: udp_client(target.host.address, DEFAULT_PORT)))
+        clear = stack.enter_context(on_host(member.host, lambda: udp_client(target.host.address, DATA_PATH_PORT)))
         daemon = cluster.daemon("m1")
         os.kill(daemon, signal.SIGSTOP)  # otherwise, it would restore its rules
         stack.callback(os.kill, daemon, signal.SIGCONT)
@@ -101,7 +101,7 @@ def test_03_cleartext_frame_of_a_member_is_dropped_without_any_rule(cluster: Clu
         clear.send(frame)
         assert not arrives(server, 1)
         with call_in(
-            member.host.path(f"/run/netns/{namespace}"), lambda: udp_client(tunnel_address, DEFAULT_PORT), ""
+            member.host.path(f"/run/netns/{namespace}"), lambda: udp_client(tunnel_address, DATA_PATH_PORT), ""
         ) as inner:
             inner.send(frame)
         assert arrives(server, 10), "the same frame passes through the tunnel"

@@ -17,13 +17,14 @@ from core.linux.host_changes import HostChanges, Part
 from core.linux.nftables import Nftables
 from core.model import NetworkPeer, NetworkSettings, Subnet
 from core.model.tunnels import PORT, USERSPACE, Tunnel
+from core.ports import DATA_PATH_PORT
 from tests.support.apt import install
 from tests.support.encryption import MARKER, Capture, Stream, arrives, vxlan_frame
 from tests.support.namespaces import Hosts, Namespace, run, tcp_client, udp_client, udp_server
 from tests.support.waiting import wait_for
 from worker.network.kernel import Kernel, interfaces
 from worker.network.namespace import call_in
-from worker.network.plan import DEFAULT_PORT, bridge_name, device_name, mac_address
+from worker.network.plan import bridge_name, device_name, mac_address
 from worker.network.state import KnownNetwork
 from worker.network.tunnel import device
 from worker.network.tunnel.encryption import Encryption
@@ -83,7 +84,7 @@ class Node:
         return call_in(self.namespace, lambda: wireguard.peers(self.encryption.device.name), "the tunnel")
 
     def send_in_tunnel(self, payload: bytes, to: str) -> None:
-        with call_in(self.namespace, lambda: udp_client(to, DEFAULT_PORT), "the tunnel") as sock:
+        with call_in(self.namespace, lambda: udp_client(to, DATA_PATH_PORT), "the tunnel") as sock:
             sock.send(payload)
 
 
@@ -159,14 +160,14 @@ def test_02_link_shows_only_the_data_of_plain_networks(world: World, network: in
     with world.capture(1) as capture, world.stream(network, 1, 2) as stream:
         stream.wait()
     assert bool(capture.count(MARKER)) == (network == PLAIN)
-    assert capture.to_port(DEFAULT_PORT if network == PLAIN else PORT)
+    assert capture.to_port(DATA_PATH_PORT if network == PLAIN else PORT)
 
 
 def test_03_cleartext_frame_of_a_member_reaches_only_a_plain_network(world: World) -> None:
     target, sender = world.nodes[1], world.nodes[2]
     with ExitStack() as stack:
         servers = {key: stack.enter_context(target.containers[key].call(udp_server, 7000)) for key in (SECRET, PLAIN)}
-        sock = stack.enter_context(sender.host.call(udp_client, target.address, DEFAULT_PORT))
+        sock = stack.enter_context(sender.host.call(udp_client, target.address, DATA_PATH_PORT))
         nftables = stack.enter_context(closing(target.host.call(Nftables)))
         for command in ("list tables", "flush ruleset"):
             nftables.run(command)
@@ -199,7 +200,7 @@ def test_04_deleted_tunnel_sends_nothing_and_is_repaired(world: World, part: str
         wait_for("a handshake", lambda: node.peers()[world.tunnels[2].key].handshake)
         incoming.wait()
     assert not capture.count(MARKER)
-    assert not capture.to_port(DEFAULT_PORT)
+    assert not capture.to_port(DATA_PATH_PORT)
 
 
 def test_04_restart_keeps_the_sessions_and_loses_no_packet(world: World) -> None:

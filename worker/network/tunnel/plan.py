@@ -6,7 +6,8 @@ from typing import NamedTuple
 
 from core.linux.filter_tables import Table
 from core.model.tunnels import Tunnel
-from worker.network.plan import DEFAULT_PORT, NodeLink
+from core.ports import DATA_PATH_PORT
+from worker.network.plan import NodeLink
 from worker.network.state import Networks
 
 KEEPALIVE = 25
@@ -80,7 +81,7 @@ def tunnel_plan(networks: Networks, node_id: str, key: KeyPair, link: NodeLink) 
             if tunnel.next_key:
                 peers[tunnel.next_key] = Peer(tunnel.next_address, other.node_addr)
                 addresses.add(tunnel.next_address)
-        senders[network.settings.data_path_port or DEFAULT_PORT, network.settings.vni] = frozenset(addresses)
+        senders[network.settings.data_path_port or DATA_PATH_PORT, network.settings.vni] = frozenset(addresses)
     return TunnelPlan(key, address, link.tunnel_mtu, peers, nodes, senders)
 
 

@@ -7,9 +7,10 @@ import pytest
 
 from core.model import NetworkChange, NetworkPeer
 from core.model.tunnels import PORT, Tunnel
+from core.ports import DATA_PATH_PORT
 from tests.unit.worker.network.networks import ADDRESSES, HERE, known, network, network_id, peer
 from worker.network.firewall_requirements import of_networks
-from worker.network.plan import DEFAULT_PORT, NodeLink, commands, device_name, mtu, plan
+from worker.network.plan import NodeLink, commands, device_name, mtu, plan
 from worker.network.rules import rules
 from worker.network.tunnel.keys import Keys
 from worker.network.tunnel.plan import (
@@ -62,7 +63,7 @@ def test_rotation_accepts_both_keys_of_a_peer_and_sends_to_the_first() -> None:
     found = tunnel_plan(networks, HERE, KEY, NodeLink())
     assert found.address == "100.64.0.4"
     assert found.peers == {b"other": PEER._replace(keepalive=KEEPALIVE), b"next": PEER._replace(address="100.64.0.3")}
-    assert found.senders == {(DEFAULT_PORT, 4097): {"100.64.0.2", "100.64.0.3"}}
+    assert found.senders == {(DATA_PATH_PORT, 4097): {"100.64.0.2", "100.64.0.3"}}
     assert list(found.nodes) == [b"other"]
     assert list(plan(networks, HERE).nodes.values()) == ["100.64.0.2"]
 

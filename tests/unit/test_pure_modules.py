@@ -17,17 +17,17 @@ PURE_MODULES = {
     "ingress/kernel": "ages rules",
     "ingress/relay": "balance proxy_protocol",
     "ingress/dns": "table wire",
-    "manager": "controller_runner ingress_network path_access version_skew",
+    "manager": "controller_runner encryption ingress_network path_access version_skew",
     "manager/allocator": "*",
     "manager/attachments": "changes",
     "manager/certificates/acme": "addresses failure",
-    "manager/control": "address_warnings ambiguous_names canaries explain filters fixed_addresses kinds lookup"
-    " networks nodes objects overlaps port_errors proxied_ports references remedies router secrets_and_configs"
-    " services",
+    "manager/control": "address_warnings ambiguous_names canaries encryption_problems explain filters fixed_addresses"
+    " kinds lookup networks nodes objects overlaps port_errors proxied_ports references remedies router"
+    " secrets_and_configs services",
     "manager/control/findings": "*",
     "manager/control/validation": "*",
     "manager/dispatcher": "assignments images inbox info nodes reports volumes",
-    "manager/distribution": "change_log ingress_state network_entries network_log network_state"
+    "manager/distribution": "change_log ingress_state key_rotation network_entries network_log network_state"
     " route_claims route_servers router_state router_sync",
     "manager/images": "*",
     "manager/logbroker": "order part",
@@ -47,11 +47,13 @@ PURE_MODULES = {
     "pyswarm/daemon/api/history": "*",
     "pyswarm/daemon/wire": "discovery",
     "pyswarm/tools/monitoring": "*",
-    "pyswarm/client": "log_lines",
+    "pyswarm/client": "log_lines stopping",
     "pyswarm/client/compose": "builds canary dotenv readings templates yaml_events"
     " document fixed_addresses interpolation merge mounts names networks normal output section"
     " services shell_words start_order unsupported",
     "pyswarm/client/deployment": "existing_networks options port_order reporter",
+    "pyswarm/client/migration": "copies leftovers notes status steps nodes state "
+    "handover mounts pins places remnants specs startup tasks",
     "pyswarm/client/project_files": "layout",
     "pyswarm/client/images": "dockerfile dockerignore",
     "pyswarm/client/hosts": "facts",
@@ -66,6 +68,7 @@ PURE_MODULES = {
     "worker": "listeners machine managers payload",
     "worker/engine_calls": "allowed network_names terminal_size",
     "worker/executor/docker": "config describe health logs pull_policy run_options",
+    "worker/network/tunnel": "plan",
     "worker/network": "conntrack_timeouts fast_path firewall_requirements plan rules rulesets stale_connections state",
     "worker/network/dns": "container_settings rules zones",
     "worker/router": "certificates config container counters layout",

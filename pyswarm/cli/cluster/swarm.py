@@ -12,7 +12,10 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
+from core import engine_swarm
 from core.errors import PyswarmError
+from core.model import tunnels
+from core.ports import JOINING_OFFSET, RELAY_PORT
 from core.progress import JOINING
 from core.volumes import Policy
 from pyswarm.cli.cluster.options import (
@@ -132,7 +135,8 @@ def _with_settings(spec: Json, given: dict[str, Any]) -> Json:
     "--data-path-port",
     type=COUNT,
     default="0",
-    help="The UDP port for the packets of overlay networks, from 1024 to 49151 (default 4789).",
+    help="The UDP port for the packets of overlay networks, from 1024 to 49151 (default 4789; 4799 if "
+    "Docker Swarm has that port).",
 )
 @click.option(
     "--default-addr-pool",
@@ -155,6 +159,13 @@ def _with_settings(spec: Json, given: dict[str, Any]) -> Json:
     "other managers first, because they could form a second cluster.",
 )
 @click.option("--autolock", is_flag=True, help="Require the unlock key after a manager's restart.")
+@click.option(
+    "--encrypt-networks",
+    is_flag=True,
+    help="Encrypt the packets between nodes in all networks, also in the ingress network, unless a network has the "
+    "option encrypted=false. Traffic from clients and to the outside is not covered. Nodes need WireGuard, and "
+    "UDP port 7948.",
+)
 @_setting_options
 @click.pass_context
 def init(
@@ -172,6 +183,7 @@ def init(
     availability: str,
     force_new_cluster: bool,
     autolock: bool,
+    encrypt_networks: bool,
     **settings: Any,
 ) -> None:
     if ssh is not None:
@@ -183,6 +195,8 @@ def init(
         raise click.UsageError("--package and --context-name need --ssh")
     keep_listen_addr = force_new_cluster and ctx.get_parameter_source("listen_addr") is ParameterSource.DEFAULT
     ensure_daemon(ctx.obj)
+    if encrypt_networks and ctx.obj.feature_level() < tunnels.SINCE:
+        raise click.ClickException("the daemon cannot encrypt networks: update pyswarm, and restart the daemon")
     if not ctx.obj.is_remote:
         warn_about_machine(ctx.obj, data_path_port)
     node_id = ctx.obj.post(
@@ -197,14 +211,14 @@ def init(
             "Availability": availability,
             "ForceNewCluster": force_new_cluster,
             "AutoLockManagers": autolock,
-            "Spec": _with_settings({"Labels": {}}, settings),
+            "Spec": _with_settings({"Labels": {}} | ({"EncryptNetworks": True} if encrypt_networks else {}), settings),
         },
     )
     click.echo(f"Swarm initialized: current node ({node_id}) is now a manager.\n")
     print_how_to_join(ctx.obj)
     if autolock:
         print_unlock_key(ctx.obj)
-    _print_docker_context(ctx.obj)
+    _print_next_steps(ctx.obj)
 
 
 @command("join", "Join a cluster as a worker or manager, depending on the token.")
@@ -248,11 +262,27 @@ def join(
         )
     role = "manager" if client.get("/info")["Swarm"]["ControlAvailable"] else "worker"
     click.echo(f"This node joined a swarm as a {role}.")
-    _print_docker_context(client)
+    _print_next_steps(client)
 
 
-def _print_docker_context(client: Client) -> None:
+def _print_next_steps(client: Client) -> None:
     """Print to standard error, because scripts parse the standard output of `init` and `join`."""
+    info = client.get("/info")
+    if f"WARNING: {engine_swarm.WARNING}" not in (info.get("Warnings") or ()):
+        print_docker_context(client)
+        return
+    text = "\nDocker Swarm keeps running on this machine, and the `docker` command still talks to it.\n"
+    if cluster := info["Swarm"].get("Cluster"):
+        port = int(manager_address(client).rpartition(":")[2])
+        udp = f"{cluster['DataPathPort']}{f' and {tunnels.PORT}' if cluster['Spec'].get('EncryptNetworks') else ''}"
+        text += (
+            f"In firewalls between the nodes, open TCP {port} and {port + JOINING_OFFSET} on managers, and TCP "
+            f"{RELAY_PORT} and UDP {udp} on all nodes.\n"
+        )
+    click.echo(f"{text}When all machines have joined, run `pyswarm migrate plan` on a manager of both.", err=True)
+
+
+def print_docker_context(client: Client) -> None:
     host = client.host
     for address in client.remote_addresses:  # without a path, Docker's client would use the engine's socket
         host = f"ssh://{address.login}{address.socket}"

@@ -13,7 +13,7 @@ from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from core.errors import FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
+from core.errors import LEAVE_DELETES, FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
 from core.faults import describe, keep_running
 from core.late_imports import import_late
 from core.logs import logger
@@ -23,6 +23,7 @@ from identity.unlock import parse_unlock_key
 from pyswarm.daemon.attachments.service import NodeAttachments
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.addresses import HostPort, own_address, remember_interfaces, without_alias
+from pyswarm.daemon.node.beside_swarm import with_listen_port
 from pyswarm.daemon.node.engine import engine_info
 from pyswarm.daemon.node.failed_start import report_failed_start
 from pyswarm.daemon.node.joining import join_cluster
@@ -147,7 +148,8 @@ class LocalNodeApi:
         keychain = load_keychain(self._state.certificates, self._unlock_key)
         if keychain is None:
             raise FailedPrecondition(
-                f"{self._state.certificates} holds no certificate; run `pyswarm leave --force`, then join again"
+                f"{self._state.certificates} holds no certificate; run `pyswarm leave --force`, then join again. "
+                f"{LEAVE_DELETES}"
             )
         self._locked = False
         member = Member(self._config, self._state, membership, keychain.credentials, keychain)
@@ -215,6 +217,7 @@ class LocalNodeApi:
         from pyswarm.daemon.node.recovery import restore, spooled
 
         request = replace(request, advertise_addr=without_alias(request.advertise_addr))
+        request = with_listen_port(request, await self.engine_info())
         self._check_in_no_cluster()
         try:
             async with spooled(backup, self._state.path) as file, self._change_lock:

@@ -3,6 +3,7 @@
 node.json        the arguments of `init` or `join`
 interfaces.json  the network interface of each IP address
 certificates/    the node's certificate and key, and the cluster's root certificate
+tunnel.key       the private key for encrypted networks
 raft/            a manager's Raft log and snapshots
 worker.db        the tasks assigned to this node
 mounts/          the tasks' secrets and configs, in memory file systems
@@ -29,7 +30,7 @@ from dataclasses import asdict, dataclass
 from fnmatch import fnmatch
 from pathlib import Path
 
-from core.errors import FailedPrecondition
+from core.errors import LEAVE_DELETES, FailedPrecondition
 from core.files import make_private_folder, replace_private_file, sync_folder
 
 NODE_FILE = "node.json"
@@ -41,6 +42,7 @@ _OURS = (
     f"{NODE_FILE}.new",
     f"{_INTERFACES_FILE}*",
     "certificates",
+    "tunnel.key*",
     "raft",
     "raft.new",
     "relay.sock",
@@ -96,6 +98,7 @@ class StateDir:
         make_private_folder(path)
         self.path = path
         self.certificates = path / "certificates"
+        self.tunnel_key = path / "tunnel.key"
         self.raft = path / "raft"
         self.worker_database = path / "worker.db"
         self.mounts = path / "mounts"
@@ -134,7 +137,7 @@ class StateDir:
             return None
         except (ValueError, TypeError, KeyError) as error:
             raise FailedPrecondition(
-                f"{self._node} is damaged ({error}); run `pyswarm leave --force`, then join again"
+                f"{self._node} is damaged ({error}); run `pyswarm leave --force`, then join again. {LEAVE_DELETES}"
             ) from None
 
     def save(self, membership: Membership) -> None:

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from core.errors import InvalidArgument
 from core.model import Cluster, ClusterSpec
+from core.ports import DATA_PATH_PORT
 from core.volumes import parse_policy
 from manager.control.api import Rotations
 from pyswarm.daemon.wire.fields import UINT64_MAX, Fields
@@ -13,8 +14,6 @@ from pyswarm.daemon.wire.tls import show_cluster_tls
 
 SUBNET_SIZE = 24
 """The default prefix length of a network's subnet."""
-DATA_PATH_PORT = 4789
-"""The default UDP port for the packets of overlay networks between nodes."""
 _RAFT = {"LogEntriesForSlowFollowers": 500, "ElectionTick": 10, "HeartbeatTick": 1}
 """Docker's defaults for the Raft settings that pyswarm stores but does not use."""
 
@@ -28,7 +27,10 @@ def read_update(body: object, current: ClusterSpec) -> tuple[ClusterSpec, Rotati
     """
     if body in (None, {}):
         return current, Rotations()
-    return read_cluster_spec(Fields(body), current.force_rotate)
+    spec, rotations = read_cluster_spec(Fields(body), current.force_rotate)
+    if isinstance(body, dict) and "EncryptNetworks" in body and spec.encrypt_networks != current.encrypt_networks:
+        raise InvalidArgument("EncryptNetworks cannot be changed: set the option encrypted of each new network")
+    return spec, rotations
 
 
 def read_cluster_spec(fields: Fields, force_rotate: int = 0) -> tuple[ClusterSpec, Rotations]:
@@ -42,6 +44,7 @@ def read_cluster_spec(fields: Fields, force_rotate: int = 0) -> tuple[ClusterSpe
         force_rotate=force_rotate,
         volume_placement=_read_volume_placement(fields),
         image_cache=fields.text("ImageCache"),
+        encrypt_networks=fields.flag("EncryptNetworks"),
         **_read_orchestration(fields.child("Orchestration")),
         **_read_raft(fields.child("Raft")),
     )
@@ -116,6 +119,7 @@ def show_cluster_spec(spec: ClusterSpec) -> Json:
         "TaskDefaults": omit_none(LogDriver=spec.log_driver and show_log_driver(spec.log_driver)),
         "EncryptionConfig": {"AutoLockManagers": spec.auto_lock},
         **omit_zero(VolumePlacement=spec.volume_placement, ImageCache=spec.image_cache),  # not in Docker's API
+        **omit_zero(EncryptNetworks=spec.encrypt_networks),
     }
 
 

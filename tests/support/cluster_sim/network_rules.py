@@ -9,8 +9,10 @@ from itertools import combinations
 from typing import TYPE_CHECKING
 
 from core.model import NetworkPeer, NodeState, Task, TaskState
+from core.model.network import is_encrypted
 from manager.distribution.acks import LIMIT
 from manager.store import Event, EventKind
+from tests.support.cluster_sim.tunnels import check_tunnels
 
 if TYPE_CHECKING:
     from tests.support.cluster_sim.agent import SimAgent
@@ -81,6 +83,9 @@ class NetworkRules:
         for agent, network_id, peer in self._others(task, self._starts):
             self.checked["start"] += 1
             assert peer is not None, f"{task.id} starts, but {agent.id} does not know it in {network_id}"
+            if self._is_encrypted(network_id):
+                self.checked["encrypted start"] += 1
+                assert peer.tunnel is not None, f"{task.id} starts, but {agent.id} lacks the key of its node"
 
     def check_stop(self, task: Task) -> None:
         """No node may send new connections to the task."""
@@ -101,6 +106,10 @@ class NetworkRules:
             for network_id in {address.network_id for address in task.addresses} - ingress:
                 if any(_is_in(other, network_id) and self._is_unfinished(other) for other in agent.running.values()):
                     yield agent, network_id, agent.networks_held.peers.get(network_id, {}).get(task.id)
+
+    def _is_encrypted(self, network_id: str) -> bool:
+        network = self._world.cluster.store.network(network_id)
+        return network is not None and is_encrypted(network.spec.options)
 
     def _is_unfinished(self, task: Task) -> bool:
         stored = self._world.cluster.store.task(task.id)
@@ -132,8 +141,10 @@ class NetworkRules:
     def check_settled(self) -> None:
         """Each node must know exactly the networks that it uses, and all tasks in these networks.
 
-        In the ingress network, a node with tasks must know all nodes. The others know those with tasks and two samples.
+        In the ingress network, a node with tasks must know all nodes. The others know those with tasks, and two
+        samples unless it is encrypted.
         """
+        check_tunnels(self._world)
         store = self._world.cluster.store
         tasks = [task for task in store.tasks() if TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING]
         ingress = {network.id for network in store.networks() if network.spec.ingress}
@@ -145,7 +156,8 @@ class NetworkRules:
             for network_id in ingress:
                 everyone = sorted(other.id for other in store.nodes())
                 serving = {task.node_id for task in tasks if _is_in(task, network_id)}
-                expected[network_id].update(everyone if node.id in serving else {node.id, *serving, *everyone[:2]})
+                samples = [] if self._is_encrypted(network_id) else everyone[:2]
+                expected[network_id].update(everyone if node.id in serving else {node.id, *serving, *samples})
             peers = self._world.agents[node.id].networks_held.peers
             assert {network_id: set(found) for network_id, found in peers.items()} == expected, node.id
             others = [found for network_id, found in peers.items() if network_id not in ingress]

@@ -49,9 +49,9 @@ RUN_FLAGS = {f"--{option.flag}{end}" for option in OPTIONS for end in ("", "-add
 CANARY_FLAGS = {"--canary-steps", "--canary-interval", "--canary-max-errors", "--canary-promote"}
 ONLY_PYSWARM_IN = {
     "service create": RUN_FLAGS | CANARY_FLAGS | {"--route"},
-    "service update": RUN_FLAGS | CANARY_FLAGS | {"--route-add", "--route-rm"},
+    "service update": RUN_FLAGS | CANARY_FLAGS | {"--no-canary", "--route-add", "--route-rm"},
     "node update": {"--move-volumes", "--detach"},
-    "swarm init": {"--ssh", "--package", "--context-name"},
+    "swarm init": {"--ssh", "--package", "--context-name", "--encrypt-networks"},
 }
 
 

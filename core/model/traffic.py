@@ -36,7 +36,7 @@ class RouteCounts:
 
 @dataclass(frozen=True, slots=True)
 class RouteStatus:
-    """What the leader knows about a route from all routers."""
+    """The traffic of a route, summed over all routers."""
 
     service_id: str = ""
     route_key: str = ""

@@ -39,7 +39,7 @@ Traffic = Callable[[str], ServiceTraffic]
 
 @dataclass(slots=True)
 class _Observed:
-    """What this leader has seen of a canary update."""
+    """The state of a canary update that only this leader keeps."""
 
     stored: CanaryStatus
     status: CanaryStatus

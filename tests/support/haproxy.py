@@ -89,7 +89,7 @@ def service(
 
 @dataclass
 class HAProxy:
-    """What runs in one router task."""
+    """The HAProxy process of one router task."""
 
     process: asyncio.subprocess.Process
     folder: Path

@@ -53,7 +53,7 @@ class Verification:
 
     @property
     def awaited_route(self) -> str:
-        """What a route waits for; empty if no route waits."""
+        """The reason why a route is not ready; empty if no route waits."""
         waiting = (item for item in self.findings if "Route" in item and item.get("Undecided"))
         return next((f"{item['URL']}: {item['Message']}" for item in waiting), "")
 

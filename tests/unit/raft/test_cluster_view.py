@@ -88,7 +88,7 @@ def test_error_of_an_unanswered_read_states_the_cause() -> None:
 
 
 def test_slow_leader_does_not_report_a_lost_quorum() -> None:
-    """That error would advise `init --force-new-cluster`."""
+    """The error for a lost quorum advises `init --force-new-cluster`."""
     assert type(leading("abcde", unresponsive="e").no_response()) is Unavailable
 
 

@@ -171,17 +171,16 @@ def test_07_task_waits_for_swarms_writer_without_migrate(mount: str, swarm: Swar
         mounted = f"{mount},target=/data{options}"
         return ("service", "create", *flags, "--name", name, "--mount", mounted, "busybox", "sleep", "999")
 
-    swarm.docker("m1", *create("guarded"))
-    swarm.wait_running("guarded", 1)
-    with recording_runs(swarm, "guarded") as runs:
-        cluster.pyswarm("m1", *create("guarded"))
+    writer = mount.partition(",")[0].removeprefix("type=")  # the other case's container may still be stopping
+    swarm.docker("m1", *create(writer))
+    swarm.wait_running(writer, 1)
+    with recording_runs(swarm, writer) as runs:
+        cluster.pyswarm("m1", *create(writer))
         cluster.pyswarm("m1", *create("reader", ",readonly"))
-        text = f"Docker Swarm's service guarded writes to {mount.rpartition('=')[2]} on this node"
-        wait_for(
-            "explain names Swarm's service", lambda: text in cluster.pyswarm("m1", "service", "explain", "guarded")
-        )
+        text = f"Docker Swarm's service {writer} writes to {mount.rpartition('=')[2]} on this node"
+        wait_for("explain names Swarm's service", lambda: text in cluster.pyswarm("m1", "service", "explain", writer))
         cluster.wait_running("reader", 1)
-        swarm.docker("m1", "service", "rm", "guarded")
-        cluster.wait_running("guarded", 1)
+        swarm.docker("m1", "service", "rm", writer)
+        cluster.wait_running(writer, 1)
     assert [run.cluster for run in runs] == ["Swarm", "pyswarm"]
-    cluster.pyswarm("m1", "service", "rm", "guarded", "reader")
+    cluster.pyswarm("m1", "service", "rm", writer, "reader")

@@ -1,0 +1,111 @@
+"""Reads, freezes, empties and removes the cgroup that the runtime has created for a container.
+
+The groups are outside systemd's units, so systemd stops no container when it stops the daemon.
+"""
+
+import errno
+import os
+import signal
+import time
+from contextlib import suppress
+from enum import Enum
+from functools import cache
+from pathlib import Path
+
+ROOT = Path("/sys/fs/cgroup")
+DEFAULT_PARENT = "/pyswarm"
+_SECONDS = 10.0
+"""The time that processes have to freeze or to die. They cannot while they wait for a disk."""
+_POLL_SECONDS = 0.005
+
+
+class Layout(Enum):
+    V1 = "v1"
+    HYBRID = "hybrid"
+    """The hierarchies of v1, and one of v2 that has controllers too."""
+    V2 = "v2"
+
+
+@cache
+def layout(root: Path = ROOT) -> Layout:
+    if (root / "cgroup.controllers").exists():
+        return Layout.V2
+    return Layout.HYBRID if _text(root / "unified" / "cgroup.controllers").strip() else Layout.V1
+
+
+class Cgroup:
+    """`path` begins with a slash. The group need not exist. The methods that change it block, and raise OSError."""
+
+    def __init__(self, path: str) -> None:
+        self.path = path
+        self._is_v2 = layout() is Layout.V2
+
+    def pids(self) -> list[int]:
+        """Return the processes in the group and in the groups inside it."""
+        groups = (Path(group) for group, _, _ in os.walk(self._folder("freezer")))
+        return [int(pid) for group in groups for pid in _text(group / "cgroup.procs").split()]
+
+    def had_oom_kill(self) -> bool:
+        """Return whether the kernel has killed a process of the group for lack of memory."""
+        events = _text(self._folder("memory") / ("memory.events" if self._is_v2 else "memory.oom_control"))
+        return any(line.startswith("oom_kill ") and line != "oom_kill 0" for line in events.splitlines())
+
+    def is_frozen(self) -> bool:
+        if self._is_v2:
+            return "frozen 1" in _text(self._folder("freezer") / "cgroup.events")
+        return _text(self._folder("freezer") / "freezer.state").startswith("FROZEN")
+
+    def freeze(self) -> None:
+        """Return when all processes are frozen. If they do not freeze in time, thaw them and raise TimeoutError."""
+        end = time.monotonic() + _SECONDS
+        while not self.is_frozen():
+            if time.monotonic() > end:
+                self.thaw()
+                raise TimeoutError("its processes do not freeze")
+            self._set_frozen(True)  # with v1, a process that forks at this moment needs another request
+            time.sleep(_POLL_SECONDS)
+
+    def thaw(self) -> None:
+        with suppress(FileNotFoundError):
+            self._set_frozen(False)
+
+    def remove(self) -> None:
+        """Kill all processes, and remove the group. Raises OSError if some do not die in time."""
+        end = time.monotonic() + _SECONDS
+        while True:
+            self._kill()
+            try:
+                for top in self._folders():
+                    for group, _, _ in os.walk(top, topdown=False):
+                        os.rmdir(group)
+            except OSError as error:
+                if error.errno not in (errno.EBUSY, errno.ENOENT) or time.monotonic() > end:
+                    raise
+                time.sleep(_POLL_SECONDS)
+            else:
+                return
+
+    def _kill(self) -> None:
+        if pids := self.pids():
+            for pid in filter(None, pids):  # 0 is a process of another pid namespace
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+            self.thaw()  # with v1, a frozen process does not die
+
+    def _set_frozen(self, is_frozen: bool) -> None:
+        name, values = ("cgroup.freeze", ("0", "1")) if self._is_v2 else ("freezer.state", ("THAWED", "FROZEN"))
+        (self._folder("freezer") / name).write_text(values[is_frozen])
+
+    def _folder(self, controller: str) -> Path:
+        return (ROOT if self._is_v2 else ROOT / controller) / self.path.lstrip("/")
+
+    def _folders(self) -> list[Path]:
+        return [self._folder("")] if self._is_v2 else list(map(self._folder, os.listdir(ROOT)))
+
+
+def _text(path: Path) -> str:
+    """Return the text of a file, or an empty text if its group does not exist."""
+    try:
+        return path.read_text()
+    except OSError:
+        return ""

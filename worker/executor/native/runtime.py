@@ -1,0 +1,45 @@
+"""Chooses the OCI runtime, and builds its command lines."""
+
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+
+from worker.executor.native.cgroups import Layout, layout
+from worker.task_errors import TaskError
+
+
+def usable_runtimes(cgroups: Layout) -> tuple[str, ...]:
+    """Return the runtimes that work with these cgroups, the fastest first."""
+    return ("runc",) if cgroups is Layout.HYBRID else ("crun", "runc")
+
+
+def find_runtime() -> str:
+    """Return the name of the best installed runtime. Raises TaskError if conmon or the runtime is missing."""
+    usable = usable_runtimes(layout())
+    found = next(filter(shutil.which, usable), "")
+    if missing := [name for name in ("conmon", found or usable[0]) if not shutil.which(name)]:
+        raise TaskError(f"the native executor needs {' and '.join(missing)}: run `apt install {' '.join(missing)}`")
+    return found
+
+
+@dataclass(frozen=True, slots=True)
+class Runtime:
+    name: str
+    root: Path
+    """The folder for the runtime's own state. All containers share it, because crun keeps compiled seccomp filters
+    there."""
+
+    @property
+    def program(self) -> str:
+        return shutil.which(self.name) or self.name
+
+    @property
+    def options(self) -> list[str]:
+        return ["--root", str(self.root)]
+
+    def command(self, *arguments: str) -> list[str]:
+        return [self.program, *self.options, *arguments]
+
+    def forget(self, container_id: str) -> None:
+        """Delete the state of a container whose cgroup is removed. This saves the process of `delete`."""
+        shutil.rmtree(self.root / container_id, ignore_errors=True)

@@ -12,6 +12,10 @@ if TYPE_CHECKING:  # commands import this module for the socket's path, and `cor
 
 USERSPACE_WIREGUARD = "PYSWARM_USERSPACE_WIREGUARD"
 """The environment variable for `userspace_wireguard`. A daemon that `init` or `join` starts gets no flags."""
+EXECUTOR = "PYSWARM_EXECUTOR"
+CGROUP_PARENT = "PYSWARM_CGROUP_PARENT"
+EXECUTORS = ("docker", "native")
+DEFAULT_CGROUP_PARENT = "/pyswarm"
 
 
 @dataclass(frozen=True)
@@ -34,6 +38,10 @@ class DaemonConfig:
     """The group whose members may use the socket. If it is empty, only root may."""
     userspace_wireguard: bool = False
     """Whether the program wireguard-go encrypts networks instead of the kernel."""
+    executor: str = "docker"
+    """What runs the tasks: one of `EXECUTORS`."""
+    cgroup_parent: str = DEFAULT_CGROUP_PARENT
+    """The cgroup that contains the cgroups of the native executor's containers."""
 
     @property
     def discovery_socket(self) -> Path:

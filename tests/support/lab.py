@@ -304,11 +304,14 @@ def fetch(address: str, port: int, timeout: float = 2.0) -> str:
 
 
 @contextmanager
-def new_hosts(managers: int, workers: int, on_disk: bool = False, hardened: Sequence[str] = ()) -> Iterator[Cluster]:
+def new_hosts(
+    managers: int, workers: int, on_disk: bool = False, hardened: Sequence[str] = (), native: Sequence[str] = ()
+) -> Iterator[Cluster]:
     """Create hosts, and remove them when the block ends.
 
     Without `on_disk`, their disks are in memory, because a busy disk takes long to write and delete thousands of small
-    files. The hosts in `hardened` get a default-deny firewall, a stub resolver and a labelled address.
+    files. The hosts in `hardened` get a default-deny firewall, a stub resolver and a labelled address. Those in
+    `native` have no Docker Engine.
     """
     lab = Lab(CONFIG)
     _remove(lab)
@@ -316,7 +319,7 @@ def new_hosts(managers: int, workers: int, on_disk: bool = False, hardened: Sequ
         CONFIG.root.mkdir(mode=0o711)
         if not on_disk:
             subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=711", "tmpfs", CONFIG.root], check=True)
-        lab.up(managers, workers, hardened=hardened)
+        lab.up(managers, workers, hardened=hardened, native=native)
         yield Cluster(lab)
     finally:
         _remove(lab)

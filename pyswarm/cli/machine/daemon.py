@@ -1,6 +1,7 @@
 """`pyswarm daemon`: run the node's daemon in the foreground."""
 
 import os
+import re
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,7 +13,7 @@ from core.errors import FailedPrecondition
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import Choice, IntRange
 from pyswarm.common.socket_path import DEFAULT_SOCKET
-from pyswarm.daemon.config import USERSPACE_WIREGUARD
+from pyswarm.daemon.config import CGROUP_PARENT, DEFAULT_CGROUP_PARENT, EXECUTOR, EXECUTORS, USERSPACE_WIREGUARD
 
 _LEVELS = Choice(["debug", "info", "warning", "error"])
 
@@ -37,6 +38,12 @@ def _no_public_certificates() -> Iterator[None]:
             os.environ[_CERTIFICATES] = before
 
 
+def _checked_cgroup(context: click.Context, parameter: click.Parameter, path: str) -> str:
+    if not re.fullmatch(r"(/\w[\w.@-]*)+", path, re.ASCII):
+        raise click.BadParameter(f"{path!r} is no path of a cgroup: use one like {DEFAULT_CGROUP_PARENT}")
+    return path
+
+
 @command("daemon", "Run the daemon in the foreground.")
 @click.option("--state-dir", type=click.Path(path_type=Path), default="/var/lib/pyswarm", show_default=True)
 @click.option("--socket", type=click.Path(path_type=Path), default=DEFAULT_SOCKET, show_default=True)
@@ -45,6 +52,23 @@ def _no_public_certificates() -> Iterator[None]:
     default="",
     metavar="GROUP",
     help="Let the members of this group use the socket. They then have root's rights on all nodes.",
+)
+@click.option(
+    "--executor",
+    type=Choice(list(EXECUTORS)),
+    default="docker",
+    show_default=True,
+    envvar=EXECUTOR,
+    help=f"Run tasks on the Docker Engine, or without an engine, with conmon and crun or runc (${EXECUTOR}).",
+)
+@click.option(
+    "--cgroup-parent",
+    default=DEFAULT_CGROUP_PARENT,
+    show_default=True,
+    metavar="PATH",
+    envvar=CGROUP_PARENT,
+    callback=_checked_cgroup,
+    help=f"The cgroup for the containers of the native executor (${CGROUP_PARENT}).",
 )
 @click.option("--engine", default="unix:///var/run/docker.sock", show_default=True, help="The Docker Engine's socket.")
 @click.option("--listen-addr", default="", metavar="ADDR:PORT", help="Overrides --listen-addr of `init` and `join`.")
@@ -74,6 +98,8 @@ def daemon(
     state_dir: Path,
     socket: Path,
     socket_group: str,
+    executor: str,
+    cgroup_parent: str,
     engine: str,
     listen_addr: str,
     generic_resource: tuple[str, ...],
@@ -111,5 +137,7 @@ def daemon(
             timeout_factor,
             socket_group,
             userspace_wireguard,
+            executor,
+            cgroup_parent,
         )
     )

@@ -6,8 +6,10 @@ from typing import Literal
 
 import click
 
-from pyswarm.cli.parsing.options import IntRange
+from pyswarm.cli.parsing.options import Choice, IntRange
+from pyswarm.daemon.config import EXECUTORS
 from pyswarm.tools.dev import Host, Lab
+from pyswarm.tools.dev.lab import host_names
 
 _SECOND_SET = """
 To run a second set of hosts, set PYSWARM_DEV_NAME, PYSWARM_DEV_ROOT (the folder of the second set) and
@@ -34,8 +36,18 @@ def dev() -> None:
     help="Give HOST a firewall that opens only pyswarm's ports and 8000-8999, a stub resolver, and the address label "
     "eth0:1.",
 )
-def up(managers: int, workers: int, hardened: tuple[str, ...]) -> None:
-    for host in Lab().up(managers, workers, report=click.echo, hardened=hardened):
+@click.option(
+    "--executor",
+    type=Choice(list(EXECUTORS)),
+    default="docker",
+    show_default=True,
+    help="With native, no host has a Docker Engine, and the daemons use the native executor.",
+)
+@click.option("--native", multiple=True, metavar="HOST", help="Like --executor native, but only for HOST.")
+def up(managers: int, workers: int, hardened: tuple[str, ...], executor: str, native: tuple[str, ...]) -> None:
+    if executor == "native":
+        native = (*native, *host_names(managers, workers))
+    for host in Lab().up(managers, workers, report=click.echo, hardened=hardened, native=native):
         click.echo(f"{host.name}\t{host.address}")
 
 

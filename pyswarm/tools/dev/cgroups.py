@@ -23,7 +23,7 @@ class HostCgroup:
 
     @property
     def engine_parent(self) -> str:
-        """For dockerd's option `--cgroup-parent`."""
+        """For the option `--cgroup-parent` of dockerd and of pyswarm's daemon."""
         return f"/{self._path}/containers"
 
     def create(self) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
-from pyswarm.daemon.config import USERSPACE_WIREGUARD
+from pyswarm.daemon.config import CGROUP_PARENT, EXECUTOR, USERSPACE_WIREGUARD
 from pyswarm.daemon.node.state import NODE_FILE
 from pyswarm.tools.dev import image
 from pyswarm.tools.dev.cgroups import HostCgroup
@@ -55,10 +55,22 @@ class Host:
 
     def harden(self) -> None:
         """Set `hardened`. Raises LabError if the host runs without it."""
-        if self.pid is not None and not self.hardened:
+        self._mark("hardened")
+
+    @property
+    def native(self) -> bool:
+        """Whether the host has no Docker Engine, so that its daemon uses the native executor."""
+        return (self.disk / "native").exists()
+
+    def make_native(self) -> None:
+        """Set `native`. Raises LabError if the host runs without it."""
+        self._mark("native")
+
+    def _mark(self, name: str) -> None:
+        if self.pid is not None and not (self.disk / name).exists():
             raise LabError(f"{self.name} is running: run `pyswarm dev poweroff {self.name}` first")
         self.disk.mkdir(parents=True, exist_ok=True)
-        (self.disk / "hardened").touch()
+        (self.disk / name).touch()
 
     def path(self, inside: str) -> Path:
         """Convert a path on the host to a path on this machine. Raises LabError while the host is off."""
@@ -72,7 +84,7 @@ class Host:
         (self.disk / "booted").unlink(missing_ok=True)
         namespace = self._switch.attach(self.name, self.address, "eth0:1" if self.hardened else "eth0")
         self.cgroup.create()
-        boot = Boot(self.name, str(self.disk), self.cgroup.engine_parent, self.hardened)
+        boot = Boot(self.name, str(self.disk), self.cgroup.engine_parent, self.hardened, self.native)
         command = [
             *self._entering_cgroup(),
             *("nsenter", f"--net=/run/netns/{namespace}"),
@@ -82,7 +94,7 @@ class Host:
         with (self.disk / "init.log").open("ab") as log:
             outer = subprocess.Popen(
                 command,
-                env=_environment(),
+                env=self._environment(),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -104,7 +116,7 @@ class Host:
             self.boot()
             return
         commands = self.processes().values()
-        if not any(command.startswith("dockerd") for command in commands):
+        if not self.native and not any(command.startswith("dockerd") for command in commands):
             self.start_engine()
         has_daemon = any("pyswarm daemon" in command for command in commands)
         if not has_daemon and (self.disk / "pyswarm" / NODE_FILE).exists():
@@ -178,7 +190,7 @@ class Host:
         """
         try:
             done = subprocess.run(
-                self.command(*command), env=_environment(), input=input, capture_output=True, timeout=timeout
+                self.command(*command), env=self._environment(), input=input, capture_output=True, timeout=timeout
             )
         except subprocess.TimeoutExpired:
             raise LabError(f"{self.name}: {' '.join(command)} took more than {timeout:g} s") from None
@@ -189,12 +201,12 @@ class Host:
 
     def call(self, *command: str) -> int:
         """Run `command` inside the host in this terminal. Return its exit status."""
-        return subprocess.call(self.command(*command), env=_environment())
+        return subprocess.call(self.command(*command), env=self._environment())
 
     def execute(self, command: Sequence[str]) -> None:
         """Replace this process with `command` inside the host."""
         arguments = self.command(*command)
-        os.execvpe(arguments[0], arguments, _environment())  # noqa: S606
+        os.execvpe(arguments[0], arguments, self._environment())  # noqa: S606
 
     def processes(self) -> dict[int, str]:
         """Return the command lines of the host's processes, but not those of containers.
@@ -221,7 +233,9 @@ class Host:
         self.run(sys.executable, "-c", _START_DAEMON)
 
     def load_image(self, saved: bytes | None) -> None:
-        """Load the image `saved` into the host's Docker Engine. If `saved` is None, build an image from busybox."""
+        """Load the image `saved` unless the host has it. If `saved` is None, build an image from busybox."""
+        if self.run("docker", "image", "inspect", image.IMAGE, check=False).returncode == 0:
+            return
         if saved is not None:
             self.run("docker", "load", input=saved)
         else:
@@ -233,12 +247,16 @@ class Host:
             raise LabError(f"{self.name} is off; `pyswarm dev poweron {self.name}` starts it")
         return pid
 
+    def _environment(self) -> dict[str, str]:
+        native = {EXECUTOR: "native", CGROUP_PARENT: self.cgroup.engine_parent}
+        return _common_environment() | (native if self.native else {})
+
     def _entering_cgroup(self) -> list[str]:
         script = 'for f in $0; do echo 0 > "$f"; done; exec "$@"'
         return ["sh", "-c", script, " ".join(str(path) for path in self.cgroup.members())]
 
 
-def _environment() -> dict[str, str]:
+def _common_environment() -> dict[str, str]:
     """Return the environment for processes on a host, without this machine's proxies and other settings."""
     here = str(Path(sys.executable).parent)
     keep = {key: os.environ[key] for key in ("TERM", "LANG", "LC_ALL", USERSPACE_WIREGUARD) if key in os.environ}

@@ -1,16 +1,16 @@
 """The first process of a simulated host: a minimal init system.
 
-It mounts the host's own /run, /etc/docker, /srv/host and state folders. Then it starts the Docker Engine, and the
-pyswarm daemon if the host belongs to a cluster. After that, it only reaps orphaned processes. If it is killed, the
-kernel kills all processes of the host.
+It mounts the host's own /run, /etc/docker, /srv/host and state folders. Then it starts the Docker Engine unless the
+host is native, and the pyswarm daemon if the host belongs to a cluster. After that, it only reaps orphaned processes.
+If it is killed, the kernel kills all processes of the host.
 """
 
 import json
 import os
+import signal
 import socket
 import subprocess
 import sys
-import time
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -22,6 +22,7 @@ from pyswarm.tools.dev.shell import run
 OWN_FOLDER = "/srv/host"
 """Each host has its own files here, and keeps them when it is off. The user's other folders are the machine's."""
 ENGINE_SOCKET = "/run/docker.sock"
+HYBRID_CGROUPS = Path("/sys/fs/cgroup/unified")
 CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
 # `pause_threshold` is the share of time that containerd may spend on garbage collections. If the disk is
 # in memory, a collection takes microseconds. With the default of 2 %, containerd would then check a hundred
@@ -43,6 +44,7 @@ class Boot:
     disk: str
     cgroup_parent: str
     hardened: bool
+    native: bool
 
     def dump(self) -> str:
         return json.dumps(asdict(self))
@@ -59,8 +61,11 @@ def main() -> None:
 
         start_firewall()
         start_stub_resolver()
-    start_containerd(disk)
-    start_engine(disk, boot.cgroup_parent)
+    if not boot.native:
+        start_containerd(disk)
+        start_engine(disk, boot.cgroup_parent)
+    elif HYBRID_CGROUPS.is_mount():  # crun refuses hybrid cgroups if this tree has a controller
+        run("umount", str(HYBRID_CGROUPS))
     if belongs_to_cluster():
         detached(DEFAULT_SOCKET)
     (disk / "booted").touch()
@@ -117,12 +122,13 @@ def belongs_to_cluster() -> bool:
 
 
 def reap_forever() -> None:
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGCHLD])
     while True:
         try:
             os.wait()
         except ChildProcessError:
-            # The Docker Engine was killed, so there is no child process at the moment. The host keeps running.
-            time.sleep(1)
+            # There is no child process at the moment. The host keeps running.
+            signal.sigtimedwait([signal.SIGCHLD], 1)
 
 
 if __name__ == "__main__":

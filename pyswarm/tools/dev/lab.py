@@ -18,13 +18,9 @@ from pyswarm.tools.dev.network import Switch
 from pyswarm.tools.dev.shell import LabError
 
 _SUBNET = IPv4Network("10.213.77.0/24")
-_REQUIRED = {
-    "dockerd": "docker.io",
-    "ip": "iproute2",
-    "nsenter": "util-linux",
-    "unshare": "util-linux",
-    "docker": "docker.io or docker-cli",
-}
+_REQUIRED = {"ip": "iproute2", "nsenter": "util-linux", "unshare": "util-linux"}
+_FOR_ENGINE = {"dockerd": "docker.io", "docker": "docker.io or docker-cli"}
+_FOR_NATIVE = {"conmon": "conmon", "crun": "crun", "podman": "podman"}
 
 
 @dataclass(frozen=True)
@@ -54,9 +50,14 @@ class LabConfig:
         return cls(name=name, root=Path(os.environ.get("PYSWARM_DEV_ROOT", default.root)), subnet=network)
 
 
-def missing_packages() -> list[str]:
-    """Return the packages that simulated hosts need but this machine does not have."""
-    missing = {package for tool, package in _REQUIRED.items() if shutil.which(tool) is None}
+def host_names(managers: int, workers: int) -> list[str]:
+    return [f"m{i + 1}" for i in range(managers)] + [f"w{i + 1}" for i in range(workers)]
+
+
+def missing_packages(engine: bool = True, native: bool = False) -> list[str]:
+    """Return the packages that this machine lacks for hosts with a Docker Engine, for native hosts, or for both."""
+    required = _REQUIRED | (_FOR_ENGINE if engine else {}) | (_FOR_NATIVE if native else {})
+    missing = {package for tool, package in required.items() if shutil.which(tool) is None}
     return sorted(missing | ({"apparmor"} if apparmor.lacks_parser() else set()))
 
 
@@ -91,33 +92,39 @@ class Lab:
         workers: int = 2,
         report: Callable[[str], None] = lambda line: None,
         hardened: Collection[str] = (),
+        native: Collection[str] = (),
     ) -> list[Host]:
         """Create the hosts m1, m2, ... and w1, w2, ..., or power them on if they exist.
 
-        Each host has a Docker Engine with a small image. `report` is called with each line of progress. The hosts
-        named in `hardened` become `Host.hardened`.
+        Each host has a small image. `report` is called with each line of progress. The hosts named in `hardened`
+        become `Host.hardened`, and those in `native` become `Host.native`. All others have a Docker Engine.
         """
-        if missing := missing_packages():
+        names = host_names(managers, workers)
+        native = {*native, *(host.name for host in self.hosts if host.native)}
+        if missing := missing_packages(engine=not native.issuperset(names), native=bool(native)):
             raise LabError(f"packages are missing: apt-get install {' '.join(missing)}")
-        names = [f"m{i + 1}" for i in range(managers)] + [f"w{i + 1}" for i in range(workers)]
         if self.hosts and [host.name for host in self.hosts] != names:
             raise LabError("the lab has a different set of hosts; remove its hosts with `pyswarm dev down`")
         if unknown := sorted(set(hardened) - set(names)):
             raise LabError(f"there is no host {unknown[0]!r} to harden; the hosts are {', '.join(names)}")
+        if unknown := sorted(native - set(names)):
+            raise LabError(f"there is no host {unknown[0]!r} to make native; the hosts are {', '.join(names)}")
         self.config.root.mkdir(parents=True, exist_ok=True, mode=0o711)
         self._inventory.write_text(json.dumps([(n, str(self.config.subnet[11 + i])) for i, n in enumerate(names)]))
         self._switch.up()
         hosts = self.hosts
         for name in hardened:
             self.host(name).harden()
+        for name in native:
+            self.host(name).make_native()
         for host in hosts:
             report(f"starting {host.name} at {host.address}")
             host.boot()
         saved = image.saved_by_engine()
-        report(f"loading {image.IMAGE}" + ("" if saved else ", built from busybox-static,") + " into every engine")
+        report(f"loading {image.IMAGE}" + ("" if saved else ", built from busybox-static,") + " into every host")
         for host in hosts:
-            host.wait_for_engine()
-            if host.run("docker", "image", "inspect", image.IMAGE, check=False).returncode:
+            if not host.native:
+                host.wait_for_engine()
                 host.load_image(saved)
         return hosts
 

@@ -4,12 +4,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from core.model import DNSConfig, NetworkAck, NetworkUpdate, Task
+from core.model import DNSConfig, NetworkAck, NetworkUpdate, Subnet, Task
 
 
 @dataclass(frozen=True, slots=True)
 class Attachment:
-    """How the engine connects a task's container to a network."""
+    """How the executor connects a task's container to a network."""
 
     network: str
     """The name of the engine's network."""
@@ -24,6 +24,8 @@ class Attachment:
     """Whether the network has no way out."""
     dns: DNSConfig = field(default_factory=DNSConfig)
     """The container's other DNS settings. They are the same in all its attachments."""
+    bridge: str = field(default="", kw_only=True)
+    subnets: tuple[Subnet, ...] = field(default=(), kw_only=True)
 
     def dns_settings(self) -> dict[str, list[str]]:
         """Return the fields of HostConfig for a container whose first network this is."""

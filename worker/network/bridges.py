@@ -1,10 +1,11 @@
-"""Keeps the settings of the networks' bridges. The Docker Engine creates the bridges, but does not repair them."""
+"""Keeps the settings of the networks' bridges. The executor creates the bridges, but does not repair them."""
 
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from core.model import Subnet
 from worker.network.links import Failures, query, run_batch
 from worker.network.plan import bridge_name
 from worker.network.state import KnownNetwork, Networks
@@ -37,12 +38,16 @@ def _repair_commands(network: KnownNetwork, link: dict[str, Any], routes: set[tu
         yield _enable_command(name)
     addresses = {address.get("local") for address in link["addr_info"]}
     for subnet in network.settings.subnets:
-        is_ipv6 = ":" in subnet.subnet
         if subnet.gateway not in addresses:
-            length = subnet.subnet.partition("/")[2]
-            yield f"address replace {subnet.gateway}/{length} dev {name}{' nodad' if is_ipv6 else ''}"
-        elif not is_ipv6 and (name, subnet.subnet) not in routes:
+            yield gateway_command(name, subnet)
+        elif ":" not in subnet.subnet and (name, subnet.subnet) not in routes:
             yield f"route append {subnet.subnet} dev {name} proto kernel scope link src {subnet.gateway}"
+
+
+def gateway_command(bridge: str, subnet: Subnet) -> str:
+    """Return the command that gives the bridge its address in the subnet."""
+    length = subnet.subnet.partition("/")[2]
+    return f"address replace {subnet.gateway}/{length} dev {bridge}{' nodad' if ':' in subnet.subnet else ''}"
 
 
 def _enable_command(bridge: str) -> str:

@@ -108,9 +108,9 @@ class EngineFirewall:
                 commands.append(f"-N {USER_CHAIN}")
             commands.append(f"-I FORWARD {_USER_JUMP}")
             forward = [_USER_JUMP, *forward]
-        commands += _moved("FORWARD", forward, jump, position(forward, jump))
+        commands += moved("FORWARD", forward, jump, position(forward, jump))
         if (isolation := iptables.read(program, _ISOLATION)) is not None:
-            commands += _moved(_ISOLATION, isolation, jump, 0)
+            commands += moved(_ISOLATION, isolation, jump, 0)
         rules = [*_TRACKED, *(f"-i {bridge} -o {bridge} -j ACCEPT" for bridge in sorted(bridges))]
         return self._chain.apply(program, rules, commands)
 
@@ -143,7 +143,7 @@ def position(forward: Sequence[str], jump: str) -> int:
     return forward.index(jump) if jump in forward and first <= forward.index(jump) <= last else last
 
 
-def _moved(chain: str, rules: Sequence[str], jump: str, index: int) -> list[str]:
+def moved(chain: str, rules: Sequence[str], jump: str, index: int) -> list[str]:
     """Return the commands after which the chain has `jump` once, at `index`."""
     if rules.count(jump) == 1 and rules.index(jump) == index:
         return []

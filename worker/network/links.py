@@ -17,11 +17,20 @@ from typing import Any
 
 from core.errors import FailedPrecondition
 from worker.network.entries import change_entries
-from worker.network.plan import BRIDGE_PREFIX, DEVICE_PREFIX, LOOPBACK, ROUTE_PROTOCOL, Device, Plan, commands
+from worker.network.plan import (
+    BRIDGE_PREFIX,
+    DEFAULT_BRIDGE,
+    DEVICE_PREFIX,
+    LOOPBACK,
+    ROUTE_PROTOCOL,
+    Device,
+    Plan,
+    commands,
+)
 
 _IPV6_ADDRESSES = Path("/proc/thread-self/net/if_inet6")
 _DEVICES = Path("/sys/class/net")
-_AGEING_TIME = 4_000_000_000
+AGEING_TIME = 4_000_000_000
 """Hundredths of a second (more than a year) until a bridge forgets at which port a container is."""
 _FAILED = re.compile(r"^Command failed -:(\d+)$")
 
@@ -99,17 +108,17 @@ def adapt_ports() -> Mapping[str, str]:
     lines = []
     for name, port in ports.items():
         if name.startswith(DEVICE_PREFIX):
-            _use_all_processors(name)
+            use_all_processors(name)
         elif not port["linkinfo"]["info_slave_data"]["hairpin"]:
-            _use_all_processors(name)
+            use_all_processors(name)
             # Without packets, a bridge forgets a container's port. Most packets skip the bridge (see fast_path.py).
-            lines.append(f"link set dev {port['master']} type bridge ageing_time {_AGEING_TIME}")
+            lines.append(f"link set dev {port['master']} type bridge ageing_time {AGEING_TIME}")
             lines.append(f"link set dev {name} type bridge_slave hairpin on")
     run_batch("ip", lines)  # failures are ignored: a container may have ended in the meantime
     return {name: port["master"] for name, port in ports.items()}
 
 
-def _use_all_processors(device: str) -> None:
+def use_all_processors(device: str) -> None:
     """Let all processors handle packets that arrive at the device, unless somebody has already chosen some.
 
     By default, one processor does the whole work for a packet between nodes, which limits the speed of a connection.
@@ -129,7 +138,7 @@ def processor_mask(count: int) -> str:
 def remove_bridges(kept: Container[str]) -> None:
     """Delete this program's bridges that are not in `kept`. Such bridges remain if the engine's data is deleted."""
     names = [name for _, name in socket.if_nameindex() if name.startswith(BRIDGE_PREFIX)]
-    run_batch("ip", [f"link delete {name}" for name in names if name not in kept])
+    run_batch("ip", [f"link delete {name}" for name in names if name not in kept and name != DEFAULT_BRIDGE])
 
 
 def _ipv6_addresses() -> set[tuple[str, str]]:

@@ -11,6 +11,7 @@ from core.errors import FailedPrecondition
 
 T = TypeVar("T")
 _NETWORK_NAMESPACE = 0x40000000  # CLONE_NEWNET
+_LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 def call_inside(pid: int, function: Callable[[], T]) -> T:
@@ -23,17 +24,36 @@ def call_inside(pid: int, function: Callable[[], T]) -> T:
 
 def call_in(namespace: Path, function: Callable[[], T], title: str) -> T:
     """Return the result of `function`, or raise its exception. Raises FailedPrecondition if `namespace` is missing."""
+
+    def call() -> T:
+        _enter(namespace, title)
+        return function()
+
+    return _in_new_thread(call)
+
+
+def new_namespace() -> int:
+    """Return the descriptor of a new namespace. Raises OSError."""
+
+    def create() -> int:
+        if _LIBC.unshare(_NETWORK_NAMESPACE):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+
+    return _in_new_thread(create)
+
+
+def _in_new_thread(function: Callable[[], T]) -> T:
+    """Call `function` in a new thread, because a thread that has entered a namespace stays there."""
     results: list[T] = []
     errors: list[Exception] = []
 
     def call() -> None:
         try:
-            _enter(namespace, title)
             results.append(function())
         except Exception as error:
             errors.append(error)
 
-    # A thread that has entered the namespace stays there. So use a new thread.
     thread = threading.Thread(target=call, name="in-network-namespace")
     thread.start()
     thread.join()
@@ -43,13 +63,12 @@ def call_in(namespace: Path, function: Callable[[], T], title: str) -> T:
 
 
 def _enter(path: Path, title: str) -> None:
-    libc = ctypes.CDLL(None, use_errno=True)
     try:
         namespace = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     except OSError as error:
         raise FailedPrecondition(f"{title} cannot be entered: {error}") from error
     try:
-        if libc.setns(namespace, _NETWORK_NAMESPACE):
+        if _LIBC.setns(namespace, _NETWORK_NAMESPACE):
             reason = os.strerror(ctypes.get_errno())
             raise FailedPrecondition(f"{title} cannot be entered: {reason}")
     finally:

@@ -15,6 +15,8 @@ from core.ports import DATA_PATH_PORT
 from worker.network.state import KnownNetwork, Networks
 
 BRIDGE_PREFIX = "psw"
+DEFAULT_BRIDGE = f"{BRIDGE_PREFIX}0"
+"""On a node without an engine, the bridge of tasks without networks."""
 DEVICE_PREFIX = "pvx"
 LOOPBACK = "lo"
 ROUTE_PROTOCOL = "140"

@@ -11,11 +11,12 @@ from core.limits import SITE_PREFIX
 from core.ports import DATA_PATH_PORT
 from worker.network import rtnetlink
 from worker.network.dns.resolvers import dns_servers
-from worker.network.plan import BRIDGE_PREFIX
+from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE
 from worker.network.rtnetlink import IPAddress, IPNetwork, Route
 from worker.network.state import Networks
 
-_ENGINE_BRIDGES = re.compile("docker0|docker_gwbridge|br-[0-9a-f]{12}")
+_ENGINE_BRIDGES = re.compile(f"docker0|docker_gwbridge|br-[0-9a-f]{{12}}|{DEFAULT_BRIDGE}")
+"""The bridges whose subnets each host chooses itself."""
 _ENGINE_POOLS = IPv4Network("172.16.0.0/12"), IPv4Network("192.168.0.0/16")
 _MOST_READ = 10_000
 """The number of routes that are read. A router can have a million."""
@@ -117,7 +118,7 @@ def _numbers(is_wanted: Callable[[str], bool]) -> set[int]:
 
 
 def _is_ours(interface: str) -> bool:
-    return interface.startswith(BRIDGE_PREFIX)
+    return interface.startswith(BRIDGE_PREFIX) and interface != DEFAULT_BRIDGE
 
 
 def _source_for(address: IPAddress) -> IPAddress | None:

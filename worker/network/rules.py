@@ -19,7 +19,7 @@ from core.model.network import NetworkPeer, node_mac_address
 from core.ports import DATA_PATH_PORT
 from worker.network.dns.rules import QUERY
 from worker.network.fast_path import CLIENT_PORTS
-from worker.network.plan import BRIDGE_PREFIX, bridge_name, mac_address
+from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE, bridge_name, mac_address
 from worker.network.state import KnownNetwork, Networks, has_external_access, memberships
 
 TABLE = "inet pyswarm"
@@ -99,6 +99,7 @@ _RULES = {
         f"ct mark {MARK} ct direction reply meta l4proto tcp ct mark set 0",
         "ct state established,related accept",
         "iifname . oifname @same_bridge accept",
+        f'iifname "{DEFAULT_BRIDGE}" oifname "{DEFAULT_BRIDGE}" accept',
         "iifname . oifname . ether saddr @entries accept",
         "iifname @internal drop",
         *_both(f"iifname {_BRIDGES} $ip saddr @closed$n drop"),

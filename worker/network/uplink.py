@@ -25,7 +25,7 @@ def link_with(address: str, other: str = "") -> NodeLink:
     holders = (rtnetlink.interface(item.interface) for item in rtnetlink.addresses() if item.local == wanted)
     own = [holder for holder in holders if holder is not None]
     mtu = min((holder.mtu for holder in own if holder.carries_packets), default=0)
-    return NodeLink(address if own else "", mtu or _mtu_to(other) or _default_mtu(wanted.version))
+    return NodeLink(address if own else "", mtu or _mtu_to(other) or default_mtu(wanted.version))
 
 
 def _mtu_to(address: str) -> int:
@@ -38,7 +38,7 @@ def _mtu_to(address: str) -> int:
     return 0
 
 
-def _default_mtu(version: int) -> int:
+def default_mtu(version: int) -> int:
     """Return the MTU of the interface of the preferred default route."""
     main = (route for route in rtnetlink.routes(version) if route.is_main)
     default = next((route for route in main if not route.destination.prefixlen), None)

@@ -51,12 +51,26 @@ def container_defaults(root: Path = Path("/")) -> DNSConfig:
 
     `nameservers` is empty if the engine uses the host's servers.
     """
-    engine = _engine_settings(root)
-    lines = [line.split() or [""] for line in _read(root / "etc/resolv.conf").splitlines()]
+    engine, host = _engine_settings(root), host_settings(root)
+    servers = tuple(map(str, _addresses(engine.nameservers)))
+    return DNSConfig(servers, engine.search or host.search, engine.options or host.options)
+
+
+def host_settings(root: Path = Path("/"), file: str = "etc/resolv.conf") -> DNSConfig:
+    lines = [line.split() or [""] for line in _read(root / file).splitlines()]
     search = next((words for key, *words in reversed(lines) if key in ("search", "domain")), [])
     options = (word for key, *words in lines if key == "options" for word in words)
-    servers = tuple(map(str, _addresses(engine.nameservers)))
-    return DNSConfig(servers, engine.search or tuple(search), engine.options or tuple(options))
+    servers = (word for key, *words in lines if key == "nameserver" for word in words[:1])
+    return DNSConfig(tuple(servers), tuple(search), tuple(options))
+
+
+def outside_servers(root: Path = Path("/")) -> tuple[str, ...]:
+    """Return the host's servers that a container reaches over IPv4. Behind a stub resolver, these are the stub's."""
+    for file in ("etc/resolv.conf", "run/systemd/resolve/resolv.conf"):
+        listed = _addresses(host_settings(root, file).nameservers)
+        if found := tuple(str(server) for server in listed if server.version == 4 and not server.is_loopback):
+            return found
+    return tuple(sorted(str(server) for server in dns_servers(root) if server.version == 4))
 
 
 def _engine_settings(root: Path) -> DNSConfig:

@@ -1,0 +1,208 @@
+"""Keeps the host's side of the tasks' networks: bridges, NAT and the rules of host-mode ports."""
+
+import asyncio
+import os
+import socket
+import threading
+from collections.abc import Callable, Collection, Iterable, Sequence
+from functools import cached_property
+from ipaddress import IPv4Network
+from pathlib import Path
+from typing import TypeVar
+
+from core.errors import PyswarmError
+from core.linux.conntrack import Connections
+from core.linux.filter_tables import FilterTables
+from core.linux.host_changes import HostChanges, Part
+from core.linux.nftables import Nftables
+from core.model import Protocol, Subnet
+from worker.executor.native.network import plan, rules
+from worker.executor.native.network.forwarding import Forwarding
+from worker.executor.native.network.record import Record
+from worker.network import rtnetlink
+from worker.network.bridges import gateway_command
+from worker.network.links import AGEING_TIME, query, run_all
+from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE, DEFAULT_LINK, NodeLink, bridge_name, mtu
+from worker.network.routes import host_routes, host_subnets, is_engine_bridge
+from worker.network.state import KnownNetwork
+from worker.network.uplink import default_mtu
+from worker.task_errors import TaskError, TemporaryError
+
+T = TypeVar("T")
+
+
+class HostNetwork:
+    """Implements worker.network.engine.OwnBridges. The methods that are not coroutines block.
+
+    Nothing changes on the host before the first call that needs it.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.RLock()
+        self._forwarding = Forwarding()
+        self._connections = Connections()
+        self._default: Subnet | None = None
+        """The subnet of the default bridge; None while the host is not set up."""
+        self._published: dict[Path, Record] = {}
+        """The tasks with host-mode ports, by their folders."""
+        self._nftables: Nftables | None = None
+
+    @cached_property
+    def _table(self) -> FilterTables:
+        self._nftables = Nftables()
+        return FilterTables(self._nftables)
+
+    def prepare(self) -> Subnet:
+        """Set up the host if necessary, and return the default bridge's subnet. Raises PyswarmError and OSError."""
+        if (subnet := self._default) is not None:
+            return subnet
+        with self._lock:
+            if self._default is None:
+                subnet = _set_up_default_bridge()
+                self._apply_rules(subnet)
+                self._forwarding.enable(4)
+                self._default = subnet
+            return self._default
+
+    def restore(self, records: dict[Path, Record]) -> None:
+        """Record the tasks from before the daemon's restart. Call this first, so that their ports stay open."""
+        self._published = {folder: record for folder, record in records.items() if record.ports}
+
+    def publish(self, folder: Path, record: Record) -> None:
+        """Replace the host-mode ports of the task in `folder`. Raises PyswarmError and OSError."""
+        if not record.ports and folder not in self._published:
+            return
+        with self._lock:
+            # The rules of the newest task come first. The rules of an ended task with the same port can still exist.
+            before = self._published.pop(folder, Record())
+            if record.ports:
+                self._published = {folder: record, **self._published}
+            self._apply_rules(self.prepare())
+            ports = {port.published_port for port in (*before.ports, *record.ports) if port.protocol == Protocol.UDP}
+            if ports:  # otherwise, a client that keeps sending would keep its old destination
+                own = {str(address.local) for address in rtnetlink.addresses()}
+                self._connections.delete_flows(
+                    ports, lambda flow: flow.destination_port in ports and flow.destination in own
+                )
+
+    async def create(self, network: KnownNetwork, link: NodeLink, bridge_exists: bool) -> None:
+        await _in_thread(self._create, network, link, bridge_exists)
+
+    async def remove_others(self, kept: Collection[str]) -> set[str]:
+        return await _in_thread(_remove_bridges, kept)
+
+    async def repair(self, changes: HostChanges) -> set[Part]:
+        return await asyncio.to_thread(self._repair, changes)
+
+    async def remove(self) -> None:
+        """Remove the default bridge and all rules. Call this after the last task's end. Raises TemporaryError."""
+        await _in_thread(self._remove)
+
+    async def close(self) -> None:
+        self._connections.close()
+        if self._nftables is not None:
+            await asyncio.to_thread(self._nftables.close)
+
+    def _create(self, network: KnownNetwork, link: NodeLink, bridge_exists: bool) -> None:
+        name, subnets = bridge_name(network.id), network.settings.subnets
+        self.prepare()
+        with self._lock:
+            if any(":" in subnet.subnet for subnet in subnets):
+                self._forwarding.enable(6)
+            if not bridge_exists:
+                _add_bridge(name, subnets, mtu(network, link))
+            elif not _has_addresses(name, subnets):  # a killed daemon has left it incomplete
+                run_all(_address_commands(name, subnets))
+
+    def _repair(self, changes: HostChanges) -> set[Part]:
+        restored = set()
+        with self._lock:
+            if self._default is None:
+                return set()
+            if self._table.repair(changes):
+                restored.add(Part.NFTABLES)
+            if changes.links and _repair_default_bridge(self._default):
+                restored.add(Part.LINKS)
+            if changes.firewall:  # an engine changes the firewall for each of its bridges
+                self._apply_rules(self._default)
+                if self._forwarding.repair():
+                    restored.add(Part.IPTABLES)
+        return restored
+
+    def _remove(self) -> None:
+        with self._lock:
+            self._default, self._published = None, {}
+            if DEFAULT_BRIDGE in _interfaces():
+                run_all([f"link delete {DEFAULT_BRIDGE}"])
+            self._table.remove([rules.TABLE])
+            self._forwarding.remove()
+
+    def _apply_rules(self, default: Subnet) -> None:
+        foreign = [name for name in _interfaces() if is_engine_bridge(name) and name != DEFAULT_BRIDGE]
+        self._table.apply([rules.table(default.subnet, self._published.values(), foreign)])
+
+
+async def _in_thread(function: Callable[..., T], *arguments: object) -> T:
+    try:
+        return await asyncio.to_thread(function, *arguments)
+    except (PyswarmError, OSError) as error:
+        raise TemporaryError(str(error)) from error
+
+
+def _set_up_default_bridge() -> Subnet:
+    """Create the bridge of tasks without networks, unless it exists. Return its subnet."""
+    index = _interfaces().get(DEFAULT_BRIDGE)
+    found = [address for address in rtnetlink.addresses() if address.local.version == 4]
+    own = [Subnet(str(item.subnet), str(item.local)) for item in found if item.interface == index]
+    used = [IPv4Network(item) for item in (*host_subnets(), *(address.subnet for address in found))]
+    routed = [IPv4Network(route) for route in host_routes()]
+    try:
+        subnet = own[0] if own else plan.default_subnet(used + routed)
+    except TaskError:  # a VPN can have routes for all private addresses
+        subnet = plan.default_subnet(used)
+    _repair_default_bridge(subnet)
+    return subnet
+
+
+def _repair_default_bridge(subnet: Subnet) -> bool:
+    """Return whether the bridge or one of its settings was missing."""
+    if DEFAULT_BRIDGE not in _interfaces():
+        _add_bridge(DEFAULT_BRIDGE, (subnet,), min(default_mtu(4), DEFAULT_LINK.mtu))
+        return True
+    if query("ip", "link", "show", DEFAULT_BRIDGE, "up") and _has_addresses(DEFAULT_BRIDGE, (subnet,)):
+        return False
+    run_all(_address_commands(DEFAULT_BRIDGE, (subnet,)))
+    return True
+
+
+def _add_bridge(name: str, subnets: Sequence[Subnet], size: int) -> None:
+    # Without an address and an MTU of its own, a bridge takes those of its ports, which come and go.
+    mac = (b"\x06" + os.urandom(5)).hex(":")
+    creation = f"link add {name} address {mac} type bridge ageing_time {AGEING_TIME}"
+    run_all([creation, f"link set {name} mtu {size}", *_address_commands(name, subnets)])
+
+
+def _address_commands(name: str, subnets: Iterable[Subnet]) -> list[str]:
+    return [f"link set {name} up", *(gateway_command(name, subnet) for subnet in subnets)]
+
+
+def _has_addresses(name: str, subnets: Iterable[Subnet]) -> bool:
+    index = _interfaces().get(name)
+    found = {str(address.local) for address in rtnetlink.addresses() if address.interface == index}
+    return all(subnet.gateway in found for subnet in subnets)
+
+
+def _remove_bridges(kept: Collection[str]) -> set[str]:
+    """Delete the bridges of networks that are not in `kept`. Return the short ids of those that tasks still use."""
+    names = {name for name in _interfaces() if name.startswith(BRIDGE_PREFIX)}
+    names -= {DEFAULT_BRIDGE, *map(bridge_name, kept)}
+    if not names:
+        return set()
+    ports = query("ip", "link", "show", "type", "veth")
+    used = names.intersection(port.get("master") for port in ports)
+    run_all([f"link delete {name}" for name in names - used])
+    return {name.removeprefix(BRIDGE_PREFIX) for name in used}
+
+
+def _interfaces() -> dict[str, int]:
+    return {name: number for number, name in socket.if_nameindex()}

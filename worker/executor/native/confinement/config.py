@@ -1,0 +1,108 @@
+"""Builds the OCI configuration of a task. Its fields have the values that Docker writes (moby, daemon/oci_linux.go)."""
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from core.engine_needs import engine_needs
+from core.model import ContainerSpec, RunOptions, Task
+from worker.executor.native.confinement.devices import device_files, device_rules
+from worker.executor.native.confinement.facts import Found, Host, Place
+from worker.executor.native.confinement.limits import limits_of
+from worker.executor.native.confinement.mounts import mounts_of, root_propagation
+from worker.executor.native.confinement.process import main_process
+from worker.executor.native.confinement.seccomp import seccomp_filter
+from worker.executor.native.confinement.security import BUILTIN, UNCONFINED, security_of
+from worker.task_errors import TaskError
+
+_MASKED_PATHS = (
+    "/proc/acpi",
+    "/proc/asound",
+    "/proc/interrupts",
+    "/proc/kcore",
+    "/proc/keys",
+    "/proc/latency_stats",
+    "/proc/sched_debug",
+    "/proc/scsi",
+    "/proc/timer_list",
+    "/proc/timer_stats",
+    "/sys/devices/virtual/powercap",
+    "/sys/firmware",
+)
+_READ_ONLY_PATHS = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger")
+_NETWORK_SYSCTLS = {"net.ipv4.ping_group_range": "0 2147483647", "net.ipv4.ip_unprivileged_port_start": "0"}
+_SYSCTLS_OF_NAMESPACES = {
+    "network": r"net\.[\w./@-]+",
+    "ipc": r"kernel\.(msgmax|msgmnb|msgmni|sem|shmall|shmmax|shmmni|shm_rmid_forced)|fs\.mqueue\.\w+",
+    "uts": r"kernel\.domainname",
+}
+
+
+def check_native(task: Task) -> None:
+    """Raise TaskError if the task needs an engine."""
+    if needs := engine_needs(task.spec, task.ports, task.log_driver):
+        raise TaskError(
+            f"this node's native executor does not support {', '.join(needs)}: run the service on nodes with a "
+            "Docker Engine"
+        )
+
+
+def oci_config(
+    task: Task, image: Mapping[str, Any], host: Host, place: Place, found: Found, default_seccomp: str
+) -> dict[str, Any]:
+    """Return the content of config.json. `image` is the part `config` of the image's configuration.
+
+    Raises TaskError if the host cannot apply a setting.
+    """
+    check_native(task)
+    spec = task.spec.container
+    options, security = spec.run_options or RunOptions(), security_of(spec, host)
+    namespaces = _namespaces(options, host, place)
+    mounts = mounts_of(spec, security, host, place, found)
+    linux: dict[str, Any] = {
+        "namespaces": [{"type": kind} | ({"path": path} if path else {}) for kind, path in namespaces.items()],
+        "sysctl": _sysctls(spec, namespaces),
+        "cgroupsPath": place.cgroup,
+        "devices": device_files(found.devices),
+        "resources": {"devices": device_rules(options, found.devices), **limits_of(task.spec, host, found.disks)},
+    }
+    if security.protects_system_paths:
+        linux |= {"maskedPaths": [*_MASKED_PATHS, *host.more_masked_paths], "readonlyPaths": list(_READ_ONLY_PATHS)}
+    if security.seccomp != UNCONFINED:
+        profile = default_seccomp if security.seccomp == BUILTIN else security.seccomp
+        linux["seccomp"] = seccomp_filter(profile, security.capabilities, host)
+    if propagation := root_propagation(mounts):
+        linux["rootfsPropagation"] = propagation
+    return {
+        "ociVersion": "1.0.2",
+        "root": {"path": str(place.rootfs), "readonly": spec.read_only},
+        "process": main_process(task, image, place.hostname, found.user, security),
+        **({"hostname": place.hostname} if "uts" in namespaces else {}),
+        "mounts": mounts,
+        "linux": linux,
+    }
+
+
+def _namespaces(options: RunOptions, host: Host, place: Place) -> dict[str, str]:
+    """Return the container's own namespaces, with the path of the one that exists already."""
+    modes = {
+        "mount": "private",
+        "uts": options.uts,
+        "pid": options.pid,
+        "ipc": options.ipc,
+        "cgroup": options.cgroup or ("private" if host.has_cgroup2 else "host"),
+    }
+    network = {} if place.network_namespace is None else {"network": str(place.network_namespace)}
+    return {kind: "" for kind, mode in modes.items() if mode != "host"} | network
+
+
+def _sysctls(spec: ContainerSpec, namespaces: Mapping[str, str]) -> dict[str, str]:
+    sysctls = dict(_NETWORK_SYSCTLS) if "network" in namespaces else {}
+    if spec.run_options and spec.run_options.domainname:
+        sysctls["kernel.domainname"] = spec.run_options.domainname
+    sysctls |= spec.sysctls
+    allowed = [pattern for kind, pattern in _SYSCTLS_OF_NAMESPACES.items() if kind in namespaces]
+    for name in sysctls:
+        if ".." in name or not any(re.fullmatch(pattern, name, re.ASCII) for pattern in allowed):
+            raise TaskError(f"the sysctl {name} is not in a namespace of the container: set it on the node instead")
+    return sysctls

@@ -1,0 +1,76 @@
+"""What the configuration of a container depends on, besides its task and its image."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    machine: str
+    """The architecture, as `uname -m` prints it."""
+    kernel: tuple[int, int]
+    capabilities: frozenset[str]
+    """The capabilities that the daemon can pass on."""
+    has_apparmor: bool
+    has_cgroup2: bool
+    cgroup_features: frozenset[str]
+    """Some of the keys of `limits.FEATURES`."""
+    cpus: int
+    more_masked_paths: tuple[str, ...] = ()
+
+
+class Bind(NamedTuple):
+    source: Path | str
+    target: str
+    read_only: bool
+
+
+class User(NamedTuple):
+    uid: int
+    gid: int
+    groups: tuple[int, ...]
+
+
+class DeviceNode(NamedTuple):
+    path: str
+    """The path in the container."""
+    type: str
+    """`c` or `b`."""
+    major: int
+    minor: int
+    mode: int
+    uid: int
+    gid: int
+    permissions: str
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """What the executor has prepared for a container."""
+
+    rootfs: Path
+    """The mounted root file system."""
+    cgroup: str
+    network_namespace: Path | None
+    """None for the host's network."""
+    hostname: str
+    binds: Sequence[Bind] = ()
+    """Files such as /etc/hosts and secrets. A mount of the task with the same target replaces one."""
+    volumes: Mapping[str, Path] = field(default_factory=dict)
+    """The host's folders for the task's volumes and the image's, by their targets."""
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    """What the names in a task's spec stand for, in its image and on this host."""
+
+    user: User
+    devices: Sequence[DeviceNode] = ()
+    disks: Mapping[str, tuple[int, int]] = field(default_factory=dict)
+    """The major and minor numbers of the devices with I/O limits."""
+    propagation: Mapping[str, str] = field(default_factory=dict)
+    """For the sources of bind mounts: `shared`, `slave` or `private`, as the host has mounted them."""
+    init: str = ""
+    """The host's program for `--init`."""

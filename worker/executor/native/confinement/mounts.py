@@ -1,0 +1,133 @@
+"""Builds the mounts of an OCI configuration. The runtime resolves their targets inside the container's root."""
+
+import posixpath
+from collections.abc import Iterable, Iterator
+from pathlib import PurePath
+from typing import Any
+
+from core.model import BindOptions, ContainerSpec, Mount, MountType, RunOptions, TmpfsOptions
+from worker.executor.native.confinement.facts import Found, Host, Place
+from worker.executor.native.confinement.process import INIT_PATH, has_init
+from worker.executor.native.confinement.security import Security
+from worker.task_errors import TaskError
+
+NETWORK_FILES = ("/etc/hosts", "/etc/hostname", "/etc/resolv.conf")
+_SHM, _SHM_SIZE = "/dev/shm", 64 * 2**20  # noqa: S108
+_RESTRICTED = ("nosuid", "noexec", "nodev")
+_RECURSIVELY_READ_ONLY_SINCE = (5, 12)
+_TMPFS_FLAGS = (
+    ("ro", "rw"),
+    ("sync", "async"),
+    ("dirsync",),
+    ("private", "rprivate", "shared", "rshared", "slave", "rslave"),
+    *((flag, f"no{flag}") for flag in ("suid", "dev", "exec", "mand", "atime", "diratime", "relatime", "strictatime")),
+)
+"""Flags in one group exclude each other."""
+_TMPFS_VALUES = ("size", "mode", "uid", "gid", "nr_inodes", "nr_blocks", "mpol")
+
+
+def mounts_of(spec: ContainerSpec, security: Security, host: Host, place: Place, found: Found) -> list[dict[str, Any]]:
+    """Return the mounts, each after those that contain it. Raises TaskError."""
+    own: dict[str, dict[str, Any]] = {}
+    for mount in _task_mounts(spec, host, place, found):
+        if own.setdefault(mount["destination"], mount) is not mount:
+            raise TaskError(f"duplicate mount point {mount['destination']}: give each mount its own target")
+    for target, folder in place.volumes.items():
+        own.setdefault(_target(target), _bind(folder, target, False, host))
+    for source, target, read_only in place.binds:
+        is_read_only = read_only or (spec.read_only and target in NETWORK_FILES)
+        own.setdefault(_target(target), _bind(source, target, is_read_only, host, "rprivate"))
+    system = [
+        mount
+        for mount in _system_mounts(spec, security, found)
+        if mount["destination"] not in own and not ("/dev" in own and mount["destination"].startswith("/dev/"))
+    ]
+    return system + sorted(own.values(), key=lambda mount: mount["destination"].count("/"))
+
+
+def root_propagation(mounts: Iterable[dict[str, Any]]) -> str:
+    """Return the propagation that the container's root needs for these mounts; empty for the runtime's default."""
+    options = {option for mount in mounts if mount["type"] == "bind" for option in mount["options"]}
+    return "shared" if options & {"shared", "rshared"} else "rslave" if options & {"slave", "rslave"} else ""
+
+
+def _system_mounts(spec: ContainerSpec, security: Security, found: Found) -> Iterator[dict[str, Any]]:
+    options = spec.run_options or RunOptions()
+    yield _mount("/proc", "proc", "proc", *_RESTRICTED)
+    yield _mount("/dev", "tmpfs", "tmpfs", "nosuid", "strictatime", "mode=755", "size=65536k")
+    terminals = ("newinstance", "ptmxmode=0666", "mode=0620", "gid=5")
+    yield _mount("/dev/pts", "devpts", "devpts", "nosuid", "noexec", *terminals)
+    yield _mount("/sys", "sysfs", "sysfs", *_RESTRICTED, *(() if options.privileged else ("ro",)))
+    yield _mount("/sys/fs/cgroup", "cgroup", "cgroup", *_RESTRICTED, *(() if security.writable_cgroups else ("ro",)))
+    yield _mount("/dev/mqueue", "mqueue", "mqueue", *_RESTRICTED)
+    if options.ipc == "host":
+        yield _mount(_SHM, "bind", _SHM, "rbind", "rprivate")
+    elif options.ipc != "none":
+        yield _mount(_SHM, "tmpfs", "shm", *_RESTRICTED, "mode=1777", f"size={options.shm_size or _SHM_SIZE}")
+    if has_init(spec):
+        yield _mount(INIT_PATH, "bind", found.init, "bind", "ro")
+
+
+def _task_mounts(spec: ContainerSpec, host: Host, place: Place, found: Found) -> Iterator[dict[str, Any]]:
+    volumes = {_target(target): folder for target, folder in place.volumes.items()}
+    for mount in spec.mounts:
+        if mount.type == MountType.VOLUME:
+            yield _bind(volumes[_target(mount.target)], mount.target, mount.read_only, host)
+        elif mount.type == MountType.BIND:
+            is_recursive = not (mount.bind and mount.bind.non_recursive)
+            propagation = _propagation(mount, place, found)
+            yield _bind(mount.source, mount.target, mount.read_only, host, propagation, is_recursive)
+        else:
+            tmpfs = mount.tmpfs or TmpfsOptions()
+            settings = {"ro": mount.read_only, f"mode={tmpfs.mode:o}": tmpfs.mode}
+            settings[f"size={tmpfs.size_bytes}"] = tmpfs.size_bytes
+            yield _tmpfs(mount.target, [*filter(settings.get, settings), *tmpfs.options])
+    for text in (spec.run_options or RunOptions()).tmpfs:
+        target, _, options = text.partition(":")
+        yield _tmpfs(target, options.split(","))
+
+
+def _propagation(mount: Mount, place: Place, found: Found) -> str:
+    wanted, possible = (mount.bind or BindOptions()).propagation, found.propagation[mount.source]
+    if not wanted:
+        # A private copy of the folder with the containers' roots would keep other containers' mounts in use.
+        return "rslave" if possible != "private" and place.rootfs.is_relative_to(mount.source) else "rprivate"
+    if (wanted.endswith("shared") and possible != "shared") or (wanted.endswith("slave") and possible == "private"):
+        raise TaskError(
+            f"mount {mount.target}: {mount.source} is not on a shared mount, which the propagation {wanted} needs: "
+            "run `mount --make-shared` for its file system"
+        )
+    return wanted
+
+
+def _bind(
+    source: PurePath | str, target: str, read_only: bool, host: Host, propagation: str = "", is_recursive: bool = True
+) -> dict[str, Any]:
+    options = ["rbind" if is_recursive else "bind"]
+    if read_only:
+        options += ["ro", "rro"] if host.kernel >= _RECURSIVELY_READ_ONLY_SINCE else ["ro"]
+    return _mount(_target(target), "bind", str(source), *options, *filter(None, [propagation]))
+
+
+def _tmpfs(target: str, given: Iterable[str]) -> dict[str, Any]:
+    last: dict[object, str] = {}
+    for option in (*_RESTRICTED, "rprivate", *given):
+        key, has_value, _ = option.partition("=")
+        if group := next((flags for flags in _TMPFS_FLAGS if option in flags), None):
+            last[group] = option
+        elif has_value and key in _TMPFS_VALUES and "," not in option:
+            last[key] = option
+        elif option not in ("", "defaults"):
+            raise TaskError(f"mount {target}: invalid tmpfs option {option}: see tmpfs(5) for the options")
+    return _mount(_target(target), "tmpfs", "tmpfs", *last.values())
+
+
+def _target(path: str) -> str:
+    target = posixpath.normpath("/" + path.lstrip("/"))
+    if target == "/" or "\0" in target:
+        raise TaskError(f"invalid mount target {path!r}: give a path below /")
+    return target
+
+
+def _mount(target: str, kind: str, source: str, *options: str) -> dict[str, Any]:
+    return {"destination": target, "type": kind, "source": source, "options": list(options)}

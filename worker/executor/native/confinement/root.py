@@ -1,0 +1,71 @@
+"""Reads and prepares a container's root file system, without following links out of it. All functions block."""
+
+import os
+import stat
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path, PurePath
+
+from core.linux.inside_root import opened_inside, read_inside
+from worker.executor.native.confinement.facts import User
+from worker.executor.native.confinement.mounts import NETWORK_FILES
+from worker.executor.native.confinement.users import find_user
+from worker.task_errors import TaskError
+
+_MOST_BYTES = 16 * 2**20
+_SYSTEM_FOLDERS = ("dev", "proc", "sys", "etc")
+
+
+def user_in(root: Path, wanted: str, added_groups: Sequence[str] = ()) -> User:
+    """Return the ids for `USER[:GROUP]` in a container. Raises TaskError."""
+    return find_user(wanted, added_groups, _text(root, "/etc/passwd"), _text(root, "/etc/group"))
+
+
+def _text(root: Path, path: str) -> str:
+    try:
+        return read_inside(root, path, _MOST_BYTES).decode(errors="replace")
+    except (FileNotFoundError, NotADirectoryError):
+        return ""
+    except OSError as error:
+        raise TaskError(f"cannot read {path} of the container: {error.strerror}") from error
+
+
+def prepare_root(root: Path) -> None:
+    """Replace links at the targets of the system's mounts, and add the files that programs expect from Docker.
+
+    Call this before the container starts. Raises OSError.
+    """
+    with opened_inside(root, "/") as top:
+        for name in _SYSTEM_FOLDERS:
+            if _kind(top, name) != stat.S_IFDIR and not (name == "etc" and _is_folder(root, name)):
+                _remove(top, name)
+                os.mkdir(name, dir_fd=top)
+                os.chmod(name, 0o755, dir_fd=top)  # noqa: S103
+        if not _kind(top, ".dockerenv"):
+            os.mknod(".dockerenv", stat.S_IFREG | 0o755, dir_fd=top)
+    with opened_inside(root, "/etc") as etc:
+        for name in (PurePath(path).name for path in NETWORK_FILES):
+            if _kind(etc, name) != stat.S_IFREG:
+                _remove(etc, name)
+                os.mknod(name, stat.S_IFREG | 0o644, dir_fd=etc)
+        if not _kind(etc, "mtab"):
+            os.symlink("/proc/mounts", "mtab", dir_fd=etc)
+
+
+def _kind(folder: int, name: str) -> int:
+    """Return the type of a folder's entry; 0 if there is none."""
+    try:
+        return stat.S_IFMT(os.stat(name, dir_fd=folder, follow_symlinks=False).st_mode)
+    except FileNotFoundError:
+        return 0
+
+
+def _is_folder(root: Path, path: str) -> bool:
+    with suppress(OSError), opened_inside(root, path, os.O_PATH | os.O_DIRECTORY):
+        return True
+    return False
+
+
+def _remove(folder: int, name: str) -> None:
+    with suppress(FileNotFoundError):
+        os.unlink(name, dir_fd=folder)

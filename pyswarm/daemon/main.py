@@ -21,7 +21,7 @@ from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.task_sockets import SocketHolders
 from pyswarm.daemon.node_api import NotManager, SwarmLocked
 from pyswarm.daemon.systemd_takeover import open_state
-from worker.executor.docker.sockets import Kind
+from worker.executor.sockets import Kind
 
 __all__ = ["DaemonConfig", "run"]
 

@@ -5,7 +5,8 @@ import asyncio
 from core.clock import MILLISECOND
 from core.model import HealthCheck
 from tests.support.engine_node import SLEEP, engine, make_task, node
-from worker.executor.docker.pauses import PausingEngine
+from worker.engine.calls import Engine
+from worker.executor.docker.pauses import DockerPauses
 
 __all__ = ["engine", "node"]
 
@@ -13,11 +14,12 @@ __all__ = ["engine", "node"]
 async def test_container_is_resumed_after_each_of_many_pauses(engine, node, tmp_path):
     task = make_task(*SLEEP, health_check=HealthCheck(("CMD", "true"), MILLISECOND, retries=100))
     container = (await node.run(task)).container.container_id
-    pausing = PausingEngine(engine.url, tmp_path)
+    client = Engine(engine.url)
+    pausing = DockerPauses(client, tmp_path)
     for _ in range(40):
         async with pausing.paused([container], 30):
-            inspecting = asyncio.create_task(pausing.inspect(container))
+            inspecting = asyncio.create_task(client.inspect(container))
             await asyncio.wait([inspecting], timeout=0.5)
         await inspecting
         assert await pausing.execute(container, ("true",)) == (0, "")
-    await pausing.close()
+    await client.close()

@@ -9,7 +9,7 @@ from pyswarm.daemon.node_api import ATTACHMENT_LABEL, DNS_LABEL, InitRequest
 from tests.support.attaching import GATEWAY
 from tests.support.docker_cli import DockerCli
 from tests.support.fake_engine import FakeEngine
-from worker.executor.docker.config import TASK_LABEL
+from worker.executor.labels import TASK_LABEL
 from worker.network.engine import LABEL
 from worker.network.state import KnownNetwork, NetworkSettings
 

@@ -11,11 +11,11 @@ import pytest
 
 from core.clock import MILLISECOND, SECOND
 from core.model import HealthCheck, TaskState
-from tests.support.engine_node import SLEEP, engine, make_task, node, node_on
+from tests.support.engine_node import SLEEP, docker_backend, engine, make_task, node, node_on
 from tests.support.waiting import eventually
 from worker.database import MemoryDatabase
 from worker.executor.docker.pause_guard import find_freezer, freezer_of
-from worker.executor.docker.pauses import PausingEngine
+from worker.executor.docker.pauses import DockerPauses
 from worker.task_errors import TaskError
 
 __all__ = ["engine", "node"]
@@ -23,10 +23,11 @@ pytestmark = pytest.mark.lab
 
 DAEMON = """
 import asyncio, pathlib, sys
-from worker.executor.docker.pauses import PausingEngine
+from worker.engine.calls import Engine
+from worker.executor.docker.pauses import DockerPauses
 
 async def main(url, records, container):
-    async with PausingEngine(url, pathlib.Path(records)).paused([container], 600):
+    async with DockerPauses(Engine(url), pathlib.Path(records)).paused([container], 600):
         print(flush=True)
         await asyncio.sleep(600)
 
@@ -35,10 +36,10 @@ asyncio.run(main(*sys.argv[1:]))
 
 
 @pytest.fixture
-async def pausing(engine, tmp_path) -> AsyncIterator[PausingEngine]:
-    found = PausingEngine(engine.url, tmp_path)
-    yield found
-    await found.close()
+async def pausing(engine, tmp_path) -> AsyncIterator[DockerPauses]:
+    backend = docker_backend(engine.url, pause_records=tmp_path)
+    yield backend.pauses
+    await backend.close()
 
 
 @pytest.fixture
@@ -139,7 +140,7 @@ async def test_pause_is_no_failed_health_check(engine, pausing):
             pass
     assert state(engine, container)["Health"]["Status"] == "unhealthy"
     async with node_on(engine, database) as restarted:
-        found = await restarted.executor._containers.find(task.id)
+        found = await restarted.backend.containers.find(task.id)
         assert not found.unhealthy.done()
         await restarted.worker.remove_everything()
 

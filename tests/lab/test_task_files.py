@@ -19,6 +19,7 @@ from core.model import (
     ContainerSpec,
     FileTarget,
     Hook,
+    MountType,
     NodeDescription,
     RunOptions,
     Secret,
@@ -31,8 +32,8 @@ from core.model import (
 from tests.support.engine import PrivateEngine
 from tests.support.engine_node import node_on
 from tests.support.tasks import make_task
-from worker.executor.docker import tmpfs
-from worker.executor.docker.files import TaskFiles, clear
+from worker.executor import tmpfs
+from worker.executor.files import TaskFiles, clear
 from worker.payload import expand_payload
 from worker.secrets_and_configs import SecretsAndConfigs
 from worker.task_errors import TaskError, TemporaryError
@@ -124,11 +125,11 @@ async def test_tmpfs_is_read_only_and_private_to_root(files: TaskFiles, folder: 
 async def test_files_have_numbers_as_names_and_are_mounted_at_their_targets(files: TaskFiles, folder: Path) -> None:
     task = task_with()
     await provide(files, task)
-    assert [(mount["Source"], mount["Target"]) for mount in files.binds(task)] == [
+    assert [(mount.source, mount.target) for mount in files.binds(task)] == [
         (f"{folder}/{task.id}/0", "/b"),
         (f"{folder}/{task.id}/1", "/two"),
     ]
-    assert all((mount["Type"], mount["ReadOnly"]) == ("bind", True) for mount in files.binds(task))
+    assert all((mount.type, mount.read_only) == (MountType.BIND, True) for mount in files.binds(task))
     assert names_in(folder / task.id) == ["0", "1"]
 
 

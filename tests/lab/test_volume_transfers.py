@@ -61,8 +61,8 @@ class Pair:
     def __init__(self, cluster: Relays, source_disk: Path, target_disk: Path) -> None:
         self.relays = cluster
         self.engine = Engine(source_disk)
-        self.source = LocalStorage(self.engine, WallClock())
-        self.target = LocalStorage(Engine(target_disk), WallClock())
+        self.source = LocalStorage(self.engine, WallClock(), images=None, puller=None)
+        self.target = LocalStorage(Engine(target_disk), WallClock(), images=None, puller=None)
         self.target_disk = target_disk
         self.data = source_disk / "volumes/data/_data"
         self.reports: list[VolumeJobStatus] = []

@@ -9,10 +9,10 @@ from core.ids import new_id
 from core.model import VolumeHome, VolumeJob, VolumeJobStatus
 from core.model.volumes import INCOMING, LATEST
 from tests.support.engine import PrivateEngine
+from tests.support.engine_node import docker_backend
 from tests.support.repositories import CREDENTIALS, new_repository
 from tests.support.volume_node import VolumeNode, task_on, volume_node_on
 from tests.support.waiting import eventually
-from worker.executor.docker.pauses import PausingEngine
 from worker.volumes.backups import Backups
 from worker.volumes.mirror import Mirrors
 
@@ -27,7 +27,8 @@ class BackupNode:
         self.order = VolumeHome(new_id(), f"data-{new_id()}", 1, is_home=True, keeps_mirror=True)
         self.data = node.data(self.order.name)
         self.task = task_on(self.order, "sh", "-c", COUNT)
-        self.pausing = PausingEngine(engine.url, folder / "paused")
+        self.backend = docker_backend(engine.url, pause_records=folder / "paused")
+        self.pausing = self.backend.pauses
         self.mirrors = Mirrors(node.storage, self.pausing)
         self.backups = Backups(node.storage, self.pausing, self.mirrors, folder / "cache")
         self.reports: list[VolumeJobStatus] = []
@@ -66,7 +67,7 @@ async def backup_node_on(engine: PrivateEngine, folder: Path) -> AsyncIterator[B
         try:
             yield found
         finally:
-            await found.pausing.close()
+            await found.backend.close()
 
 
 def is_of_one_moment(folder: Path) -> bool:

@@ -16,8 +16,10 @@ from tests.support.engine import PrivateEngine, engine
 from tests.support.waiting import eventually
 from worker.database import Database, MemoryDatabase
 from worker.executor import VolumeGuard
-from worker.executor.docker import DockerExecutor
-from worker.executor.docker.files import TaskFiles
+from worker.executor.backend import BackendSettings
+from worker.executor.container_executor import ContainerExecutor
+from worker.executor.docker.backend import DockerBackend
+from worker.executor.files import TaskFiles
 from worker.network import Networks
 from worker.reporter import Reporter
 from worker.secrets_and_configs import SecretsAndConfigs
@@ -53,6 +55,10 @@ def make_task(
     )
 
 
+def docker_backend(url: str, cluster_id: str = "cluster-1", pause_records: Path = Path("/nowhere")) -> DockerBackend:
+    return DockerBackend(BackendSettings(cluster_id, "node-1", url, Path("/nowhere"), pause_records))
+
+
 class Node:
     """A worker with an executor for the engine at `url`."""
 
@@ -67,8 +73,9 @@ class Node:
         hook_records: Path | None = None,
     ) -> None:
         files = files or TaskFiles(Path("/nowhere"), SecretsAndConfigs())
-        self.executor = DockerExecutor(
-            cluster_id, "node-1", files, url, networks=networks, volume_guard=volume_guard, hook_records=hook_records
+        self.backend = docker_backend(url, cluster_id)
+        self.executor = ContainerExecutor(
+            self.backend, "node-1", files, networks=networks, volume_guard=volume_guard, hook_records=hook_records
         )
         self.worker = Worker(self.executor, database, Reporter(), SteadyClock())
 
@@ -104,6 +111,7 @@ async def node_on(engine: PrivateEngine, database: Database | None = None, **opt
     following.cancel()
     await asyncio.wait([following])
     await node.executor.close()
+    await node.backend.close()
 
 
 @pytest.fixture

@@ -64,6 +64,9 @@ class NoNetworks:
 if __name__ == "__main__":
     _, hostname, *sys.argv[1:] = sys.argv
     setattr(member, "RelayPorts", NoRelay)  # noqa: B010
-    setattr(member, "DockerExecutor", lambda *_, **__: FakeExecutor(hostname))  # noqa: B010
+    if execution := sys.modules.get("pyswarm.daemon.node.execution"):
+        setattr(execution, "ContainerExecutor", lambda *_, **__: FakeExecutor(hostname))  # noqa: B010
+    else:  # an earlier version
+        setattr(member, "DockerExecutor", lambda *_, **__: FakeExecutor(hostname))  # noqa: B010
     setattr(member, "open_networks", lambda *_, **__: NoNetworks())  # noqa: B010
     main()

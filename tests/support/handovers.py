@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from tests.support.lab import ENGINE_SOCKET, Cluster, end
 from tests.support.swarm import Swarm
-from worker.executor.docker.config import TASK_LABEL
+from worker.executor.labels import TASK_LABEL
 
 KILLED = 137
 _KILLING = """

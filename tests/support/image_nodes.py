@@ -15,6 +15,8 @@ from identity.credentials import Credentials
 from tests.support.relays import Relays
 from tests.support.waiting import eventually
 from worker.bulk.port import BulkPort
+from worker.engine.calls import Engine
+from worker.executor.docker.images import DockerImages
 from worker.images.service import ImageService
 
 
@@ -51,7 +53,9 @@ class ImageNode:
         self.reports: list[NodeImages] = []
         self.folder = relays.path(number).with_name("blobs")
         port = BulkPort(credentials, relays.path(number), relays.relay_port)
-        self.service = ImageService(self.folder, "unix:///none", credentials, port, lambda: self.is_connected)
+        self._engine = Engine("unix:///none")
+        images = DockerImages(self._engine)
+        self.service = ImageService(self.folder, images, credentials, port, lambda: self.is_connected)
         self.store = self.service.store
         self.running = asyncio.create_task(self.service.run())
 
@@ -81,6 +85,7 @@ class ImageNode:
         self.running.cancel()
         await asyncio.wait([self.running])
         await self.service.close()
+        await self._engine.close()
 
 
 class ImageNodes(Relays):

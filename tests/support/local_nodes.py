@@ -13,7 +13,7 @@ from core.model import IngressAck, IngressState, PortError
 from identity.credentials import Credentials
 from ingress.kernel.ports import KernelPorts
 from pyswarm.daemon.config import DaemonConfig
-from pyswarm.daemon.node import leaving, member
+from pyswarm.daemon.node import execution, leaving, member
 from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.state import StateDir
 from pyswarm.daemon.node_api import InitRequest, JoinRequest
@@ -81,8 +81,8 @@ async def local_nodes(folder: Path, count: int, monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(member, "open_networks", lambda *_, **__: UnsupportedNetworks("simulated nodes have none"))
     port = free_port(2)  # the bootstrap server uses the next port
     nodes = [LocalNode(folder, number, port) for number in range(2, 2 + count)]
-    for module in (leaving, member):
-        monkeypatch.setattr(module, "DockerExecutor", lambda *_, **__: FakeExecutor())
+    for module in (leaving, execution):
+        monkeypatch.setattr(module, "ContainerExecutor", lambda *_, **__: FakeExecutor())
     for node in nodes:
         node.start()
     try:

@@ -22,10 +22,9 @@ from core.model import (
 )
 from tests.support.clock import ManualClock
 from tests.support.engine import PrivateEngine
-from tests.support.engine_node import SLEEP, Node, make_task, node_on
+from tests.support.engine_node import SLEEP, Node, docker_backend, make_task, node_on
 from tests.support.waiting import eventually
 from worker.volumes.claim_guard import ClaimGuard
-from worker.volumes.docker import DockerVolumes
 from worker.volumes.interfaces import RunJob
 from worker.volumes.reconciler import VolumeReconciler
 from worker.volumes.removal import Removal
@@ -43,7 +42,8 @@ class VolumeNode:
 
     def __init__(self, engine: PrivateEngine) -> None:
         self.clock = ManualClock()
-        self.storage = LocalStorage(DockerVolumes(engine.url), self.clock)
+        self.backend = docker_backend(engine.url)
+        self.storage = LocalStorage(self.backend.volumes, self.clock, self.backend.images, self.backend.images)
         self.table: dict[VolumeJobKind, RunJob] = {VolumeJobKind.REMOVE: Removal(self.storage, self._find_task).run}
         self.reconciler = VolumeReconciler(self.storage, self.table, self.clock)
         self.volume_guard = ClaimGuard(self.storage, self.reconciler, self._find_task)
@@ -97,3 +97,4 @@ async def volume_node_on(engine: PrivateEngine) -> AsyncIterator[VolumeNode]:
         reconciling.cancel()
         await asyncio.wait([reconciling])
         await node.storage.close()
+        await node.backend.close()

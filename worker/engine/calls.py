@@ -3,8 +3,8 @@
 import asyncio
 import json
 import re
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -31,6 +31,16 @@ class EngineError(TaskError):
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
         self.status = status
+
+
+@contextmanager
+def ignoring(status: HTTPStatus) -> Iterator[None]:
+    """Suppress an EngineError with this status."""
+    try:
+        yield
+    except EngineError as error:
+        if error.status != status:
+            raise
 
 
 class Engine:
@@ -135,15 +145,6 @@ class Engine:
 
     async def inspect_image(self, image: str) -> Object:
         return await self._object(f"{_image_path(image)}/json")
-
-    async def has_image(self, image: str) -> bool:
-        try:
-            await self.inspect_image(image)
-        except EngineError as error:
-            if error.status == HTTPStatus.NOT_FOUND:
-                return False
-            raise
-        return True
 
     async def images(self) -> Sequence[Object]:
         return await self._call("GET", "/images/json") or ()

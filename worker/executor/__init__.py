@@ -1,6 +1,6 @@
 """The interfaces that run tasks: an Executor creates a Controller for each task.
 
-The package `docker` implements them with containers. Every call of a Controller may be cancelled and repeated. A
+`container_executor` implements them on a `Backend`. Every call of a Controller may be cancelled and repeated. A
 repeated call does nothing if the task is already prepared, started or removed. Each call may raise TemporaryError
 (retry the call) or TaskError (the task has failed).
 """
@@ -55,7 +55,7 @@ class Controller(Protocol):
 
 class Executor(Protocol):
     async def run(self) -> None:
-        """Follow the engine's events until cancelled. Reconnect if the connection to the engine is lost."""
+        """Follow the containers' states until cancelled. Reconnect if the connection to an engine is lost."""
         ...
 
     def resume(self, task_ids: Collection[str]) -> None:
@@ -68,7 +68,7 @@ class Executor(Protocol):
         ...
 
     async def close(self) -> None:
-        """Close the connections to the engine. The controllers must not be used any more."""
+        """Stop the executor's threads. The controllers must not be used any more."""
         ...
 
     async def describe(self) -> NodeDescription:

@@ -14,5 +14,5 @@ class Images(Protocol):
 
 class Puller(Protocol):
     async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
-        """Bring the image into the engine, and return its name there. Raises TaskError and TemporaryError."""
+        """Add the image to `LocalImages`, and return its name there. Raises TaskError and TemporaryError."""
         ...

@@ -1,6 +1,6 @@
 """Downloads images from registries into the blob store, for the cluster's cache.
 
-The node's engine does the download, so that its mirrors, proxy and certificates apply.
+The executor's backend does the download, so that the engine's mirrors, proxy and certificates apply.
 """
 
 import asyncio
@@ -13,7 +13,7 @@ from core.image_archive import read_archive
 from core.image_cache import cache_name
 from core.images import MAX_MANIFEST, cluster_reference, engine_name
 from core.oci import digest_of
-from worker.engine.calls import Engine, EngineError, Object
+from worker.images.local import LocalImage, LocalImages
 from worker.images.store import BlobStore
 from worker.task_errors import TaskError, TemporaryError
 
@@ -23,15 +23,15 @@ ACCESS_TIMEOUT = 30.0
 class Downloads:
     """Implements `manager.dispatcher.image_downloads.Downloader`."""
 
-    def __init__(self, node_id: str, engine: Engine, store: BlobStore) -> None:
+    def __init__(self, node_id: str, images: LocalImages, store: BlobStore) -> None:
         self.node_id = node_id
-        self._engine = engine
+        self._images = images
         self._store = store
 
     async def check_access(self, origin: str, registry_auth: str) -> None:
         with _engine_errors():
             async with asyncio.timeout(ACCESS_TIMEOUT):
-                await self._engine.inspect_in_registry(origin, registry_auth)
+                await self._images.check_access(origin, registry_auth)
 
     async def download(self, origin: str, registry_auth: str) -> str:
         """An engine that has an image may "pull" it by digest without asking the registry.
@@ -39,21 +39,23 @@ class Downloads:
         So the access to such an image is checked separately, and the engine does not keep a private image. It keeps a
         public one, because its layers shorten the next download.
         """
-        engine = self._engine
+        images = self._images
         with _engine_errors():
-            had_name, ids = await engine.has_image(origin), {image["Id"] for image in await engine.images()}
-            await engine.pull(origin, registry_auth)
+            had_name, ids = await images.find(origin) is not None, await images.ids()
+            await images.pull(origin, registry_auth)
             try:
-                details = await engine.inspect_image(origin)
-                if details["Id"] in ids:
+                details = await images.find(origin)
+                if details is None:
+                    raise TaskError(f"image {origin} was removed from this node during its download")
+                if details.id in ids:
                     await self.check_access(origin, registry_auth)
                 digest = await self._save(origin, details)
                 if not registry_auth:
-                    await engine.tag_image(origin, engine_name(cluster_reference(cache_name(origin), digest)))
+                    await images.tag(origin, engine_name(cluster_reference(cache_name(origin), digest)))
             finally:
                 if not had_name:
-                    with suppress(EngineError, TemporaryError):
-                        await engine.remove_image(origin)
+                    with suppress(TaskError, TemporaryError):
+                        await images.remove(origin)
         return digest
 
     async def read(self, digest: str) -> bytes:
@@ -67,15 +69,15 @@ class Downloads:
 
         await asyncio.to_thread(write)
 
-    async def _save(self, image: str, details: Object) -> str:
+    async def _save(self, image: str, details: LocalImage) -> str:
         ours, theirs = socket.socketpair()
         reading = asyncio.create_task(
-            asyncio.to_thread(self._store_archive, theirs, details["Size"], details["Architecture"])
+            asyncio.to_thread(self._store_archive, theirs, details.size, details.architecture)
         )
         try:
             with ours:
                 ours.setblocking(False)
-                async with self._engine.save(image) as chunks:
+                async with self._images.save(image) as chunks:
                     async for chunk in chunks:
                         try:
                             await asyncio.get_running_loop().sock_sendall(ours, chunk)

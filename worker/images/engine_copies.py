@@ -1,4 +1,4 @@
-"""The cluster's images in the node's engine.
+"""The cluster's images in the store of the executor's backend, which is called the engine here.
 
 The engine knows each by `core.images.engine_name`. So a container's image does not depend on the endpoint's port, and
 has the same name in the classic and the containerd image store.
@@ -7,25 +7,25 @@ has the same name in the classic and the containerd image store.
 import asyncio
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from http import HTTPStatus
 from typing import Any
 
 from core.images import engine_name, is_cluster_image
 from core.logs import logger
 from core.model import ImageOrder
-from worker.engine.calls import Engine, EngineError
 from worker.images.endpoint import Endpoint, Pull
+from worker.images.local import LocalImages
 from worker.images.shared_calls import SharedCalls
+from worker.task_errors import TaskError
 
 log = logger("worker.images")
 
 
 class EngineCopies:
-    """The methods raise the errors of `Engine`. `on_change` is called after a pull."""
+    """The methods raise the errors of `LocalImages`. `on_change` is called after a pull."""
 
-    def __init__(self, engine: Engine, endpoint: Endpoint, on_change: Callable[[], None]) -> None:
+    def __init__(self, images: LocalImages, endpoint: Endpoint, on_change: Callable[[], None]) -> None:
         self.names: set[str] = set()
-        self._engine = engine
+        self._images = images
         self._endpoint = endpoint
         self._on_change = on_change
         self._pulls: SharedCalls[None] = SharedCalls()
@@ -33,41 +33,40 @@ class EngineCopies:
     async def pull(self, order: ImageOrder, platform: str) -> str:
         """Pull the image from the endpoint if needed, and return its name in the engine. Also raises PyswarmError."""
         name = engine_name(order.reference)
-        if platform or not await self._engine.has_image(name):
+        if platform or await self._images.find(name) is None:
             await self._pulls.call((name, platform), lambda: self._pull(order, name, platform))
         return name
 
     async def refresh(self) -> None:
         """Read `names` from the engine, because users can remove images."""
         before = set(self.names)
-        tags = (tag for image in await self._engine.images() for tag in image.get("RepoTags") or ())
+        tags = await self._images.names()
         self.names = set(filter(is_cluster_image, tags)) | (self.names - before)
 
     async def remove(self, names: Iterable[str]) -> None:
         """Remove the images, except those that containers still use."""
         for name in names:
             try:
-                await self._engine.remove_image(name)
-            except EngineError as error:
-                if error.status != HTTPStatus.NOT_FOUND:
-                    log.debug("an image stays in the engine", image=name, reason=str(error))
-                    continue
-            self.names.discard(name)
+                await self._images.remove(name)
+            except TaskError as error:
+                log.debug("an image stays in the engine", image=name, reason=str(error))
+            else:
+                self.names.discard(name)
 
     async def _pull(self, order: ImageOrder, name: str, platform: str) -> None:
         async with self._endpoint.offer(order) as pull:
             try:
                 await self._download(pull, platform)
-                await self._engine.tag_image(pull.image, name)
-            except EngineError as error:
-                raise EngineError(error.status, str(error).replace(pull.image, order.reference)) from error
+                await self._images.tag(pull.image, name)
+            except TaskError as error:
+                raise TaskError(str(error).replace(pull.image, order.reference)) from error
         self.names.add(name)
         self._on_change()
-        with suppress(EngineError):
-            await self._engine.remove_image(pull.image)
+        with suppress(TaskError):
+            await self._images.remove(pull.image)
 
     async def _download(self, pull: Pull, platform: str) -> None:
-        pulling = asyncio.create_task(self._engine.pull(pull.image, pull.registry_auth, platform))
+        pulling = asyncio.create_task(self._images.pull(pull.image, pull.registry_auth, platform))
         try:
             outcomes: list[asyncio.Future[Any]] = [pulling, pull.failure]
             await asyncio.wait(outcomes, return_when=asyncio.FIRST_COMPLETED)

@@ -13,12 +13,12 @@ from core.logs import logger
 from core.model import ImageOrder, ImageOrders, NodeImages
 from identity.credentials import Credentials
 from worker.bulk.port import BulkPort
-from worker.engine.calls import Engine, EngineError
 from worker.images.downloads import Downloads
 from worker.images.endpoint import Endpoint
 from worker.images.engine_copies import EngineCopies
 from worker.images.fetcher import Fetcher
 from worker.images.holder import Holder
+from worker.images.local import LocalImages
 from worker.images.orders import Orders
 from worker.images.peers import Peers
 from worker.images.store import BlobStore
@@ -41,7 +41,7 @@ class ImageService:
     def __init__(
         self,
         folder: Path,
-        engine_url: str,
+        images: LocalImages,
         credentials: Credentials,
         port: BulkPort,
         is_connected: Callable[[], bool],
@@ -54,12 +54,12 @@ class ImageService:
         self._orders = Orders()
         self._pinned: list[ImageOrder] = []
         self._send: Callable[[NodeImages], None] = lambda _: None
-        self._engine = Engine(engine_url)
-        self.downloads = Downloads(credentials.identity.node_id, self._engine, self.store)
+        self._images = images
+        self.downloads = Downloads(credentials.identity.node_id, images, self.store)
         self._peers = Peers(credentials, port, self.store, self._orders.held)
         self._fetcher = Fetcher(self.store, self._peers, self._orders)
         self._endpoint = Endpoint(self.store, self._fetcher)
-        self._copies = EngineCopies(self._engine, self._endpoint, self._changed.set)
+        self._copies = EngineCopies(images, self._endpoint, self._changed.set)
         self._holder = Holder(self.store, self._fetcher, self._orders, self._changed.set)
 
     def offer(self, orders: ImageOrders, send: Callable[[NodeImages], None]) -> None:
@@ -86,11 +86,11 @@ class ImageService:
         try:
             if not platform and (order := await self._cached(image, registry_auth)):
                 return await self._pull(order, platform)
-        except (PyswarmError, EngineError) as error:
+        except (PyswarmError, TaskError) as error:
             log.warning(
                 "the cached image cannot be fetched; pulling it from its registry", image=image, reason=str(error)
             )
-        return await self._engine.pull(image, registry_auth, platform)
+        return await self._images.pull(image, registry_auth, platform)
 
     @asynccontextmanager
     async def local(self, reference: str) -> AsyncIterator[BlobStore]:
@@ -118,7 +118,6 @@ class ImageService:
 
     async def close(self) -> None:
         await self._endpoint.close()
-        await self._engine.close()
         self._peers.close()
 
     async def _pull(self, order: ImageOrder, platform: str) -> str:
@@ -177,7 +176,7 @@ class ImageService:
             await _wait(self._engine_changed)
             if is_listed and not (self._copies.names or self._orders.all):
                 continue
-            with suppress(EngineError, TemporaryError):
+            with suppress(TaskError, TemporaryError):
                 await self._copies.refresh()
                 is_listed = True
                 if self._is_connected():

@@ -23,7 +23,7 @@ from worker.network import Attachment, Standalone
 from worker.network.dns.container_settings import engine_settings
 from worker.network.dns.resolvers import container_defaults
 from worker.network.dns.zones import dns_clients, gateway, zones
-from worker.network.engine import EngineNetworks, engine_name
+from worker.network.engine import Bridges, engine_name
 from worker.network.engine_firewall import GRACE
 from worker.network.events import LinkEvents
 from worker.network.kernel import Kernel, interfaces, own_link
@@ -68,7 +68,7 @@ class NodeNetworks:
         node_id: str,
         kernel: Kernel,
         encryption: Encryption,
-        engine: EngineNetworks,
+        bridges: Bridges,
         dns: DNSService,
         database: Database,
         on_ack: Callable[[NetworkAck], None],
@@ -82,7 +82,7 @@ class NodeNetworks:
         self._kernel = kernel
         self._encryption = encryption
         self._tunnel_changed = asyncio.Event()
-        self._engine = engine
+        self._bridges = bridges
         self._dns = dns
         self._database = database
         self._nameservers = {task.id: own for task, _ in database.tasks() if (own := _nameservers(task))}
@@ -256,12 +256,11 @@ class NodeNetworks:
 
     async def close(self) -> None:
         """Stop changing the networks, and leave them as they are."""
-        await self._engine.close()
         self._kernel.close()
 
     async def remove(self) -> None:
         """Remove all networks from this host. Call this when their containers have been removed."""
-        await _remove(self._kernel, self._engine)
+        await _remove(self._kernel, self._bridges)
 
     def _find_problems(self) -> tuple[str, ...]:
         try:
@@ -365,7 +364,7 @@ class NodeNetworks:
             try:
                 if not has_bridge:
                     await asyncio.to_thread(_check_subnets, known, self._host_features)
-                await self._engine.create(known, own_link(self._networks, self._node_id), has_bridge)
+                await self._bridges.create(known, own_link(self._networks, self._node_id), has_bridge)
                 self._created.add(network_id)
             except TemporaryError as error:
                 if not has_bridge:  # with a bridge, the network works while the engine is down
@@ -403,7 +402,7 @@ class NodeNetworks:
         """
         self._created &= self._networks.keys()
         try:
-            used = await self._engine.remove_others(self._networks)
+            used = await self._bridges.remove_others(self._networks)
             self._has_leftovers = bool(used)
             await asyncio.to_thread(remove_bridges, {bridge_name(key) for key in (*self._networks, *used)})
         except (TemporaryError, TaskError) as error:
@@ -452,7 +451,7 @@ class UnsupportedNetworks:
 def open_networks(
     node_id: str,
     encryption: Encryption,
-    engine_url: str,
+    bridges: Bridges,
     dns: DNSService,
     database: Database,
     on_ack: Callable[[NetworkAck], None],
@@ -465,29 +464,27 @@ def open_networks(
         log.warning("tasks on this node cannot use networks", reason=error.message)
         return UnsupportedNetworks(error.message)
     raise_neighbour_limits()
-    return NodeNetworks(node_id, kernel, encryption, EngineNetworks(engine_url), dns, database, on_ack, on_ingress)
+    return NodeNetworks(node_id, kernel, encryption, bridges, dns, database, on_ack, on_ingress)
 
 
-async def remove_networks(node_id: str, engine_url: str) -> None:
+async def remove_networks(node_id: str, bridges: Bridges) -> None:
     """Remove all networks from this host. Call this only if no NodeNetworks exists."""
     try:
         kernel = Kernel(node_id)
     except PyswarmError as error:
         log.warning("the node's networks are not removed", reason=error.message)
         return
-    engine = EngineNetworks(engine_url)
     try:
-        await _remove(kernel, engine)
+        await _remove(kernel, bridges)
     finally:
         kernel.close()
-        await engine.close()
 
 
-async def _remove(kernel: Kernel, engine: EngineNetworks) -> None:
+async def _remove(kernel: Kernel, bridges: Bridges) -> None:
     """Remove all networks. If the engine does not answer, its networks stay until this host is in a cluster again."""
     try:
         await asyncio.to_thread(kernel.remove)
-        used = await engine.remove_others(())
+        used = await bridges.remove_others(())
         await asyncio.to_thread(remove_bridges, {bridge_name(key) for key in used})
     except (PyswarmError, TemporaryError, TaskError) as error:
         log.warning("not all networks of this host are removed", reason=str(error))

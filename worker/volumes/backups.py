@@ -5,16 +5,14 @@ import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any
 
 from core import volumes
 from core.logs import logger
 from core.model.volumes import INCOMING, STANDBY, CopyKind, VolumeJob, VolumeJobStatus
 from core.text import printable
 from core.volumes import BackupMode, Settings
-from worker.executor.docker.config import TASK_LABEL
-from worker.executor.docker.pauses import PausingEngine
 from worker.volumes import local_copy, trees
+from worker.volumes.engine import Pauses, RunningContainer
 from worker.volumes.interfaces import Report, Storage, VolumeError
 from worker.volumes.mirror import Mirrors, PointInTimeCopy, engine_errors
 from worker.volumes.restic import Repository, ResticError
@@ -35,9 +33,9 @@ log = logger("worker.volumes")
 class Backups:
     """`cache` is the folder for restic's cache."""
 
-    def __init__(self, storage: Storage, engine: PausingEngine, mirrors: Mirrors, cache: Path) -> None:
+    def __init__(self, storage: Storage, pauses: Pauses, mirrors: Mirrors, cache: Path) -> None:
         self._storage = storage
-        self._engine = engine
+        self._pauses = pauses
         self._mirrors = mirrors
         self._cache = cache
 
@@ -106,16 +104,15 @@ class Backups:
     async def _run_before(self, name: str, command: str) -> None:
         """Run the command in a task's container. Prefer a service that has the command on its mount."""
         containers = await self._storage.containers(name)
-        await self._engine.wait_for_start(containers)
-        running = (await self._engine.running(containers)).values()
-        tasks = [details for details in running if TASK_LABEL in (details["Config"]["Labels"] or {})]
+        await self._pauses.wait_for_start(containers)
+        tasks = [container for container in await self._pauses.running(containers) if container.is_task]
         if not tasks:
             raise VolumeError(f"no task runs with the volume, so {volumes.BACKUP_BEFORE} cannot run: start the service")
-        chosen = min(tasks, key=lambda details: (not _has_command(details, name), details["Name"]))
-        failure = f"the command of {volumes.BACKUP_BEFORE} in {chosen['Name'].lstrip('/')}"
+        chosen = min(tasks, key=lambda container: (not _has_command(container, name), container.name))
+        failure = f"the command of {volumes.BACKUP_BEFORE} in {chosen.name}"
         try:
             async with asyncio.timeout(_LONGEST_COMMAND_HOURS * 3600):
-                code, errors = await self._engine.execute(chosen["Id"], ("sh", "-c", command))
+                code, errors = await self._pauses.execute(chosen.id, ("sh", "-c", command))
         except TimeoutError:
             raise VolumeError(f"{failure} has not ended within {_LONGEST_COMMAND_HOURS} hours") from None
         if code:
@@ -177,9 +174,8 @@ async def _apply_retention(repository: Repository, tag: str, keep: Mapping[str, 
     return ""
 
 
-def _has_command(details: Mapping[str, Any], name: str) -> bool:
-    mounts = [mount for mount in details["HostConfig"].get("Mounts") or () if mount.get("Source") == name]
-    return any(volumes.BACKUP_BEFORE in (mount.get("VolumeOptions", {}).get("Labels") or ()) for mount in mounts)
+def _has_command(container: RunningContainer, name: str) -> bool:
+    return volumes.BACKUP_BEFORE in container.volume_labels.get(name, ())
 
 
 @asynccontextmanager

@@ -1,10 +1,11 @@
-"""What the node needs from a container engine to keep volumes."""
+"""What the node needs from its executor's backend to keep volumes."""
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, contextmanager
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
-from core.model import VolumeImage
+from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.interfaces import VolumeError
 
 VOLUME_LABEL = "io.pyswarm.volume."
@@ -70,8 +71,49 @@ class VolumeEngine(Protocol):
         """Remove the container if it exists. Fails if it runs."""
         ...
 
-    async def pull(self, image: VolumeImage) -> None:
-        """Pull the image unless the node has it."""
+
+class RunningContainer(NamedTuple):
+    id: str
+    name: str
+    is_task: bool
+    volume_labels: Mapping[str, Mapping[str, str]]
+    """For the name of each volume in the container's spec: the labels of this mount."""
+
+
+class Pauses(Protocol):
+    """Prepares containers for a copy of their volumes. Each call may raise TaskError and TemporaryError."""
+
+    async def running(self, containers: Collection[str]) -> Sequence[RunningContainer]:
+        """Return those of the containers with these ids that run or are paused."""
         ...
 
-    async def close(self) -> None: ...
+    async def wait_for_start(self, containers: Collection[str]) -> None:
+        """Wait until a pause cannot make a container unhealthy that is still in the start period of its check."""
+        ...
+
+    def paused(self, containers: Collection[str], seconds: float) -> AbstractAsyncContextManager[None]:
+        """Pause the running containers during the block. They resume even if the daemon is killed.
+
+        After `seconds`, resume them, cancel the block and raise TimeoutError. Raises TaskError if a container cannot be
+        paused, or has not stayed paused, for example because its task was stopped.
+        """
+        ...
+
+    async def recover(self) -> None:
+        """Resume the containers that an earlier daemon has left paused."""
+        ...
+
+    async def execute(self, container: str, command: Sequence[str]) -> tuple[int, str]:
+        """Run the command in the container. Return its exit code and the end of its standard error."""
+        ...
+
+
+@contextmanager
+def volume_errors(failure: str) -> Iterator[None]:
+    """Convert TemporaryError to EngineUnavailable, and TaskError to a VolumeError that begins with `failure`."""
+    try:
+        yield
+    except TemporaryError as error:
+        raise EngineUnavailable(str(error)) from error
+    except TaskError as error:
+        raise VolumeError(f"{failure}: {error}") from error

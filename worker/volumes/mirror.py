@@ -13,10 +13,9 @@ from weakref import WeakValueDictionary
 
 from core import volumes
 from core.model import CopyKind, VolumeJob
-from worker.executor.docker.config import TASK_LABEL
-from worker.executor.docker.pauses import PausingEngine
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes import local_copy, rsync, trees
+from worker.volumes.engine import Pauses
 from worker.volumes.interfaces import Storage, VolumeError
 
 MIRROR = "mirror"
@@ -53,9 +52,9 @@ def engine_errors() -> Iterator[None]:
 class Mirrors:
     """Each copy stays unchanged until its block ends. Other jobs of the volume wait for this. Raises VolumeError."""
 
-    def __init__(self, storage: Storage, engine: PausingEngine) -> None:
+    def __init__(self, storage: Storage, pauses: Pauses) -> None:
         self._storage = storage
-        self._engine = engine
+        self._pauses = pauses
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     def paused(self, job: VolumeJob) -> AbstractAsyncContextManager[PointInTimeCopy]:
@@ -74,7 +73,7 @@ class Mirrors:
             has_reflinks = local_copy.can_reflink(folder)
             try:
                 with engine_errors():
-                    await self._engine.wait_for_start(await self._storage.containers(job.name))
+                    await self._pauses.wait_for_start(await self._storage.containers(job.name))
                     at = await (self._clone if has_reflinks else self._synchronize)(job, source, folder, quiesce)
             except (local_copy.DiskTooFull, rsync.NoSpace) as error:
                 await self._storage.delete_copy(job.name, MIRROR)
@@ -116,7 +115,7 @@ class Mirrors:
         with self._storage.hold(name):
             containers = await self._storage.containers(name)
             try:
-                async with self._engine.paused(containers, LONGEST_PAUSE):
+                async with self._pauses.paused(containers, LONGEST_PAUSE):
                     yield
                     await self._check_no_others(name, set(containers))
             except TimeoutError:
@@ -129,11 +128,11 @@ class Mirrors:
     @asynccontextmanager
     async def _stop(self, name: str, request_stop: Callable[[], None]) -> AsyncIterator[None]:
         with self._storage.hold(name):
-            running = await self._engine.running(await self._storage.containers(name))
-            for details in running.values():
-                if TASK_LABEL not in (details["Config"]["Labels"] or {}):
+            running = await self._pauses.running(await self._storage.containers(name))
+            for container in running:
+                if not container.is_task:
                     raise VolumeError(
-                        f"the container {details['Name'].lstrip('/')} uses the volume, but belongs to no service: "
+                        f"the container {container.name} uses the volume, but belongs to no service: "
                         f"stop it, or set {volumes.BACKUP_MODE} to `pause`"
                     )
             if running:

@@ -10,11 +10,14 @@ from typing import NamedTuple, TypeVar
 from weakref import WeakValueDictionary
 
 from core.clock import Clock
+from core.images import engine_name
 from core.model import CopyKind, VolumeHome, VolumeImage, VolumeJob
 from core.volumes import is_name
+from worker.images import Puller
+from worker.images.local import LocalImages
 from worker.volumes import trees
 from worker.volumes.disk import Content, Disk
-from worker.volumes.engine import EngineVolume, VolumeEngine, VolumesFolder
+from worker.volumes.engine import EngineVolume, VolumeEngine, VolumesFolder, volume_errors
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.rules import KEEP_TIME, Copy, Marker, Step
 
@@ -38,8 +41,10 @@ class Inventory(NamedTuple):
 class LocalStorage:
     """`clock` must be the system's clock, because its times are stored. Each method may raise VolumeError."""
 
-    def __init__(self, engine: VolumeEngine, clock: Clock) -> None:
+    def __init__(self, engine: VolumeEngine, clock: Clock, images: LocalImages, puller: Puller) -> None:
         self.engine = engine
+        self._images = images
+        self._puller = puller
         self.on_change: Callable[[], None] = lambda: None
         """Called after a job has changed a copy."""
         self._clock = clock
@@ -51,7 +56,6 @@ class LocalStorage:
 
     async def close(self) -> None:
         await asyncio.to_thread(self._thread.shutdown)
-        await self.engine.close()
 
     # The methods of `Storage`
 
@@ -93,7 +97,9 @@ class LocalStorage:
 
     async def pull(self, images: Sequence[VolumeImage]) -> None:
         for image in images:
-            await self.engine.pull(image)
+            with volume_errors(f"image {image.image} is not on this node and cannot be pulled"):
+                if await self._images.find(engine_name(image.image)) is None:
+                    await self._puller.pull(image.image, image.registry_auth)
 
     @contextmanager
     def hold(self, name: str) -> Iterator[None]:

@@ -14,7 +14,7 @@ from proto import attachments_pb2 as pb
 from pyswarm.daemon.attachments.dns_redirects import Redirects
 from pyswarm.daemon.node_api import ATTACHMENT_LABEL, DNS_LABEL
 from worker.engine_calls.local_engine import LocalEngine
-from worker.executor.docker.config import TASK_LABEL
+from worker.executor.labels import TASK_LABEL
 from worker.network import Standalone
 from worker.network.engine import LABEL
 

@@ -1,9 +1,8 @@
 """Create a cluster."""
 
-from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any
 
+from core import engine_swarm
 from core.clock import WallClock
 from core.errors import FailedPrecondition, Unavailable
 from core.ids import new_id
@@ -18,14 +17,15 @@ from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.addresses import data_path_address, own_address
 from pyswarm.daemon.node.beside_swarm import with_data_path_port, with_listen_port
 from pyswarm.daemon.node.engine import engine_info
+from pyswarm.daemon.node.execution import backend_of
 from pyswarm.daemon.node.joining import save_membership
 from pyswarm.daemon.node.member import Member
 from pyswarm.daemon.node.state import Membership, StateDir
 from pyswarm.daemon.node_api import InitRequest
-from worker.engine.calls import Engine, EngineError, EngineGone
-from worker.executor.docker.describe import swarm_subnets
+from worker.executor.backend import Backend
 from worker.network.routes import host_routes, host_subnets
 from worker.network.tunnel.wireguard import encryption_problem
+from worker.task_errors import TaskError, TemporaryError
 
 
 async def create_cluster(config: DaemonConfig, state: StateDir, request: InitRequest) -> Member:
@@ -52,7 +52,9 @@ async def create_cluster(config: DaemonConfig, state: StateDir, request: InitReq
     key, csr = new_key_and_csr()
     node, issued = first_manager(cluster, new_id(), csr, request.availability, now)
     # Store the host's subnets now, because the allocator needs them before this node's agent first reports them.
-    routes = (*host_routes(), *await _swarm_subnets(config.engine, engine))
+    routes = host_routes()
+    if engine_swarm.is_active(engine):
+        routes += await _swarm_subnets(backend_of(config, state, cluster.id, node.id))
     description = NodeDescription(
         certificate_issuer=node.certificate_issuer, host_subnets=host_subnets(), host_routes=routes
     )
@@ -62,11 +64,11 @@ async def create_cluster(config: DaemonConfig, state: StateDir, request: InitReq
     return Member(config, state, membership, credentials, keychain, Bootstrap(cluster, node))
 
 
-async def _swarm_subnets(url: str, info: Mapping[str, Any]) -> tuple[str, ...]:
-    engine = Engine(url)
+async def _swarm_subnets(backend: Backend) -> tuple[str, ...]:
+    """Return the subnets of a Docker Swarm in the backend's engine, and close the backend."""
     try:
-        return await swarm_subnets(engine, info)
-    except (EngineGone, EngineError) as error:
+        return (await backend.describe()).host_routes
+    except (TaskError, TemporaryError) as error:
         raise Unavailable(f"cannot read the networks of Docker Swarm ({error}): try again") from None
     finally:
-        await engine.close()
+        await backend.close()

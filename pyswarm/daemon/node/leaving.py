@@ -20,11 +20,13 @@ from identity.model import NodeIdentity
 from ingress.client import end_relay
 from ingress.kernel.ports import remove_from_kernel
 from pyswarm.daemon.config import DaemonConfig
+from pyswarm.daemon.node.execution import backend_of
 from pyswarm.daemon.node.state import StateDir
 from worker.database import MemoryDatabase
-from worker.executor.docker import DockerExecutor
-from worker.executor.docker.config import CLUSTER_LABEL
-from worker.executor.docker.files import TaskFiles, clear
+from worker.executor.backend import Backend
+from worker.executor.container_executor import ContainerExecutor
+from worker.executor.files import TaskFiles, clear
+from worker.executor.labels import CLUSTER_LABEL
 from worker.network.node import remove_networks
 from worker.project_files.subpaths import Subpaths
 from worker.reporter import Reporter
@@ -44,12 +46,22 @@ log = logger("node")
 async def take_down(config: DaemonConfig, state: StateDir) -> None:
     """Remove the containers, networks and relay of a node whose Member does not run."""
     identity = _identity(state)
-    if identity is not None:
-        await wait_for_removal(_remove_containers(config, state, identity))
+    if identity is None:
+        await _remove_relay(state)
+        return
+    backend = backend_of(config, state, identity.cluster_id, identity.node_id)
+    try:
+        await wait_for_removal(_remove_containers(backend, state, identity.node_id))
+        await _remove_relay(state)
+        await wait_for_removal(remove_networks(identity.node_id, backend.bridges))
+        await wait_for_removal(backend.leave())
+    finally:
+        await backend.close()
+
+
+async def _remove_relay(state: StateDir) -> None:
     await end_relay(state.relay_socket)
     await remove_port_rules()
-    if identity is not None:
-        await wait_for_removal(remove_networks(identity.node_id, config.engine))
 
 
 async def remove_port_rules() -> None:
@@ -120,9 +132,9 @@ def _identity(state: StateDir) -> NodeIdentity | None:
     return identity
 
 
-async def _remove_containers(config: DaemonConfig, state: StateDir, identity: NodeIdentity) -> None:
+async def _remove_containers(backend: Backend, state: StateDir, node_id: str) -> None:
     files = TaskFiles(state.mounts, SecretsAndConfigs())
-    executor = DockerExecutor(identity.cluster_id, identity.node_id, files, config.engine)
+    executor = ContainerExecutor(backend, node_id, files)
     worker = Worker(executor, MemoryDatabase(), Reporter(), SteadyClock())
     following = asyncio.create_task(executor.run())
     try:

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Coroutine, Mapping
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -26,6 +25,7 @@ from pyswarm.daemon.attachments.service import NodeAttachments
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.node.addresses import data_path_address, listen_address, own_address
 from pyswarm.daemon.node.enrollment import withdraw
+from pyswarm.daemon.node.execution import Execution, backend_of
 from pyswarm.daemon.node.keychain import Keychain
 from pyswarm.daemon.node.leaving import remove_port_rules, wait_for_removal
 from pyswarm.daemon.node.locking import Locker
@@ -33,11 +33,9 @@ from pyswarm.daemon.node.renewal import Renewer, Wanted, ask_managers
 from pyswarm.daemon.node.repairs import HostRepairs
 from pyswarm.daemon.node.role import ManagerRole
 from pyswarm.daemon.node.state import Membership, StateDir
-from pyswarm.daemon.node.volumes import VolumeServices
 from pyswarm.daemon.node_api import ManagerPeer
 from pyswarm.daemon.versions import PYSWARM_VERSION
 from worker.agent import Agent
-from worker.bulk.port import BulkPort
 from worker.connections import Connections
 from worker.database import SqliteDatabase
 from worker.engine_calls.cleanup import Cleanup
@@ -46,16 +44,9 @@ from worker.engine_calls.local_engine import LocalEngine
 from worker.engine_calls.serving import EngineCalls
 from worker.engine_calls.swarm_containers import serve_swarm_containers
 from worker.engine_calls.swarm_leave import serve_swarm_leave
-from worker.executor.docker import DockerExecutor
-from worker.executor.docker.files import TaskFiles
-from worker.executor.docker.sockets import Kind, SocketMounts
-from worker.images.service import ImageService
-from worker.network.node import open_networks
+from worker.network.node import NodeNetworks, UnsupportedNetworks, open_networks
 from worker.network.state import KnownNetwork, attached_to
 from worker.network.tunnel.encryption import Encryption
-from worker.project_files.mounts import ProjectFiles
-from worker.router.proxy import Proxy
-from worker.secrets_and_configs import SecretsAndConfigs
 from worker.streams import Serve, StreamServer, connect_port
 from worker.usage.meter import Meter
 from worker.usage.server import UsageServer
@@ -67,12 +58,6 @@ if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
 SESSION_WAIT = 5.0
 
 log = logger("node")
-
-
-def _host_sockets(config: DaemonConfig) -> dict[Kind, Path]:
-    scheme, _, place = config.engine.partition("://")
-    engine = {Kind.ENGINE: Path(place)} if scheme == "unix" else {}
-    return {**engine, Kind.API: config.socket.absolute(), Kind.DISCOVERY: config.discovery_socket.absolute()}
 
 
 class Member:
@@ -103,31 +88,39 @@ class Member:
         self._clock = SteadyClock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._ports = RelayPorts(state.relay_socket, credentials, on_ports=lambda ack: self._agent.ports_changed(ack))
-        secrets_and_configs = SecretsAndConfigs()
         self._database = SqliteDatabase(state.worker_database)
-        self._networks = open_networks(
-            self.identity.node_id,
-            Encryption(self.identity.node_id, state.tunnel_key, self._leaf, config.userspace_wireguard),
-            config.engine,
-            self._ports.dns,
-            self._database,
-            on_ack=lambda ack: self._agent.networks_changed(ack),
-            on_ingress=self._ports.use_network,
-        )
+        self._backend = backend_of(config, state, self.identity.cluster_id, self.identity.node_id)
+        self._networks = self._open_networks()
         self.repairs = HostRepairs((self._networks.repair, self._ports.kernel.repair))
-        self.images, self.volumes = self._new_images_and_volumes()
-        self._sockets = SocketMounts(_host_sockets(config), state.sockets)
-        self._proxy = Proxy(state.mounts)
-        self._executor = self._new_executor(secrets_and_configs)
+        self._execution = Execution(config, state, credentials, self._backend, self._networks, lambda: self._agent)
+        self.images, self.volumes = self._execution.images, self._execution.volumes
         engine = LocalEngine(config.engine)
         self.attachments = self._new_attachments(engine)
         self.meter = Meter(lambda: self._agent.tasks)
         self._cleanup = Cleanup(engine, state.execs)
         self._connections = Connections(credentials.channel)
-        self._agent = Agent(
+        self._agent: Agent = self._new_agent(membership.managers, data_path_addr, self._stream_server(engine))
+        self._locker = Locker(keychain, Backoff(Random(), first=1.0, limit=30.0))
+        self._role = self._new_role(bootstrap)
+        self._renewer = Renewer(credentials, keychain.save, self._ask, WallClock(), Random())
+
+    def _open_networks(self) -> NodeNetworks | UnsupportedNetworks:
+        node_id = self.identity.node_id
+        return open_networks(
+            node_id,
+            Encryption(node_id, self._state.tunnel_key, self._leaf, self._config.userspace_wireguard),
+            self._backend.bridges,
+            self._ports.dns,
+            self._database,
+            on_ack=lambda ack: self._agent.networks_changed(ack),
+            on_ingress=self._ports.use_network,
+        )
+
+    def _new_agent(self, managers: tuple[str, ...], data_path_addr: str, streams: StreamServer) -> Agent:
+        return Agent(
             connect=self._connections.connect,
-            managers=membership.managers,
-            executor=self._executor,
+            managers=managers,
+            executor=self._execution.executor,
             database=self._database,
             published_ports=self._ports,
             clock=self._clock,
@@ -135,50 +128,16 @@ class Member:
             on_info=self._on_info,
             held=self._saved_certificate,
             addr=self.address.host,
-            secrets_and_configs=secrets_and_configs,
+            secrets_and_configs=self._execution.secrets_and_configs,
             networks=self._networks,
             data_path_addr=data_path_addr,
             errors=lambda: (*self._problems, *self._faults.messages),
-            streams=self._stream_server(engine),
+            streams=streams,
             volumes=self.volumes,
             images=self.images,
-            proxy=self._proxy,
+            proxy=self._execution.proxy,
             version=PYSWARM_VERSION,
-            timeout_factor=credentials.timeout_factor,
-        )
-        self._locker = Locker(keychain, Backoff(Random(), first=1.0, limit=30.0))
-        self._role = self._new_role(bootstrap)
-        self._renewer = Renewer(credentials, keychain.save, self._ask, WallClock(), Random())
-
-    def _new_executor(self, secrets_and_configs: SecretsAndConfigs) -> DockerExecutor:
-        return DockerExecutor(
-            self.identity.cluster_id,
-            self.identity.node_id,
-            TaskFiles(self._state.mounts, secrets_and_configs),
-            self._config.engine,
-            generic_resources=self._config.generic_resources,
-            networks=self._networks,
-            volume_guard=self.volumes.volume_guard,
-            sockets=self._sockets,
-            project=ProjectFiles(
-                self._state.project_files, self._state.subpaths, self.images.local, self.volumes.storage
-            ),
-            puller=self.images,
-            hook_records=self._state.hooks,
-            proxy=self._proxy,
-        )
-
-    def _new_images_and_volumes(self) -> tuple[ImageService, VolumeServices]:
-        engine, state = self._config.engine, self._state
-        port = BulkPort(self._credentials, state.relay_socket)
-        images = ImageService(state.blobs, engine, self._credentials, port, lambda: self._agent.connected)
-        return images, VolumeServices(
-            engine,
-            state,
-            port,
-            images,
-            lambda task_id: self._agent.find_task(task_id),
-            lambda: self._agent.has_assignments(),
+            timeout_factor=self._credentials.timeout_factor,
         )
 
     def _new_attachments(self, engine: LocalEngine) -> NodeAttachments:
@@ -258,7 +217,7 @@ class Member:
         connection = (outage,) if outage else ()
         unserved = (error.message for error in self._ports.unserved)
         networks = (*self._networks.problems, *self._networks.errors, *self.attachments.warnings)
-        host = (*self._ports.kernel.warnings, *self.repairs.warnings, *self._sockets.warnings)
+        host = (*self._ports.kernel.warnings, *self.repairs.warnings, *self._execution.sockets.warnings)
         return (*connection, *self._faults.messages, *unserved, *networks, *host)
 
     @property
@@ -329,6 +288,7 @@ class Member:
             await remove_port_rules()
             await wait_for_removal(self.attachments.disconnect_all())
             await wait_for_removal(self._networks.remove())
+        await wait_for_removal(self._backend.leave())
         await self._close()
 
     async def _close(self) -> None:
@@ -336,11 +296,9 @@ class Member:
         await self._connections.close()
         await self._cleanup.close()
         await self._networks.close()
-        await self.volumes.close()
-        await self.images.close()
-        # The agent also closes the executor and the database, but only if it has run.
-        await self._executor.close()
-        await self._database.close()
+        await self._execution.close()
+        await self._backend.close()
+        await self._database.close()  # the agent does this too, but only if it has run
 
     def _new_manager(self, bootstrap: bool) -> Manager:
         from manager.config import ManagerConfig  # ManagerRole has loaded these modules

@@ -15,6 +15,8 @@ execs/           the ids of commands that users of other nodes run in containers
 hooks/           which of the tasks' post_start and pre_stop hooks have run
 paused/          the ids of containers that are paused for a backup
 restic-cache/    restic's cache of backup repositories
+native/          the native executor's containers, images and volumes; it stays when the node leaves
+native.sock      where the native executor answers calls about containers
 relay.sock       the control socket of the relay, which serves published ports
 bulk.sock        receives connections for bulk data from the relay
 sockets/         the sockets of pyswarm's APIs that tasks have mounted
@@ -37,6 +39,7 @@ NODE_FILE = "node.json"
 LOCK = "lock"
 _INTERFACES_FILE = "interfaces.json"
 _SUBPATHS = "subpaths"
+_NATIVE = "native"
 _OURS = (
     NODE_FILE,
     f"{NODE_FILE}.new",
@@ -57,6 +60,8 @@ _OURS = (
     "hooks",
     "paused",
     "restic-cache",
+    _NATIVE,
+    "native.sock",
     "sockets",
     LOCK,
 )
@@ -110,6 +115,7 @@ class StateDir:
         self.hooks = path / "hooks"
         self.paused = path / "paused"
         self.restic_cache = path / "restic-cache"
+        self.native = path / _NATIVE
         self.relay_socket = path / "relay.sock"
         self.sockets = SocketHolders(path / "sockets")
         self._node = path / NODE_FILE
@@ -159,10 +165,10 @@ class StateDir:
         replace_private_file(self._interfaces, json.dumps(dict(interfaces)).encode())
 
     def wipe(self) -> None:
-        """Delete all of pyswarm's files, except the lock and mounted file systems."""
+        """Delete all of pyswarm's files, except the lock, mounted file systems, and native images and volumes."""
         self._node.unlink(missing_ok=True)
         for entry in self.path.iterdir():
-            if entry.name in (LOCK, _SUBPATHS) or not _is_ours(entry):
+            if entry.name in (LOCK, _SUBPATHS, _NATIVE) or not _is_ours(entry):
                 continue
             if entry.is_dir():
                 shutil.rmtree(entry, ignore_errors=entry == self.mounts)

@@ -16,7 +16,7 @@ from core.files import make_private_folder
 from core.logs import logger
 from ingress import process
 from pyswarm.daemon.node import socket_holder
-from worker.executor.docker.sockets import Kind
+from worker.executor.sockets import Kind
 
 _ADOPT_SECONDS = 10.0
 _RESTART_PAUSE = 1.0
@@ -26,7 +26,7 @@ log = logger("node")
 
 
 class SocketHolders:
-    """Implements `worker.executor.docker.sockets.SocketProvider` in `folder`.
+    """Implements `worker.executor.sockets.SocketProvider` in `folder`.
 
     A socket is created when the first task needs it. Its file has a random name, so a container's mount shows whether
     the container has the current socket. Deleting `folder` ends the holder processes.

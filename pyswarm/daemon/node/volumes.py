@@ -11,12 +11,11 @@ from core.paths import PATHS
 from core.volumes import HOMES, RESTIC, RSYNC
 from pyswarm.daemon.node.state import StateDir
 from worker.bulk.port import BulkPort
-from worker.executor.docker.pauses import PausingEngine
+from worker.executor.backend import Backend
 from worker.images import Puller
 from worker.paths import PathGuard, PathWatch
 from worker.volumes.backups import Backups
 from worker.volumes.claim_guard import ClaimGuard
-from worker.volumes.docker import DockerVolumes
 from worker.volumes.interfaces import RunJob
 from worker.volumes.mirror import Mirrors
 from worker.volumes.reconciler import Send, VolumeReconciler
@@ -30,7 +29,7 @@ class VolumeServices:
 
     def __init__(
         self,
-        engine_url: str,
+        backend: Backend,
         state: StateDir,
         port: BulkPort,
         puller: Puller,
@@ -38,10 +37,10 @@ class VolumeServices:
         has_assignments: Callable[[], bool],
     ) -> None:
         clock = WallClock()
-        self.storage = LocalStorage(DockerVolumes(engine_url, puller), clock)
-        self._engine = PausingEngine(engine_url, state.paused)
-        mirrors = Mirrors(self.storage, self._engine)
-        backups = Backups(self.storage, self._engine, mirrors, state.restic_cache)
+        self.storage = LocalStorage(backend.volumes, clock, backend.images, puller)
+        self._pauses = backend.pauses
+        mirrors = Mirrors(self.storage, self._pauses)
+        backups = Backups(self.storage, self._pauses, mirrors, state.restic_cache)
         transfers = Transfers(self.storage, port, mirrors.paused)
         jobs: dict[VolumeJobKind, RunJob] = {
             **transfers.jobs,
@@ -69,10 +68,9 @@ class VolumeServices:
     async def run(self) -> None:
         """Run until cancelled."""
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._engine.recover())
+            group.create_task(self._pauses.recover())
             group.create_task(self._reconciler.run())
             group.create_task(self._paths.run())
 
     async def close(self) -> None:
         await self.storage.close()
-        await self._engine.close()

@@ -18,7 +18,8 @@ from pyswarm.daemon.proxy.engine_networks import find_engine_network
 from pyswarm.daemon.proxy.swarm_objects import refuse_unknown_network
 from pyswarm.daemon.wire.fields import Fields
 from worker.engine_calls.compatibility import number
-from worker.executor.docker.config import SEVERAL_NETWORKS_API, TASK_LABEL, endpoint_config
+from worker.executor.docker.config import SEVERAL_NETWORKS_API, endpoint_config
+from worker.executor.labels import TASK_LABEL
 from worker.network.engine import LABEL
 
 _ENGINE_MODES = ("", "default", "bridge", "host", "none", "nat")

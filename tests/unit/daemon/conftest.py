@@ -8,7 +8,7 @@ def removed(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Return a list of what a leaving node would remove from the host's kernel. Nothing is really removed."""
     found: list[str] = []
 
-    async def remove_networks(node_id: str, engine_url: str) -> None:
+    async def remove_networks(node_id: str, bridges: object) -> None:
         found.append("networks")
 
     monkeypatch.setattr(leaving, "remove_networks", remove_networks)

@@ -9,7 +9,7 @@ import psutil
 import pytest
 
 from worker.engine.calls import EngineGone
-from worker.executor.docker.containers import COMPARE_PERIOD, Containers
+from worker.executor.docker.table import COMPARE_PERIOD, ContainerTable
 from worker.task_errors import TaskError, TemporaryError
 
 LABELS = {"io.pyswarm.cluster": "cluster-1", "io.pyswarm.node": "node-1"}
@@ -87,7 +87,7 @@ async def engine():
 
 @pytest.fixture
 async def containers(engine):
-    table = Containers(engine, "cluster-1", "node-1")
+    table = ContainerTable(engine, "cluster-1", "node-1")
     following = asyncio.create_task(table.follow())
     yield table
     following.cancel()

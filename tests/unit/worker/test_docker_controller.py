@@ -10,9 +10,10 @@ import pytest
 from core.ids import new_id
 from core.model import ContainerStatus, Task, TaskState, TaskStatus
 from worker.engine.calls import EngineError
-from worker.executor.docker.containers import Container
-from worker.executor.docker.controller import DockerController, Shared
-from worker.executor.docker.files import TaskFiles
+from worker.executor.containers import Container, StartError
+from worker.executor.controller import ContainerController, Shared
+from worker.executor.docker.containers import DockerContainers
+from worker.executor.files import TaskFiles
 from worker.machine import next_step, succeeded
 from worker.network import NoNetworks
 from worker.secrets_and_configs import SecretsAndConfigs
@@ -28,18 +29,18 @@ def files(tmp_path: Path) -> Iterator[TaskFiles]:
     task_files.close()
 
 
-def controller_of(container: Container, files: TaskFiles, **calls: AsyncMock) -> DockerController:
+def controller_of(container: Container, files: TaskFiles, **calls: AsyncMock) -> ContainerController:
+    containers = DockerContainers(Mock(**calls), "c", "n")
+    containers.find = AsyncMock(return_value=container)
     shared = Shared(
-        engine=Mock(**calls),
-        containers=Mock(find=AsyncMock(return_value=container)),
-        images=Mock(),
+        backend=Mock(containers=containers),
+        pulls=Mock(),
         files=files,
         networks=NoNetworks(),
         slots=asyncio.Semaphore(1),
-        cluster_id="c",
         node_id="n",
     )
-    return DockerController(shared, Task(id=new_id()))
+    return ContainerController(shared, Task(id=new_id()))
 
 
 def refusing(status: int, message: str) -> AsyncMock:
@@ -52,7 +53,7 @@ def refusing(status: int, message: str) -> AsyncMock:
 async def test_error_mentions_the_start_only_if_the_start_failed(refused: str, message: str, files: TaskFiles) -> None:
     calls = {"start": AsyncMock(), "inspect": AsyncMock(), refused: refusing(500, "no room")}
     container = Container("c1")
-    with pytest.raises(EngineError) as caught:
+    with pytest.raises(StartError if refused == "start" else EngineError) as caught:
         await controller_of(container, files, **calls).start()
     assert str(caught.value) == message
     assert container.started is (refused == "inspect")
@@ -69,7 +70,7 @@ async def test_failed_start_reports_the_exit_code_if_the_container_still_exists(
     inspect: AsyncMock, status: ContainerStatus | None, files: TaskFiles
 ) -> None:
     controller = controller_of(Container("c1"), files, start=refusing(400, "no such file"), inspect=inspect)
-    with pytest.raises(EngineError, match="starting container failed: no such file"):
+    with pytest.raises(StartError, match="starting container failed: no such file"):
         await controller.start()
     assert controller.observed.container == status
 

@@ -1,7 +1,8 @@
 import pytest
 
 from core.model import LogOptions
-from worker.executor.docker.logs import LONGEST, PART, Entry, entries, parameters
+from worker.executor.containers import LogEntry
+from worker.executor.docker.logs import LONGEST, PART, entries, parameters
 from worker.task_errors import TaskError
 
 NOON = 1_709_208_000 * 10**9
@@ -31,9 +32,9 @@ RAW = (
 @pytest.mark.parametrize("size", [1, 7, len(RAW)])
 async def test_frames_are_parsed_in_chunks_of_any_size(size):
     assert await read(RAW, size) == [
-        Entry(NOON + 1, False, b"one\n"),
-        Entry(NOON + 500_000_000, True, b"two words \n"),
-        Entry(NOON + 10**9, False, b"\n"),
+        LogEntry(NOON + 1, False, b"one\n"),
+        LogEntry(NOON + 500_000_000, True, b"two words \n"),
+        LogEntry(NOON + 10**9, False, b"\n"),
     ]
 
 
@@ -43,9 +44,9 @@ TERMINAL = b"2024-02-29T12:00:00.000000001Z one\r\n2024-02-29T12:00:00.5Z \r\n20
 @pytest.mark.parametrize("size", [1, 7, len(TERMINAL)])
 async def test_terminal_lines_are_parsed_in_chunks_of_any_size(size):
     assert await read(TERMINAL, size, has_terminal=True) == [
-        Entry(NOON + 1, False, b"one\r\n"),
-        Entry(NOON + 500_000_000, False, b"\r\n"),
-        Entry(NOON + 10**9, False, b"no end"),
+        LogEntry(NOON + 1, False, b"one\r\n"),
+        LogEntry(NOON + 500_000_000, False, b"\r\n"),
+        LogEntry(NOON + 10**9, False, b"no end"),
     ]
 
 
@@ -60,7 +61,7 @@ async def test_terminal_lines_are_parsed_in_chunks_of_any_size(size):
 )
 async def test_times_with_any_offset_and_number_of_decimals_are_parsed(time, nanoseconds, has_terminal):
     raw = time + b" text\n"
-    entry = Entry(NOON + nanoseconds, False, b"text\n")
+    entry = LogEntry(NOON + nanoseconds, False, b"text\n")
     assert await read(raw if has_terminal else frame(1, raw), has_terminal=has_terminal) == [entry]
 
 
@@ -82,7 +83,7 @@ async def test_parts_of_a_long_line_are_joined(has_terminal, details, size, rest
     messages = [headings[0] + b"x" * PART, headings[1] + b"x" * PART, headings[1] + rest]
     raw = b"".join(messages if has_terminal else [frame(2, message) for message in messages])
     text = b"x" * 2 * PART + rest
-    line = Entry(NOON + 500_000_000, not has_terminal, text, details.decode().strip())
+    line = LogEntry(NOON + 500_000_000, not has_terminal, text, details.decode().strip())
     assert await read(raw, size, has_terminal, details=bool(details)) == [line]
 
 
@@ -90,7 +91,7 @@ async def test_parts_of_different_streams_are_joined_separately():
     time = b"2024-02-29T12:00:00Z "
     messages = [(1, b"out "), (2, b"err "), (1, b"put\n"), (2, b"or\n")]
     raw = b"".join(frame(stream, time + text) for stream, text in messages)
-    assert await read(raw) == [Entry(NOON, False, b"out put\n"), Entry(NOON, True, b"err or\n")]
+    assert await read(raw) == [LogEntry(NOON, False, b"out put\n"), LogEntry(NOON, True, b"err or\n")]
 
 
 @pytest.mark.parametrize("has_terminal", [False, True])
@@ -103,7 +104,7 @@ async def test_line_without_an_end_is_yielded_in_pieces(has_terminal):
 
 async def test_long_line_in_a_single_part_is_complete():
     text = b"x" * (PART + 100) + b"\n"
-    assert await read(b"2024-02-29T12:00:00Z " + text, has_terminal=True) == [Entry(NOON, False, text)]
+    assert await read(b"2024-02-29T12:00:00Z " + text, has_terminal=True) == [LogEntry(NOON, False, text)]
 
 
 def test_log_options_become_query_parameters():

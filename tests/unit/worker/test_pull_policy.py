@@ -2,7 +2,7 @@
 
 from core.clock import SECOND
 from core.model import ContainerSpec, RunOptions
-from worker.executor.docker.pull_policy import PullPolicy, may_pull
+from worker.executor.pull_policy import PullPolicy, may_pull
 
 DIGEST = "@sha256:" + "a" * 64
 

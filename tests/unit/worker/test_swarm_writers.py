@@ -7,8 +7,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from core.model import ContainerSpec, Mount, MountType, Task, TaskSpec
-from worker.executor.docker.config import TASK_LABEL
 from worker.executor.docker.swarm_writers import SwarmWriters
+from worker.executor.labels import TASK_LABEL
 from worker.task_errors import BlockedError
 
 LOOP = asyncio.SelectorEventLoop

@@ -27,15 +27,10 @@ from core.model import (
 )
 from worker.executor.docker.health import health_config
 from worker.executor.docker.run_options import UNCONFINED_PATHS, host_options
+from worker.executor.labels import host_ports, resource_variables, task_labels
 from worker.network import Attachment
 from worker.task_errors import TaskError
 
-CLUSTER_LABEL = "io.pyswarm.cluster"
-NODE_LABEL = "io.pyswarm.node"
-TASK_LABEL = "io.pyswarm.task"
-"""pyswarm finds its containers by these three labels. The com.docker.swarm labels are only for other tools."""
-
-_RESOURCE_VARIABLE = "DOCKER_RESOURCE"
 # The first API versions, as (major, minor), that support these fields of a mount. Older versions ignore the fields.
 _BIND_CREATE_API = (1, 42)
 VOLUME_SUBPATH_API = (1, 45)
@@ -61,8 +56,8 @@ def container_config(
     spec = task.spec.container
     config: dict[str, Any] = {
         "Image": spec.image,
-        "Labels": dict(spec.labels) | _labels(task, cluster_id, node_id),
-        "Env": [*spec.env, *_resource_variables(task)],
+        "Labels": dict(spec.labels) | task_labels(task, cluster_id, node_id),
+        "Env": [*spec.env, *resource_variables(task)],
         "HostConfig": _host_config(task, api_version),
     }
     optional: dict[str, Any] = {
@@ -76,7 +71,7 @@ def container_config(
         "Tty": spec.tty,
         "OpenStdin": spec.open_stdin,
         "Healthcheck": health_config(spec.health_check, api_version),
-        "ExposedPorts": {_port_key(port): {} for port in _host_ports(task)},
+        "ExposedPorts": {_port_key(port): {} for port in host_ports(task)},
     }
     config.update({key: value for key, value in optional.items() if value})
     if spec.command == ("",):
@@ -119,7 +114,7 @@ def published_ports(task: Task, bindings: Mapping[str, Any] | None) -> tuple[Por
     `bindings` is the container's NetworkSettings.Ports.
     """
     found = []
-    for port in _host_ports(task):
+    for port in host_ports(task):
         for binding in (bindings or {}).get(_port_key(port)) or ():
             published = PortConfig(
                 name=port.name,
@@ -138,28 +133,6 @@ def published_ports(task: Task, bindings: Mapping[str, Any] | None) -> tuple[Por
     return tuple(found)
 
 
-def _labels(task: Task, cluster_id: str, node_id: str) -> dict[str, str]:
-    return {
-        "com.docker.swarm.task": "",
-        "com.docker.swarm.task.id": task.id,
-        "com.docker.swarm.task.name": task.name,
-        "com.docker.swarm.node.id": node_id,
-        "com.docker.swarm.service.id": task.service_id,
-        "com.docker.swarm.service.name": task.service_name,
-        CLUSTER_LABEL: cluster_id,
-        NODE_LABEL: node_id,
-        TASK_LABEL: task.id,
-    }
-
-
-def _resource_variables(task: Task) -> list[str]:
-    """Return Docker's variables for the task's generic resources, such as DOCKER_RESOURCE_GPU=UUID1,UUID2."""
-    by_kind: dict[str, list[str]] = {}
-    for resource in task.generic:
-        by_kind.setdefault(resource.kind, []).append(resource.id or str(resource.value))
-    return [f"{_RESOURCE_VARIABLE}_{kind.upper()}={','.join(values)}" for kind, values in by_kind.items()]
-
-
 def _host_config(task: Task, api_version: tuple[int, int]) -> dict[str, Any]:
     spec = task.spec.container
     log_driver = task.spec.log_driver or task.log_driver
@@ -167,10 +140,10 @@ def _host_config(task: Task, api_version: tuple[int, int]) -> dict[str, Any]:
     options = spec.run_options or RunOptions()
     config: dict[str, Any] = {
         "Mounts": [
-            _mount_config(mount, api_version) for mount in spec.mounts if not _needs_bind_string(mount, api_version)
+            mount_config(mount, api_version) for mount in spec.mounts if not _needs_bind_string(mount, api_version)
         ],
         "Binds": [_bind_string(mount) for mount in spec.mounts if _needs_bind_string(mount, api_version)],
-        "PortBindings": _port_bindings(_host_ports(task)),
+        "PortBindings": _port_bindings(host_ports(task)),
         "Isolation": spec.isolation,
         "GroupAdd": list(spec.groups),
         "ReadonlyRootfs": spec.read_only,
@@ -253,7 +226,7 @@ def _extra_hosts(spec: ContainerSpec) -> list[str]:
     return [f"{name}:{address}" for address, *names in lines for name in names]
 
 
-def _mount_config(mount: Mount, api_version: tuple[int, int]) -> dict[str, Any]:
+def mount_config(mount: Mount, api_version: tuple[int, int]) -> dict[str, Any]:
     body: dict[str, Any] = {
         "Type": MountType(mount.type).name.lower(),
         "Source": mount.source,
@@ -322,10 +295,6 @@ def _tmpfs_options(options: TmpfsOptions) -> dict[str, Any]:
     if options.options:
         body["Options"] = [option.split("=", 1) for option in options.options]
     return body
-
-
-def _host_ports(task: Task) -> list[PortConfig]:
-    return [port for port in task.ports if port.publish_mode == PublishMode.HOST]
 
 
 def _port_key(port: PortConfig) -> str:

@@ -1,265 +1,189 @@
-"""Keeps a table of this node's containers.
-
-The table is filled from the engine's list of containers and updated from the engine's events. The engine drops events
-for subscribers that read too slowly. So the table is also compared with the list regularly.
-"""
+"""Creates, starts, stops and reads the containers of tasks. Implements `worker.executor.containers.Containers`."""
 
 import asyncio
-import random
-import time
-from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, field
-from datetime import datetime
-from typing import Any
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing, suppress
+from http import HTTPStatus
 
-import psutil
-
-from core.clock import SECOND
+from core.errors import FailedPrecondition
 from core.logs import logger
-from worker.engine.calls import Engine
-from worker.executor.docker.config import CLUSTER_LABEL, NODE_LABEL, TASK_LABEL
-from worker.executor.docker.health import Health, health_of_state, health_of_status, parse_health
+from core.model import LogOptions, RunOptions, Task
+from worker.engine.calls import EngineError, Object, ignoring
+from worker.executor.containers import (
+    OUT_OF_MEMORY,
+    Container,
+    ContainerGone,
+    LogEntry,
+    NewContainer,
+    NoImage,
+    Running,
+    StartError,
+)
+from worker.executor.docker import logs
+from worker.executor.docker.config import (
+    SEVERAL_NETWORKS_API,
+    VOLUME_SUBPATH_API,
+    container_config,
+    endpoint_config,
+    ignored_options,
+    mount_config,
+    published_ports,
+)
+from worker.executor.docker.health import health_of_state, why_unhealthy
+from worker.executor.docker.run_options import is_about_tuning
+from worker.executor.docker.swarm_writers import SwarmWriters
+from worker.executor.docker.table import ContainerTable, record_health
+from worker.executor.labels import CLUSTER_LABEL, NODE_LABEL
+from worker.network import Attachment
+from worker.network.default_route import corrections, run_inside
 from worker.task_errors import TaskError, TemporaryError
 
-RECONNECT_DELAY = 0.5
-COMPARE_PERIOD = 60.0
-"""Average time in seconds between two comparisons with the engine's list."""
-COMPARE_PAUSE = 2.0
-"""Shortest time in seconds between two comparisons."""
-LATE = 0.1
-"""An event is late if it arrives more than this number of seconds after it happened. The engine drops events if a
-subscriber reads nothing for 0.1 s while 1,024 events wait."""
-OVERLAP = 2
-"""The event stream begins this number of seconds in the past, so that no event is missed before the stream is open."""
+_EXIT_EVENT_TIMEOUT = 5.0
+"""Seconds to wait, after a stop, for the engine's event with the exit code."""
+_NO_IMAGE = ("no such image", "does not match the specified platform", "does not provide the specified platform")
+"""Parts of the engine's errors if it lacks the image, or has it only for another platform."""
 
 log = logger("worker.docker")
 
 
-class ContainerGone(TaskError):
-    def __init__(self) -> None:
-        super().__init__("the container was removed, but not by pyswarm")
+class DockerContainers(ContainerTable):
+    async def root(self) -> tuple[int, int]:
+        return await self._engine.container_root()
 
+    async def mounts_subpaths(self) -> bool:
+        return await self._engine.api_version() >= VOLUME_SUBPATH_API
 
-def _future() -> "asyncio.Future[Any]":
-    return asyncio.get_running_loop().create_future()
+    def other_writers(self) -> SwarmWriters:
+        return SwarmWriters(self._engine)
 
-
-@dataclass(slots=True)
-class Container:
-    id: str
-    started: bool = False
-    stopped: bool = False
-    """Whether pyswarm has shut down the task, possibly before the container was started."""
-    ended: "asyncio.Future[int | None]" = field(default_factory=_future)
-    """Result: the exit code, or None if the container was removed before its exit code was read."""
-    ended_with_host: bool = False
-    """Whether the container ended because its host lost power or was restarted."""
-    healthy: "asyncio.Future[None]" = field(default_factory=_future)
-    """Done once a health check has succeeded."""
-    unhealthy: "asyncio.Future[None]" = field(default_factory=_future)
-    """Done once the engine has reported the container as unhealthy. The container is then stopped, even if it becomes
-    healthy again."""
-
-    @property
-    def may_run(self) -> bool:
-        """Whether the container may run.
-
-        It must not run after its task has ended, because another task may have replaced that task.
-        """
-        return not self.stopped and not self.ended.done()
-
-    def end(self, code: int | None) -> None:
-        """Set the exit code, unless it is already set."""
-        if not self.ended.done():
-            self.ended.set_result(code)
-
-    def record_health(self, health: Health) -> None:
-        """Complete the future `healthy` if `health` is HEALTHY, or the future `unhealthy` if it is UNHEALTHY."""
-        future = {Health.HEALTHY: self.healthy, Health.UNHEALTHY: self.unhealthy}.get(health)
-        if future is not None and not future.done():
-            future.set_result(None)
-
-
-class Containers:
-    """Finds the container of a task among the containers whose labels name this cluster and this node.
-
-    `on_change` is called when the connection to the engine is lost or restored.
-    """
-
-    def __init__(self, engine: Engine, cluster_id: str, node_id: str) -> None:
-        self.on_change: Callable[[], None] = lambda: None
-        self._engine = engine
-        self._labels = {CLUSTER_LABEL: cluster_id, NODE_LABEL: node_id}
-        self._by_task: dict[str, Container] = {}
-        self._connected = asyncio.Event()
-        self._late = asyncio.Event()
-        """Set when an event arrived late, because the engine may have dropped other events."""
-        self._stops: dict[str, asyncio.Task[None]] = {}
-        """Container id -> the asyncio task that stops the container."""
-
-    async def find(self, task_id: str) -> Container | None:
-        """Return the task's container, or None if it does not exist. Wait until the engine is connected."""
-        await self._connected.wait()
-        return self._by_task.get(task_id)
-
-    def known(self) -> Collection[str]:
-        """Return the ids of the tasks that have a container. Raises TemporaryError if the engine does not answer."""
-        if not self._connected.is_set():
-            raise TemporaryError("the engine does not answer")
-        return list(self._by_task)
-
-    def add(self, task_id: str, container_id: str) -> None:
-        self._by_task[task_id] = Container(container_id)
-
-    async def adopt(self, task_id: str, name: str) -> None:
-        """Add the existing container `name` for the task. Raises TaskError if its labels name another task."""
-        details = await self._engine.inspect(name)
-        labels = details["Config"]["Labels"] or {}
-        if any(labels.get(key) != value for key, value in (self._labels | {TASK_LABEL: task_id}).items()):
-            raise TaskError(f"another container has the name {name}; remove or rename it")
-        self._by_task[task_id] = Container(details["Id"], started=details["State"]["Status"] != "created")
-
-    def forget(self, task_id: str) -> None:
-        container = self._by_task.pop(task_id, None)
-        if container is not None:
-            container.end(None)
-
-    async def follow(self) -> None:
-        """Keep the table up to date until cancelled."""
+    async def create(self, new: NewContainer) -> None:
+        task, version = new.task, await self._engine.api_version()
+        options = task.spec.container.run_options or RunOptions()
+        config = container_config(task, self._labels[CLUSTER_LABEL], self._labels[NODE_LABEL], version, new.attachments)
+        config["Image"] = new.image
+        files = (mount_config(mount, version) for mount in new.files)
+        config["HostConfig"]["Mounts"] = [*config["HostConfig"].get("Mounts", ()), *files]
         try:
-            while True:
-                reason = "its event stream ended"
-                try:
-                    await self._follow()
-                except (TaskError, TemporaryError) as error:
-                    reason = str(error)
-                except Exception:
-                    log.exception("cannot follow the engine's events; retrying")
-                if self._connected.is_set():
-                    log.warning("lost the connection to the engine; tasks stay as they are", reason=reason)
-                    self._connected.clear()
-                    self.on_change()
-                await asyncio.sleep(RECONNECT_DELAY)
-        finally:
-            for stop in self._stops.values():
-                stop.cancel()
-
-    async def _follow(self) -> None:
-        async with self._engine.events(self._labels, since=int(time.time()) - OVERLAP) as events:
-            await self._compare(adopt=True)
-            self._connected.set()
-            self.on_change()
-            comparing = asyncio.create_task(self._compare_regularly())
-            try:
-                async for event in events:
-                    self._handle(event)
-            finally:
-                comparing.cancel()
-
-    async def _compare_regularly(self) -> None:
-        """Compare the table with the engine's list every `COMPARE_PERIOD`, and soon after a late event."""
-        while True:
-            await asyncio.sleep(COMPARE_PAUSE)
-            try:
-                async with asyncio.timeout(COMPARE_PERIOD * random.uniform(0.8, 1.2)):
-                    await self._late.wait()
-            except TimeoutError:
-                pass  # the regular comparison is due
-            self._late.clear()
-            try:
-                await self._compare()
-            except (TaskError, TemporaryError) as error:
-                log.info("cannot compare with the engine's list; retrying", reason=str(error))
-            except Exception:
-                log.exception("cannot compare with the engine's list; retrying")
-
-    async def _compare(self, adopt: bool = False) -> None:
-        """Update the table from the engine's list. With `adopt`, add containers that are missing in the table."""
-        # The list may lack containers that are created during the request. They must stay in the table.
-        before = dict(self._by_task)
-        listed = {entry["Id"]: entry for entry in await self._engine.list(self._labels)}
-        for task_id, container in before.items():
-            if container.id not in listed and self._by_task.get(task_id) is container:
-                self.forget(task_id)
-        if adopt:
-            for entry in listed.values():
-                if task_id := task_of(entry):
-                    self._by_task.setdefault(task_id, Container(entry["Id"]))
-        for container in list(self._by_task.values()):
-            if container.id in listed:
-                await self._update(container, listed[container.id])
-
-    async def _update(self, container: Container, entry: Mapping[str, Any]) -> None:
-        """Update `container` from its entry in the engine's list."""
-        match entry["State"]:
-            case "created":
+            container_id, warnings = await self._engine.create(task.name, config, options.platform)
+        except EngineError as error:
+            if error.status == HTTPStatus.CONFLICT:
+                await self.adopt(task.id, task.name)
                 return
-            case "exited" | "dead":
-                if not container.ended.done():
-                    state = (await self._engine.inspect(container.id))["State"]
-                    container.ended_with_host = _started_before_host(state["StartedAt"])
-                    container.end(state["ExitCode"])
-            case "running":
-                container.record_health(await self._health(entry))
-                self._stop_if_ended(container)
+            if any(part in str(error).lower() for part in _NO_IMAGE):
+                raise NoImage(str(error)) from error
+            raise
+        tolerated = [text for text in warnings if is_about_tuning(text, options)]
+        if tolerated:
+            log.warning("this node does not support all options of a service", task=task.id, warnings=tolerated)
+        if ignored := ignored_options(config, (text for text in warnings if text not in tolerated)):
+            await self._engine.remove(container_id)
+            raise TaskError(f"this node does not support all options of the service: {ignored}")
+        self.add(task.id, container_id)
+
+    async def start(self, container: Container, task: Task, attachments: Sequence[Attachment]) -> Running:
+        try:
+            if not container.started:  # the container may have been started before the daemon restarted
+                await self._start_created(container, attachments)
+            details = await self._engine.inspect(container.id)
+        except TaskError as error:
+            if "no such container" in str(error).lower():
+                raise ContainerGone from error
+            raise
+        pid, settings = details["State"]["Pid"], details["NetworkSettings"]
+        await self._correct_routes(container, pid, attachments)
+        record_health(container, health_of_state(details["State"]))
+        address = next(
+            (found["IPAddress"] for found in (settings["Networks"] or {}).values() if found["IPAddress"]), ""
+        )
+        return Running(pid, address, published_ports(task, settings["Ports"]))
+
+    async def stop(self, container: Container) -> None:
+        try:
+            await self._engine.stop(container.id)
+        except EngineError as error:
+            if error.status == HTTPStatus.NOT_FOUND:
+                return
+            raise TemporaryError(f"cannot stop the container: {error}") from error
+        try:
+            async with asyncio.timeout(_EXIT_EVENT_TIMEOUT):
+                await asyncio.shield(container.ended)
+        except TimeoutError:
+            log.warning("the engine did not report the exit code", container=container.id)
+
+    async def remove(self, task_id: str) -> None:
+        if container := self._by_task.get(task_id):
+            try:
+                with ignoring(HTTPStatus.NOT_FOUND):
+                    await self._engine.remove(container.id)
+            except EngineError as error:
+                raise TemporaryError(f"cannot remove the container: {error}") from error
+            self.forget(task_id)
+
+    async def user(self, container: Container) -> str:
+        return str((await self._engine.inspect(container.id))["Config"]["User"])
+
+    async def mount_sources(self, container: Container) -> Sequence[str]:
+        with suppress(EngineError):  # the container was removed
+            return [mount["Source"] for mount in (await self._engine.inspect(container.id))["Mounts"]]
+        return ()
+
+    async def why_ended(self, container: Container) -> str:
+        state = await self._state(container)
+        if not state:
+            return ""
+        return OUT_OF_MEMORY if state["OOMKilled"] else str(state["Error"])
+
+    async def why_unhealthy(self, container: Container) -> str:
+        return why_unhealthy((await self._engine.inspect(container.id))["State"])
+
+    async def logs(
+        self, container: Container, task: Task, options: LogOptions
+    ) -> AsyncGenerator[Sequence[LogEntry], None]:
+        async with (
+            self._engine.logs(container.id, logs.parameters(options)) as chunks,
+            aclosing(logs.entries(chunks, has_terminal=task.spec.container.tty, details=options.details)) as entries,
+        ):
+            async for batch in entries:
+                yield batch
+
+    async def _start_created(self, container: Container, attachments: Sequence[Attachment]) -> None:
+        try:
+            await self._connect_networks(container, attachments)
+            await self._engine.start(container.id)
+        except EngineError as error:
+            state = await self._state(container)
+            raise StartError(_explained(error, attachments), state.get("ExitCode")) from error
         container.started = True
 
-    async def _health(self, entry: Mapping[str, Any]) -> Health:
-        """Return the health of a listed container. After a pause, the list says `unhealthy` without a failed check."""
-        health = health_of_status(entry["Status"])
-        if health is not Health.UNHEALTHY:
-            return health
-        details = await self._engine.inspect(entry["Id"])
-        return health_of_state(details["State"], details["Config"].get("Healthcheck"))
-
-    def _handle(self, event: Mapping[str, Any]) -> None:
-        if time.time_ns() - event["timeNano"] > LATE * SECOND:
-            self._late.set()
-        attributes = event["Actor"]["Attributes"]
-        task_id = attributes.get(TASK_LABEL, "")
-        container = self._by_task.get(task_id)
-        if container is None or container.id != event["Actor"]["ID"]:
+    async def _connect_networks(self, container: Container, attachments: Sequence[Attachment]) -> None:
+        """Old engines create a container with only one network. So connect the other networks now."""
+        if len(attachments) < 2 or await self._engine.api_version() >= SEVERAL_NETWORKS_API:
             return
-        action, _, health = event["Action"].partition(": ")
-        match action:
-            case "start":
-                self._stop_if_ended(container)
-            case "die":
-                container.end(int(attributes["exitCode"]))
-            case "health_status":
-                container.record_health(parse_health(health))
-            case "destroy":
-                self.forget(task_id)
+        connected = (await self._engine.inspect(container.id))["NetworkSettings"]["Networks"]
+        for attachment in attachments:
+            if attachment.network not in connected:
+                await self._engine.connect(attachment.network, container.id, endpoint_config(attachment))
 
-    def _stop_if_ended(self, container: Container) -> None:
-        """Stop a container that was started by hand after its task had ended."""
-        if container.may_run or container.id in self._stops:
-            return
-        self._stops[container.id] = asyncio.create_task(self._stop(container))
-        self._stops[container.id].add_done_callback(lambda _: self._stops.pop(container.id))
+    async def _correct_routes(self, container: Container, pid: int, attachments: Sequence[Attachment]) -> None:
+        if pid and (commands := corrections(attachments)):
+            try:
+                await asyncio.to_thread(run_inside, pid, commands)
+            except FailedPrecondition as error:
+                if (await self._state(container)).get("Running"):
+                    raise TaskError(f"cannot set the container's default route: {error.message}") from error
 
-    async def _stop(self, container: Container) -> None:
-        # After a reconnect, old start events are read again, so the container may have stopped already.
+    async def _state(self, container: Container) -> Object:
+        """Return the container's inspected State; empty if it cannot be read."""
         try:
-            if (await self._engine.inspect(container.id))["State"]["Running"]:
-                log.warning(
-                    "stopping a container that was started by hand after its task ended", container=container.id
-                )
-                await self._engine.stop(container.id)
-        except (TaskError, TemporaryError) as error:
-            log.warning("cannot stop a container; retrying", container=container.id, error=str(error))
+            state: Object = (await self._engine.inspect(container.id))["State"]
+        except (EngineError, TemporaryError) as error:
+            log.info("cannot read why a container ended", container=container.id, error=str(error))
+            return {}
+        return state
 
 
-def _started_before_host(time: str) -> bool:
-    """Return whether the host has started after `time`, which is in the engine's format."""
-    return datetime.fromisoformat(time).timestamp() < psutil.Process(1).create_time()
-
-
-def task_of(entry: Mapping[str, Any]) -> str:
-    """Return the id of the task of a container in the engine's list; empty if it lacks the task's label or name.
-
-    The labels are not enough, because `docker commit` copies them to an image, and all containers of this image get
-    them.
-    """
-    task_id: str = (entry["Labels"] or {}).get(TASK_LABEL, "")
-    return task_id if any(name.endswith(f".{task_id}") for name in entry["Names"] or ()) else ""
+def _explained(error: EngineError, attachments: Sequence[Attachment]) -> str:
+    for attachment in attachments:
+        if f"network {attachment.network} not found" in str(error):
+            return f"the engine's network {attachment.network} was removed, but not by pyswarm"
+    return str(error)

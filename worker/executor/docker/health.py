@@ -7,11 +7,10 @@ from typing import Any
 
 from core.clock import SECOND
 from core.model import HealthCheck
+from worker.executor.containers import unhealthy_error
 from worker.task_errors import TaskError
 
 _START_INTERVAL_API = (1, 44)
-_TIMED_OUT = "Health check exceeded timeout"
-"""The beginning of the output that the engine records for a check that it has stopped."""
 _DEFAULT_RETRIES = 3
 
 
@@ -94,14 +93,6 @@ def decisive_check(state: Mapping[str, Any], check: Mapping[str, Any]) -> Mappin
 
 
 def why_unhealthy(state: Mapping[str, Any]) -> str:
-    """Return an error message with the result of the last check.
-
-    The check's output is left out, because it can contain secrets, and the managers store this message.
-    """
+    """Return an error message with the result of the last check."""
     log = (state.get("Health") or {}).get("Log") or []
-    if not log:
-        return "unhealthy container"
-    if log[-1]["ExitCode"] < 0:
-        result = "timed out" if log[-1]["Output"].startswith(_TIMED_OUT) else "could not be started"
-        return f"unhealthy container: its health check {result}"
-    return f"unhealthy container: its health check ended with exit code {log[-1]['ExitCode']}"
+    return unhealthy_error(log[-1]["ExitCode"], log[-1].get("Output", "")) if log else "unhealthy container"

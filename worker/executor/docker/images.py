@@ -1,30 +1,41 @@
-"""Pulls images. Tasks that need the same image share one pull."""
+"""The engine's images. Implements `worker.images.local.LocalImages`."""
 
-import asyncio
+from collections.abc import AsyncIterator, Collection
+from contextlib import AbstractAsyncContextManager
+from http import HTTPStatus
 
-from worker.images import Puller
-from worker.task_errors import TaskError
+from worker.engine.calls import Engine, ignoring
+from worker.images.local import LocalImage
 
 
-class Images:
-    def __init__(self, puller: Puller) -> None:
-        self._puller = puller
-        self._pulls: dict[tuple[str, str, str], asyncio.Task[str]] = {}
+class DockerImages:
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+
+    async def find(self, image: str) -> LocalImage | None:
+        with ignoring(HTTPStatus.NOT_FOUND):
+            details = await self._engine.inspect_image(image)
+            return LocalImage(details["Id"], details["Size"], details["Architecture"])
+        return None
+
+    async def names(self) -> Collection[str]:
+        return [tag for image in await self._engine.images() for tag in image.get("RepoTags") or ()]
+
+    async def ids(self) -> Collection[str]:
+        return {image["Id"] for image in await self._engine.images()}
 
     async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
-        """Pull the image, and return its name in the engine. The pull continues if this call is cancelled."""
-        key = (image, registry_auth, platform)
-        if key not in self._pulls:
-            self._pulls[key] = asyncio.create_task(self._puller.pull(*key))
-            self._pulls[key].add_done_callback(lambda _: self._pulls.pop(key))
-            self._pulls[key].add_done_callback(ignore_error)
-        try:
-            return await asyncio.shield(self._pulls[key])
-        except TaskError as error:
-            raise TaskError(f"image {image} is not on this node and cannot be pulled: {error}") from error
+        return await self._engine.pull(image, registry_auth, platform)
 
+    async def check_access(self, image: str, registry_auth: str) -> None:
+        await self._engine.inspect_in_registry(image, registry_auth)
 
-def ignore_error(job: "asyncio.Task[object]") -> None:
-    """Read the error of `job`, because asyncio logs each error that was not read."""
-    if not job.cancelled():
-        job.exception()
+    async def tag(self, image: str, new_name: str) -> None:
+        await self._engine.tag_image(image, new_name)
+
+    async def remove(self, image: str) -> None:
+        with ignoring(HTTPStatus.NOT_FOUND):
+            await self._engine.remove_image(image)
+
+    def save(self, image: str) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
+        return self._engine.save(image)

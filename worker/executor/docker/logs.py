@@ -8,11 +8,12 @@ import re
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from datetime import datetime
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import Any
 
 from core.clock import SECOND
 from core.log_frames import STDERR, SYSTEM, FrameParser
 from core.model import LogOptions
+from worker.executor.containers import LogEntry
 from worker.task_errors import TaskError
 
 LONGEST = 64 << 10
@@ -23,17 +24,6 @@ _TIME = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9})\d*)?(Z|[+-]
 """Matches a time in RFC 3339. The groups are the whole seconds, the decimals, the offset, and empty details."""
 _LONGEST_TIME = 48
 _TIME_AND_DETAILS = re.compile(_TIME.pattern.removesuffix(b"()") + rb"([^ ]*) ")
-
-
-class Entry(NamedTuple):
-    """The fields of a LogLine after its ids."""
-
-    timestamp: int
-    """Nanoseconds since the epoch."""
-    stderr: bool
-    text: bytes
-    details: str = ""
-    """The log driver's details; empty if not requested."""
 
 
 def parameters(options: LogOptions) -> dict[str, Any]:
@@ -51,14 +41,14 @@ def parameters(options: LogOptions) -> dict[str, Any]:
 
 async def entries(
     chunks: AsyncIterator[bytes], *, has_terminal: bool, details: bool
-) -> AsyncGenerator[list[Entry], None]:
+) -> AsyncGenerator[list[LogEntry], None]:
     """Yield the lines that each chunk of a log completes. Lines longer than `LONGEST` are yielded in pieces, each with
     the line's time.
 
     Raises TaskError with the engine's message if the engine cannot read the log.
     """
     messages = _Terminal(details) if has_terminal else _Frames(details)
-    begun: dict[bool, Entry] = {}
+    begun: dict[bool, LogEntry] = {}
     """The incomplete line of each stream."""
     async for chunk in chunks:
         lines = []
@@ -86,7 +76,7 @@ class _Frames:
         self._heading = _TIME_AND_DETAILS if details else _TIME
         self._frames = FrameParser()
 
-    def feed(self, chunk: bytes) -> Iterator[Entry]:
+    def feed(self, chunk: bytes) -> Iterator[LogEntry]:
         for stream, data in self._frames.feed(chunk):
             heading = None if stream == SYSTEM else self._heading.match(data)
             if heading is None:
@@ -104,12 +94,12 @@ class _Terminal:
     def __init__(self, details: bool) -> None:
         self._heading = _TIME_AND_DETAILS if details else _TIME
         self._buffer = bytearray()
-        self._line: Entry | None = None
+        self._line: LogEntry | None = None
         """The first message of the current line."""
         self._missing = 0
         """The maximum number of bytes left in the current message."""
 
-    def feed(self, chunk: bytes) -> Iterator[Entry]:
+    def feed(self, chunk: bytes) -> Iterator[LogEntry]:
         self._buffer += chunk
         while (self._missing or self._begin()) and self._buffer:
             assert self._line is not None
@@ -146,10 +136,10 @@ class _Terminal:
         return b"\n" not in self._buffer and (self._line is None or len(self._buffer) < _LONGEST_TIME)
 
 
-def _entry(heading: re.Match[bytes], stderr: bool, text: bytes) -> Entry:
+def _entry(heading: re.Match[bytes], stderr: bool, text: bytes) -> LogEntry:
     whole, decimals, offset, details = heading.groups(b"")
     timestamp = _nanoseconds(whole + offset) + int(decimals.ljust(9, b"0"))
-    return Entry(timestamp, stderr, text, details.decode(errors="replace"))
+    return LogEntry(timestamp, stderr, text, details.decode(errors="replace"))
 
 
 @lru_cache(maxsize=256)

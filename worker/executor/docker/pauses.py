@@ -1,69 +1,57 @@
-"""Pauses containers, and runs commands in them, for backups."""
+"""Pauses containers, and runs commands in them, for backups. Implements `worker.volumes.engine.Pauses`."""
 
 import asyncio
 import sys
 import time
-from collections.abc import AsyncIterator, Collection, Mapping
+from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any
 
 from core.files import make_private_folder
-from core.log_frames import STDERR, FrameParser
 from core.logs import logger
-from worker.engine.calls import Engine, EngineError
+from worker.engine.calls import Engine, Object, ignoring
 from worker.executor.docker import pause_guard
+from worker.executor.docker.execs import DockerExecs
 from worker.executor.docker.health import is_in_start_period
+from worker.executor.execs import execute
+from worker.executor.labels import TASK_LABEL
 from worker.programs import Program, started
 from worker.task_errors import TaskError
+from worker.volumes.engine import RunningContainer
 
 _RESUME_SECONDS = 120.0
 """The time that the guard process has to resume the containers."""
-_POLL_SECONDS = 0.2
-_LONGEST_OUTPUT = 300
 
 log = logger("worker.docker")
 
 
-class PausingEngine(Engine):
+class DockerPauses:
     """`records` is a folder with a file for each container that pyswarm has paused."""
 
-    def __init__(self, url: str, records: Path) -> None:
-        super().__init__(url)
+    def __init__(self, engine: Engine, records: Path) -> None:
+        self._engine = engine
         self._records = records
         self._pausing = asyncio.Lock()
         """Allows one pause at a time, because a container can have several volumes."""
 
-    async def running(self, containers: Collection[str]) -> dict[str, Mapping[str, Any]]:
-        """Return the details of those containers that run or are paused, by id."""
-        found = {}
-        for container in containers:
-            try:
-                found[container] = await self.inspect(container)
-            except EngineError as error:
-                if error.status != HTTPStatus.NOT_FOUND:
-                    raise
-        return {container: details for container, details in found.items() if details["State"]["Running"]}
+    async def running(self, containers: Collection[str]) -> Sequence[RunningContainer]:
+        return [_running_container(details) for details in await self._inspect_running(containers)]
 
     async def wait_for_start(self, containers: Collection[str]) -> None:
         """Wait until no container is in the start period of its health check, because a pause ends this period."""
         while True:
-            if not any(is_in_start_period(found, time.time()) for found in (await self.running(containers)).values()):
+            if not any(is_in_start_period(found, time.time()) for found in await self._inspect_running(containers)):
                 return
             await asyncio.sleep(1)
 
     @asynccontextmanager
     async def paused(self, containers: Collection[str], seconds: float) -> AsyncIterator[None]:
-        """Pause the containers during the block. Containers that a user has paused stay paused.
-
-        After `seconds`, resume them, cancel the block and raise TimeoutError. Raises TaskError if a container cannot be
-        paused, or has not stayed paused, for example because its task was stopped.
-        """
+        """Containers that a user has paused stay paused."""
         async with self._pausing:
             make_private_folder(self._records)
             await self._resume_recorded()
-            running = await self.running(containers)
+            running = {details["Id"]: details for details in await self._inspect_running(containers)}
             to_pause = [container for container, details in running.items() if not details["State"]["Paused"]]
             try:
                 async with self._guard(to_pause, seconds) as guard, asyncio.timeout(seconds):
@@ -71,7 +59,7 @@ class PausingEngine(Engine):
                     if response != pause_guard.PAUSED:
                         raise TaskError(f"cannot pause the containers: {response or 'the guard process has ended'}")
                     yield
-                    if not running.keys() <= {entry["Id"] for entry in await self.paused_containers()}:
+                    if not running.keys() <= {entry["Id"] for entry in await self._engine.paused_containers()}:
                         raise TaskError("a container was stopped or resumed during the pause: try again")
             finally:
                 await self._resume_recorded()
@@ -84,23 +72,19 @@ class PausingEngine(Engine):
                     return
             await asyncio.sleep(_RESUME_SECONDS)
 
-    async def execute(self, container: str, command: Collection[str]) -> tuple[int, str]:
-        """Run the command in the container. Return its exit code and the end of its standard error."""
-        exec_id = await self.create_exec(container, list(command))
-        parser, output = FrameParser(), b""
-        async with self.start_exec(exec_id) as chunks:
-            async for chunk in chunks:
-                for stream, data in parser.feed(chunk):
-                    if stream == STDERR or data.startswith(b"OCI runtime"):
-                        output = (output + data)[-_LONGEST_OUTPUT:]
-        while True:
-            state = await self.inspect_exec(exec_id)
-            if state["ExitCode"] is not None and not state["Running"]:
-                return state["ExitCode"], " ".join(output.decode(errors="replace").split())
-            await asyncio.sleep(_POLL_SECONDS)
+    async def execute(self, container: str, command: Sequence[str]) -> tuple[int, str]:
+        return await execute(DockerExecs(self._engine), container, command)
+
+    async def _inspect_running(self, containers: Collection[str]) -> list[Object]:
+        """Return the details of those containers that run or are paused."""
+        found = []
+        for container in containers:
+            with ignoring(HTTPStatus.NOT_FOUND):
+                found.append(await self._engine.inspect(container))
+        return [details for details in found if details["State"]["Running"]]
 
     def _guard(self, containers: Collection[str], seconds: float) -> AbstractAsyncContextManager[Program]:
-        arguments = (self.url, str(self._records), str(seconds), *containers)
+        arguments = (self._engine.url, str(self._records), str(seconds), *containers)
         return started((sys.executable, "-I", "-S", pause_guard.__file__, *arguments), _RESUME_SECONDS)
 
     async def _resume_recorded(self) -> bool:
@@ -110,3 +94,12 @@ class PausingEngine(Engine):
             async with self._guard((), 0) as guard:
                 await guard.stdout.read()
         return not any(self._records.glob("*"))
+
+
+def _running_container(details: Object) -> RunningContainer:
+    mounts = details["HostConfig"].get("Mounts") or ()
+    labels: dict[str, dict[str, str]] = {}
+    for mount in mounts:
+        labels.setdefault(mount.get("Source", ""), {}).update(mount.get("VolumeOptions", {}).get("Labels") or {})
+    is_task = TASK_LABEL in (details["Config"]["Labels"] or {})
+    return RunningContainer(details["Id"], details["Name"].lstrip("/"), is_task, labels)

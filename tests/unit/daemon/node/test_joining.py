@@ -10,10 +10,8 @@ import pytest
 from core.clock import MILLISECOND, SECOND
 from core.errors import InvalidArgument, Unavailable
 from core.model import ClusterSpec
-from pyswarm.daemon.node import member
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.local_nodes import LocalNode, local_nodes
-from worker.executor.docker import DockerExecutor
 
 
 @pytest.mark.parametrize(
@@ -41,7 +39,6 @@ async def test_failed_init_closes_its_connections_to_the_engine(
     complaints: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: complaints.append(context["message"]))
     async with local_nodes(tmp_path, 1, monkeypatch) as (node,):
-        monkeypatch.setattr(member, "DockerExecutor", DockerExecutor)
         host, port = node.addr.split(":")
         with socket.create_server((host, int(port))), pytest.raises(Unavailable, match="cannot listen on"):
             await node.init()

@@ -27,7 +27,8 @@ from pyswarm.daemon.node.state import NODE_FILE, Membership, StateDir
 from tests.support.certificates import Issuer
 from tests.support.fake_engine import FakeEngine
 from tests.support.ports import free_port
-from worker.executor.docker import controller, tmpfs
+from worker.executor import tmpfs
+from worker.executor.docker import containers
 
 pytestmark = pytest.mark.slow
 UNLOCK_KEY = os.urandom(32)
@@ -88,7 +89,7 @@ class Host:
 
 @pytest.fixture
 async def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Host]:
-    monkeypatch.setattr(controller, "_EXIT_EVENT_TIMEOUT", 0.0)
+    monkeypatch.setattr(containers, "_EXIT_EVENT_TIMEOUT", 0.0)
     monkeypatch.setattr(local, "_RESUME_RETRY", 0.0)
     with closing(StateDir(tmp_path / "state")) as state:
         relay = await process.spawn(state.relay_socket, Settings("127.0.0.2", "127.0.0.2", free_port()))

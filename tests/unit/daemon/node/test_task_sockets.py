@@ -12,7 +12,7 @@ import pytest
 from core.model import BindOptions, ContainerSpec, Mount, MountType, Task, TaskSpec
 from pyswarm.daemon.node.task_sockets import SocketHolders
 from tests.support.waiting import eventually
-from worker.executor.docker.sockets import Kind, SocketMounts
+from worker.executor.sockets import Kind, SocketMounts
 from worker.task_errors import TaskError
 
 

@@ -10,16 +10,15 @@ import pytest
 
 from core.gotemplate import TemplateError
 from core.ids import new_id
-from core.model import Config, ConfigReference, ConfigSpec, ContainerSpec, Task, TaskSpec
-from worker.executor.docker import templates as module
-from worker.executor.docker.controller import DockerController, Shared
-from worker.executor.docker.files import TaskFiles
+from core.model import Config, ConfigReference, ConfigSpec, ContainerSpec, NodeDescription, Task, TaskSpec
+from worker.executor import templates as module
+from worker.executor.controller import ContainerController, Shared
+from worker.executor.files import TaskFiles
 from worker.network import NoNetworks
 from worker.secrets_and_configs import SecretsAndConfigs
 from worker.task_errors import TaskError
 
 LOOP = asyncio.SelectorEventLoop
-INFO = {"Name": "vm1", "Architecture": "x86_64", "OSType": "linux", "NCPU": 1, "MemTotal": 1, "ServerVersion": "28"}
 
 
 @pytest.mark.parametrize(
@@ -42,16 +41,17 @@ async def test_templates_are_expanded_outside_the_main_thread(
     secrets_and_configs = SecretsAndConfigs()
     secrets_and_configs.replace([Config(id="c1", spec=ConfigSpec(data=b"{{", templating="golang"))])
     shared = Shared(
-        engine=Mock(info=AsyncMock(return_value=INFO)),
-        containers=Mock(find=AsyncMock(return_value=None)),
-        images=Mock(),
+        backend=Mock(
+            describe=AsyncMock(return_value=NodeDescription(hostname="vm1")),
+            containers=Mock(find=AsyncMock(return_value=None)),
+        ),
+        pulls=Mock(),
         files=TaskFiles(tmp_path, secrets_and_configs),
         networks=NoNetworks(),
         slots=asyncio.Semaphore(1),
-        cluster_id="c",
         node_id="n",
     )
     with pytest.raises(TaskError, match="invalid template: the hostname: unclosed action"):
-        await DockerController(shared, Task(id=new_id(), spec=TaskSpec(container=container))).prepare()
+        await ContainerController(shared, Task(id=new_id(), spec=TaskSpec(container=container))).prepare()
     assert [thread is threading.main_thread() for thread in threads] == [False]
     shared.files.close()

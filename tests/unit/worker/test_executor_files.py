@@ -9,9 +9,9 @@ import pytest
 
 from core.ids import new_id
 from core.model import Config, ConfigReference, ContainerSpec, FileTarget, Task, TaskSpec
-from worker.executor.docker import files as module
-from worker.executor.docker import tmpfs
-from worker.executor.docker.files import TaskFiles
+from worker.executor import files as module
+from worker.executor import tmpfs
+from worker.executor.files import TaskFiles
 from worker.secrets_and_configs import SecretsAndConfigs
 from worker.task_errors import TaskError
 

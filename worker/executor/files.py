@@ -15,9 +15,9 @@ from typing import Any, TypeVar
 from core.files import make_private_folder
 from core.ids import is_id
 from core.logs import logger
-from core.model import FileTarget, SecretOrConfig, SecretOrConfigKey, Task
+from core.model import FileTarget, Mount, MountType, SecretOrConfig, SecretOrConfigKey, Task
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of, target_of
-from worker.executor.docker import tmpfs
+from worker.executor import tmpfs
 from worker.secrets_and_configs import SecretsAndConfigs
 from worker.task_errors import TaskError
 
@@ -27,7 +27,7 @@ Expand = Callable[[SecretOrConfig, Mapping[SecretOrConfigKey, SecretOrConfig]], 
 FindRoot = Callable[[], Awaitable[tuple[int, int]]]
 """Returns the user id and group id that root in the task's container has on the host."""
 
-log = logger("worker.docker")
+log = logger("worker.executor")
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,15 +94,10 @@ class TaskFiles:
         except OSError as error:
             raise TaskError(f"the task's files cannot be mounted: {error}; the daemon must run as root") from error
 
-    def binds(self, task: Task) -> list[dict[str, Any]]:
-        """Return the bind mounts of the files for the container's configuration."""
+    def binds(self, task: Task) -> list[Mount]:
+        """Return the container's mounts of the files: first the secrets, then the configs."""
         return [
-            {
-                "Type": "bind",
-                "Source": str(self.mount_point(task.id) / str(number)),
-                "Target": target_of(reference),
-                "ReadOnly": True,
-            }
+            Mount(MountType.BIND, str(self.mount_point(task.id) / str(number)), target_of(reference), read_only=True)
             for number, reference in enumerate(references_of(task.spec.container))
         ]
 

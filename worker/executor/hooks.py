@@ -1,24 +1,23 @@
 """Runs the commands of `post_start` and `pre_stop` in a task's container.
 
 A hook runs at most once, also across restarts of the daemon: the id of its exec instance is written to a file before
-the instance is started, and the engine starts each instance only once.
+the instance is started, and the backend starts each instance only once.
 """
 
 import asyncio
 import json
 import shlex
 from collections.abc import Collection, Iterable, Sequence
-from http import HTTPStatus
+from contextlib import aclosing
 from pathlib import Path
 
 from core.files import make_private_folder
-from core.log_frames import FrameParser
 from core.model import Hook
-from worker.engine.calls import Engine, EngineError
+from worker.executor.execs import Execs, UnknownExec
 from worker.task_errors import TaskError
 
 _SUCCEEDED = "succeeded"
-"""Replaces the id in the file, because the engine forgets an exec instance some minutes after its end."""
+"""Replaces the id in the file, because a backend forgets an exec instance some time after its end."""
 _KILLED = 137
 _CANNOT_RUN = 126
 """Newer engines also report this code if a command writes output after the client has closed the connection."""
@@ -40,8 +39,8 @@ class HookError(TaskError):
 class Hooks:
     """`folder` gets one file for each task with hooks."""
 
-    def __init__(self, engine: Engine, folder: Path) -> None:
-        self._engine = engine
+    def __init__(self, execs: Execs, folder: Path) -> None:
+        self._execs = execs
         self._folder = folder
 
     async def run(
@@ -56,9 +55,9 @@ class Hooks:
             name = f"the {stage} hook `{shlex.join(hook.command)[:_SHOWN_COMMAND]}`"
             try:
                 code, output = await self._run_once(self._folder / task_id, f"{stage}.{number}", container_id, hook)
-            except EngineError as error:
-                if error.status == HTTPStatus.NOT_FOUND and "exec instance" in str(error):
-                    raise HookError(f"{name} {_LOST}") from error
+            except UnknownExec as error:
+                raise HookError(f"{name} {_LOST}") from error
+            except TaskError as error:
                 raise HookError(f"{name} could not run: {error}", was_interrupted=True) from error
             except (OSError, ValueError) as error:
                 raise HookError(f"{name} cannot be recorded in {self._folder}: {error}") from error
@@ -84,27 +83,26 @@ class Hooks:
         if known.get(key) == _SUCCEEDED:
             return 0, None
         if key not in known:
-            options = {"User": hook.user, "WorkingDir": hook.dir, "Env": hook.env, "Privileged": hook.privileged}
-            known[key] = await self._engine.create_exec(container_id, hook.command, **options)
+            known[key] = await self._execs.create(container_id, hook)
             _write(record, known)
         output = None
         while True:
-            state = await self._engine.inspect_exec(known[key])
-            if state["Running"]:
+            state = await self._execs.state(known[key])
+            if state.is_running:
                 await asyncio.sleep(_POLL_SECONDS)
-            elif state["ExitCode"] is None:
+            elif state.exit_code is None:
                 output = await self._start(known[key])
             else:
                 break
-        if not state["ExitCode"]:
+        if not state.exit_code:
             _write(record, known | {key: _SUCCEEDED})
-        return state["ExitCode"], output
+        return state.exit_code, output
 
     async def _start(self, exec_id: str) -> bytes:
-        parser, output = FrameParser(), b""
-        async with self._engine.start_exec(exec_id) as chunks:
-            async for chunk in chunks:
-                output = (output + b"".join(data for _, data in parser.feed(chunk)))[-_KEPT_BYTES:]
+        output = b""
+        async with aclosing(self._execs.start(exec_id)) as pieces:
+            async for _, data in pieces:
+                output = (output + data)[-_KEPT_BYTES:]
         return output
 
 

@@ -1,0 +1,37 @@
+"""What every backend derives from a task for its container: labels, variables and host-mode ports."""
+
+from core.model import PortConfig, PublishMode, Task
+
+CLUSTER_LABEL = "io.pyswarm.cluster"
+NODE_LABEL = "io.pyswarm.node"
+TASK_LABEL = "io.pyswarm.task"
+"""pyswarm finds its containers by these three labels. The com.docker.swarm labels are only for other tools."""
+
+_RESOURCE_VARIABLE = "DOCKER_RESOURCE"
+
+
+def task_labels(task: Task, cluster_id: str, node_id: str) -> dict[str, str]:
+    """Return the labels that the container gets in addition to those of its spec."""
+    return {
+        "com.docker.swarm.task": "",
+        "com.docker.swarm.task.id": task.id,
+        "com.docker.swarm.task.name": task.name,
+        "com.docker.swarm.node.id": node_id,
+        "com.docker.swarm.service.id": task.service_id,
+        "com.docker.swarm.service.name": task.service_name,
+        CLUSTER_LABEL: cluster_id,
+        NODE_LABEL: node_id,
+        TASK_LABEL: task.id,
+    }
+
+
+def resource_variables(task: Task) -> list[str]:
+    """Return Docker's variables for the task's generic resources, such as DOCKER_RESOURCE_GPU=UUID1,UUID2."""
+    by_kind: dict[str, list[str]] = {}
+    for resource in task.generic:
+        by_kind.setdefault(resource.kind, []).append(resource.id or str(resource.value))
+    return [f"{_RESOURCE_VARIABLE}_{kind.upper()}={','.join(values)}" for kind, values in by_kind.items()]
+
+
+def host_ports(task: Task) -> list[PortConfig]:
+    return [port for port in task.ports if port.publish_mode == PublishMode.HOST]

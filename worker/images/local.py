@@ -1,0 +1,50 @@
+"""What the node needs from the store in which its executor keeps unpacked images."""
+
+from collections.abc import AsyncIterator, Collection
+from contextlib import AbstractAsyncContextManager
+from typing import NamedTuple, Protocol
+
+
+class LocalImage(NamedTuple):
+    id: str
+    size: int
+    """The unpacked size in bytes."""
+    architecture: str
+    """As in an image's configuration, such as `amd64`."""
+
+
+class LocalImages(Protocol):
+    """Each call may raise TaskError and TemporaryError. `registry_auth` is the header X-Registry-Auth, or empty.
+
+    The cluster's own images are pulled like any other, from an endpoint on loopback without TLS, and then tagged.
+    """
+
+    async def find(self, image: str) -> LocalImage | None:
+        """Return the image with this name, which may have a tag and a digest."""
+        ...
+
+    async def names(self) -> Collection[str]:
+        """Return all names with a tag, as NAME:TAG. The names that `tag` has added are unchanged."""
+        ...
+
+    async def ids(self) -> Collection[str]: ...
+
+    async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
+        """Pull the image even if the node has it, and return its name here. The default tag is `latest`."""
+        ...
+
+    async def check_access(self, image: str, registry_auth: str) -> None:
+        """Ask the registry for the image's manifest. Raises TaskError if it refuses."""
+        ...
+
+    async def tag(self, image: str, new_name: str) -> None:
+        """Give the image one more name, NAME:TAG."""
+        ...
+
+    async def remove(self, image: str) -> None:
+        """Remove the name if it exists, and the image with its last name. Fails if a container uses this image."""
+        ...
+
+    def save(self, image: str) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
+        """Yield the image's archive, in a format that `core.image_archive` reads."""
+        ...

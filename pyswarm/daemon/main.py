@@ -21,6 +21,7 @@ from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.task_sockets import SocketHolders
 from pyswarm.daemon.node_api import NotManager, SwarmLocked
 from pyswarm.daemon.systemd_takeover import open_state
+from worker.executor.factory import backend_module
 from worker.executor.sockets import Kind
 
 __all__ = ["DaemonConfig", "run"]
@@ -79,14 +80,14 @@ def _raise_file_limit() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
-async def load_remaining_modules(delay: float) -> None:
+async def load_remaining_modules(delay: float, executor: str = "docker") -> None:
     """After `delay` seconds, import the modules that this node has not needed yet.
 
     Otherwise, the daemon could import them after an update of pyswarm's files, and mix modules of two versions
     until its next restart. `manager.certificates.acme.libraries` does the same for the large libraries of ACME.
     """
     await asyncio.sleep(delay)
-    for module in _LATE_MODULES:
+    for module in (*_LATE_MODULES, backend_module(executor)):
         try:
             await import_late(module)
         except Unavailable as error:
@@ -114,7 +115,7 @@ async def _serve(config: DaemonConfig) -> None:
             resuming,
             asyncio.create_task(_serve_tasks(state.sockets, server, discovery, node, resuming)),
             asyncio.create_task(node.follow_address()),
-            asyncio.create_task(load_remaining_modules(_LOAD_DELAY)),
+            asyncio.create_task(load_remaining_modules(_LOAD_DELAY, config.executor)),
         ]
         await stop_requested.wait()
         log.info("daemon is stopping; containers and published ports keep running")

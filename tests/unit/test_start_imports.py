@@ -58,6 +58,10 @@ def test_relay_loads_no_library_of_the_daemon() -> None:
 def test_daemon_loads_all_remaining_modules_later_except_those_of_acme() -> None:
     loaded = subprocess.run([sys.executable, "-c", LOAD_REMAINING], capture_output=True, text=True, check=True)
     imports = grimp.build_graph(*PACKAGES, exclude_type_checking_imports=True, cache_dir=None)
+    for module in imports.find_descendants("worker.executor.native"):  # a node with an engine needs none of them
+        imports.remove_module(module)
+    imports.remove_module("worker.executor.native")
+    assert "worker.executor.native" not in loaded.stdout.split()
     used = {"pyswarm.daemon.main"}
     used |= {module for user in used for module in imports.find_upstream_modules(user)}
     assert {"manager.recovery", "pyswarm.daemon.api.handlers.volumes"} <= used

@@ -11,3 +11,8 @@ def open_backend(kind: str, settings: BackendSettings) -> Backend:
     from worker.executor.docker.backend import DockerBackend
 
     return DockerBackend(settings)
+
+
+def backend_module(kind: str) -> str:
+    """Return the name of the module that `open_backend` imports."""
+    return f"worker.executor.{kind}.backend"

@@ -62,8 +62,10 @@ def _has_selinux_labels(container: ContainerSpec, options: RunOptions) -> bool:
 
 def _of_mounts(container: ContainerSpec) -> Iterator[str]:
     for mount in container.mounts:
-        if mount.volume is not None and mount.volume.driver not in ("", "local"):
+        if mount.volume is not None and mount.volume.driver not in ("", "local", "local:latest"):
             yield f"the volume driver {mount.volume.driver}"
+        elif mount.volume is not None and "size" in mount.volume.driver_options:
+            yield "the volume option size"
         elif mount.type == MountType.BIND and is_engine_socket(mount.source) and wants_engine(container.labels):
             yield "the engine's socket"
 

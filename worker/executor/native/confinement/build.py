@@ -10,7 +10,7 @@ from core.logs import logger
 from core.model import Mount, MountType, RunOptions, Task
 from worker.executor.native.confinement import apparmor
 from worker.executor.native.confinement.config import oci_config
-from worker.executor.native.confinement.facts import Found, Place
+from worker.executor.native.confinement.facts import Found, Place, Source
 from worker.executor.native.confinement.host import device_nodes, disk_numbers, propagation_of, this_host
 from worker.executor.native.confinement.limits import unsupported_tuning
 from worker.executor.native.confinement.process import further_process, has_init
@@ -34,7 +34,7 @@ def build_config(task: Task, image: Mapping[str, Any], place: Place) -> dict[str
             user=user_in(place.rootfs, spec.user or image.get("User") or "", spec.groups),
             devices=device_nodes(options),
             disks=disk_numbers(options),
-            propagation={mount.source: _source(mount) for mount in spec.mounts if mount.type == MountType.BIND},
+            sources={mount.source: _source(mount) for mount in spec.mounts if mount.type == MountType.BIND},
             init=_init_program() if has_init(spec) else "",
         )
         config = oci_config(task, image, host, place, found, _default_seccomp())
@@ -70,8 +70,8 @@ def exec_process(
     )
 
 
-def _source(mount: Mount) -> str:
-    """Create the source of a bind mount if the mount asks for that, and return its propagation."""
+def _source(mount: Mount) -> Source:
+    """Create the source of a bind mount if the mount asks for that, and describe it."""
     source = Path(mount.source)
     if not source.exists():
         if not (mount.bind and mount.bind.create_mountpoint):
@@ -80,7 +80,7 @@ def _source(mount: Mount) -> str:
             if not folder.exists():
                 folder.mkdir(exist_ok=True)
                 folder.chmod(0o755)  # whatever the daemon's umask is
-    return propagation_of(mount.source)
+    return Source(source.is_dir(), propagation_of(mount.source))
 
 
 def _init_program() -> str:

@@ -27,6 +27,12 @@ class Bind(NamedTuple):
     read_only: bool
 
 
+class Source(NamedTuple):
+    is_folder: bool
+    propagation: str
+    """`shared`, `slave` or `private`, as the host has mounted it."""
+
+
 class User(NamedTuple):
     uid: int
     gid: int
@@ -70,7 +76,7 @@ class Found:
     devices: Sequence[DeviceNode] = ()
     disks: Mapping[str, tuple[int, int]] = field(default_factory=dict)
     """The major and minor numbers of the devices with I/O limits."""
-    propagation: Mapping[str, str] = field(default_factory=dict)
-    """For the sources of bind mounts: `shared`, `slave` or `private`, as the host has mounted them."""
+    sources: Mapping[str, Source] = field(default_factory=dict)
+    """The sources of the task's bind mounts."""
     init: str = ""
     """The host's program for `--init`."""

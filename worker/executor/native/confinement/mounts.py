@@ -6,7 +6,7 @@ from pathlib import PurePath
 from typing import Any
 
 from core.model import BindOptions, ContainerSpec, Mount, MountType, RunOptions, TmpfsOptions
-from worker.executor.native.confinement.facts import Found, Host, Place
+from worker.executor.native.confinement.facts import Found, Host, Place, Source
 from worker.executor.native.confinement.process import INIT_PATH, has_init
 from worker.executor.native.confinement.security import Security
 from worker.task_errors import TaskError
@@ -33,10 +33,10 @@ def mounts_of(spec: ContainerSpec, security: Security, host: Host, place: Place,
         if own.setdefault(mount["destination"], mount) is not mount:
             raise TaskError(f"duplicate mount point {mount['destination']}: give each mount its own target")
     for target, folder in place.volumes.items():
-        own.setdefault(_target(target), _bind(folder, target, False, host))
+        own.setdefault(_target(target), _bind(folder, target, False))
     for source, target, read_only in place.binds:
         is_read_only = read_only or (spec.read_only and target in NETWORK_FILES)
-        own.setdefault(_target(target), _bind(source, target, is_read_only, host, "rprivate"))
+        own.setdefault(_target(target), _bind(source, target, is_read_only, "rprivate"))
     system = [
         mount
         for mount in _system_mounts(spec, security, found)
@@ -72,11 +72,9 @@ def _task_mounts(spec: ContainerSpec, host: Host, place: Place, found: Found) ->
     volumes = {_target(target): folder for target, folder in place.volumes.items()}
     for mount in spec.mounts:
         if mount.type == MountType.VOLUME:
-            yield _bind(volumes[_target(mount.target)], mount.target, mount.read_only, host)
+            yield _bind(volumes[_target(mount.target)], mount.target, mount.read_only)
         elif mount.type == MountType.BIND:
-            is_recursive = not (mount.bind and mount.bind.non_recursive)
-            propagation = _propagation(mount, place, found)
-            yield _bind(mount.source, mount.target, mount.read_only, host, propagation, is_recursive)
+            yield _host_path(mount, found.sources[mount.source], host, place)
         else:
             tmpfs = mount.tmpfs or TmpfsOptions()
             settings = {"ro": mount.read_only, f"mode={tmpfs.mode:o}": tmpfs.mode}
@@ -87,8 +85,16 @@ def _task_mounts(spec: ContainerSpec, host: Host, place: Place, found: Found) ->
         yield _tmpfs(target, options.split(","))
 
 
-def _propagation(mount: Mount, place: Place, found: Found) -> str:
-    wanted, possible = (mount.bind or BindOptions()).propagation, found.propagation[mount.source]
+def _host_path(mount: Mount, source: Source, host: Host, place: Place) -> dict[str, Any]:
+    options = [_propagation(mount, source.propagation, place)]
+    if mount.read_only and source.is_folder and host.kernel >= _RECURSIVELY_READ_ONLY_SINCE:
+        options.append("rro")  # for the mounts inside it; crun 1.8 refuses this option for a file
+    kind = "bind" if mount.bind and mount.bind.non_recursive else "rbind"
+    return _bind(mount.source, mount.target, mount.read_only, *options, kind=kind)
+
+
+def _propagation(mount: Mount, possible: str, place: Place) -> str:
+    wanted = (mount.bind or BindOptions()).propagation
     if not wanted:
         # A private copy of the folder with the containers' roots would keep other containers' mounts in use.
         return "rslave" if possible != "private" and place.rootfs.is_relative_to(mount.source) else "rprivate"
@@ -100,13 +106,8 @@ def _propagation(mount: Mount, place: Place, found: Found) -> str:
     return wanted
 
 
-def _bind(
-    source: PurePath | str, target: str, read_only: bool, host: Host, propagation: str = "", is_recursive: bool = True
-) -> dict[str, Any]:
-    options = ["rbind" if is_recursive else "bind"]
-    if read_only:
-        options += ["ro", "rro"] if host.kernel >= _RECURSIVELY_READ_ONLY_SINCE else ["ro"]
-    return _mount(_target(target), "bind", str(source), *options, *filter(None, [propagation]))
+def _bind(source: PurePath | str, target: str, read_only: bool, *options: str, kind: str = "rbind") -> dict[str, Any]:
+    return _mount(_target(target), "bind", str(source), kind, *(["ro"] if read_only else []), *options)
 
 
 def _tmpfs(target: str, given: Iterable[str]) -> dict[str, Any]:

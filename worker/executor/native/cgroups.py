@@ -11,9 +11,9 @@ from contextlib import suppress
 from enum import Enum
 from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
 ROOT = Path("/sys/fs/cgroup")
-DEFAULT_PARENT = "/pyswarm"
 _SECONDS = 10.0
 """The time that processes have to freeze or to die. They cannot while they wait for a disk."""
 _POLL_SECONDS = 0.005
@@ -33,12 +33,25 @@ def layout(root: Path = ROOT) -> Layout:
     return Layout.HYBRID if _text(root / "unified" / "cgroup.controllers").strip() else Layout.V1
 
 
+class Freezer(NamedTuple):
+    """The file that freezes a group, and its two values."""
+
+    path: Path
+    thawed: str
+    frozen: str
+
+
 class Cgroup:
     """`path` begins with a slash. The group need not exist. The methods that change it block, and raise OSError."""
 
     def __init__(self, path: str) -> None:
         self.path = path
         self._is_v2 = layout() is Layout.V2
+
+    @property
+    def freezer(self) -> Freezer:
+        name, thawed, frozen = ("cgroup.freeze", "0", "1") if self._is_v2 else ("freezer.state", "THAWED", "FROZEN")
+        return Freezer(self._folder("freezer") / name, thawed, frozen)
 
     def pids(self) -> list[int]:
         """Return the processes in the group and in the groups inside it."""
@@ -53,7 +66,7 @@ class Cgroup:
     def is_frozen(self) -> bool:
         if self._is_v2:
             return "frozen 1" in _text(self._folder("freezer") / "cgroup.events")
-        return _text(self._folder("freezer") / "freezer.state").startswith("FROZEN")
+        return _text(self.freezer.path).startswith("FROZEN")
 
     def freeze(self) -> None:
         """Return when all processes are frozen. If they do not freeze in time, thaw them and raise TimeoutError."""
@@ -62,12 +75,12 @@ class Cgroup:
             if time.monotonic() > end:
                 self.thaw()
                 raise TimeoutError("its processes do not freeze")
-            self._set_frozen(True)  # with v1, a process that forks at this moment needs another request
+            self.freezer.path.write_text(self.freezer.frozen)  # with v1, a fork at this moment needs a repetition
             time.sleep(_POLL_SECONDS)
 
     def thaw(self) -> None:
         with suppress(FileNotFoundError):
-            self._set_frozen(False)
+            self.freezer.path.write_text(self.freezer.thawed)
 
     def remove(self) -> None:
         """Kill all processes, and remove the group. Raises OSError if some do not die in time."""
@@ -91,10 +104,6 @@ class Cgroup:
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
             self.thaw()  # with v1, a frozen process does not die
-
-    def _set_frozen(self, is_frozen: bool) -> None:
-        name, values = ("cgroup.freeze", ("0", "1")) if self._is_v2 else ("freezer.state", ("THAWED", "FROZEN"))
-        (self._folder("freezer") / name).write_text(values[is_frozen])
 
     def _folder(self, controller: str) -> Path:
         return (ROOT if self._is_v2 else ROOT / controller) / self.path.lstrip("/")

@@ -3,6 +3,7 @@
 import ctypes
 import errno
 import os
+import shutil
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -28,7 +29,9 @@ def unmount(target: Path) -> None:
 def mount_overlay(layers: Sequence[Path], target: Path) -> None:
     """Mount the layers, of which the first is the highest. Changes go to new folders beside `target`."""
     upper, work = target.with_name("upper"), target.with_name("work")
-    for folder in (upper, work, target):
+    for folder in (upper, work):
+        if folder.exists():  # from an interrupted start, in which no program of the task has run
+            shutil.rmtree(folder)
         folder.mkdir()
     upper.chmod(0o755)  # the root has this mode, whatever the daemon's umask is
     with ExitStack() as opened:

@@ -10,8 +10,6 @@ from core.model import HealthCheck
 
 NOT_RUN = -1
 """The exit code of a check that has timed out or could not be started."""
-TIMED_OUT = "Health check exceeded timeout"
-"""The beginning of the output of a check that has timed out."""
 LONGEST_OUTPUT = 4096
 _INTERVAL = _TIMEOUT = 30 * SECOND
 _START_INTERVAL = 5 * SECOND

@@ -1,0 +1,97 @@
+"""Reads a container's log from its files, and follows it across rotations."""
+
+import asyncio
+import os
+import time
+from collections import deque
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+from pathlib import Path
+from typing import Any
+
+from core.model import LogOptions
+from worker.executor.containers import LogEntry
+from worker.executor.native.container import NativeContainer
+from worker.executor.native.logs.files import LogFile, open_files
+from worker.executor.native.logs.records import Parser, line_ends
+from worker.executor.native.logs.settings import NO_LOGS, driver_of
+from worker.task_errors import TaskError
+
+MISSING = b"pyswarm: lines are missing here: the log was rotated faster than it was read; raise its max-size\n"
+_CHUNK = 128 << 10
+_FIRST_PAUSE, _LAST_PAUSE = 0.01, 0.2
+"""The shortest and the longest time in seconds between two checks for new output."""
+
+
+async def read(container: NativeContainer, options: LogOptions) -> AsyncGenerator[Sequence[LogEntry], None]:
+    """Yield the container's output in batches. Raises TaskError if it cannot be read."""
+    if driver_of(container.task).name == NO_LOGS:
+        raise TaskError("configured logging driver does not support reading")
+    wanted = (options.stdout, options.stderr)
+    try:
+        until = container.ended if options.follow else None
+        async with aclosing(read_files(container.folder.log, options.tail, until)) as batches:
+            async for batch in batches:
+                if lines := [line for line in batch if wanted[line.stderr] and line.timestamp >= options.since]:
+                    yield lines
+    except OSError as error:
+        raise TaskError(str(error)) from error
+
+
+async def read_files(log: Path, tail: int, until: "asyncio.Future[Any] | None") -> AsyncGenerator[list[LogEntry], None]:
+    """Yield the last `tail` lines, or all if it is negative. With `until`, yield new lines until that is done."""
+    files, parser = deque[LogFile](), Parser()
+    try:
+        files.extend(open_files(log))
+        sizes = {file.number: file.size() for file in files}
+        start, position = await asyncio.to_thread(_find_tail, list(files), sizes, tail) if tail >= 0 else (0, 0)
+        for _ in range(start):
+            files.popleft().file.close()
+        pause = _FIRST_PAUSE
+        while True:
+            # conmon has closed a file that has a successor, so the size is read after these two facts.
+            has_ended = until is None or until.done()
+            if until is not None:
+                files.extend(open_files(log, files[-1].number + 1 if files else 0) if len(files) < 2 else ())
+            end = 0 if not files else files[0].size() if until or len(files) > 1 else sizes[files[0].number]
+            while position < end:
+                data = await asyncio.to_thread(os.pread, files[0].file.fileno(), min(_CHUNK, end - position), position)
+                position, pause = position + len(data) if data else end, _FIRST_PAUSE
+                yield parser.feed(data)
+            if len(files) > 1:
+                finished, position = files.popleft(), 0
+                finished.file.close()
+                if files[0].number > finished.number + 1:
+                    yield [*parser.finish(), LogEntry(time.time_ns(), True, MISSING)]
+            elif until is None or has_ended:
+                yield parser.finish()
+                return
+            else:
+                await asyncio.wait([until], timeout=pause)
+                pause = min(2 * pause, _LAST_PAUSE)
+    finally:
+        for file in files:
+            file.file.close()
+
+
+def _find_tail(files: Sequence[LogFile], sizes: dict[int, int], lines: int) -> tuple[int, int]:
+    """Return the index of the file and the position where the last `lines` lines begin.
+
+    Text after the last newline counts as a line.
+    """
+    missing, is_last_chunk = lines, True
+    for index in reversed(range(len(files))):
+        end = sizes[files[index].number]
+        if not lines:
+            return index, end
+        while end:
+            start = max(0, end - _CHUNK)
+            data = os.pread(files[index].file.fileno(), end - start, start)
+            skipped = data.find(b"\n", 0, -1) + 1 if start else 0
+            ends = [start + skipped + position for position in line_ends(data[skipped:])]
+            if is_last_chunk and ends[-1:] == [end]:
+                ends.pop()
+            if len(ends) >= missing:
+                return index, ends[-missing]
+            missing, is_last_chunk, end = missing - len(ends), False, start + skipped
+    return 0, 0

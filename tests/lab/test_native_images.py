@@ -1,0 +1,81 @@
+"""The native executor's store, with podman and a real registry. tests/acceptance/native has the longer scenarios."""
+
+import asyncio
+import io
+from collections.abc import Iterator
+
+import pytest
+
+from core.image_archive import read_archive
+from tests.support.registry import credentials
+from tests.support.registry_files import OTHER_ARCHITECTURE, RegistryFiles, layer, loopback_registry
+from worker.executor.containers import NoImage
+from worker.executor.native.images.store import NativeImages
+from worker.task_errors import TaskError
+
+pytestmark = [pytest.mark.root, pytest.mark.programs("podman", "docker-registry", "zstd")]
+
+AUTH = credentials()
+BASE = layer(("base", b"1"))
+
+
+@pytest.fixture(scope="module")
+def registry(tmp_path_factory) -> Iterator[RegistryFiles]:
+    with loopback_registry(tmp_path_factory.mktemp("registry")) as found:
+        yield found
+
+
+@pytest.fixture
+def images(tmp_path) -> NativeImages:
+    return NativeImages(tmp_path / "état folder" / "images")
+
+
+async def test_pulled_image_has_its_layers_and_its_whole_configuration(images, registry, tmp_path, monkeypatch) -> None:
+    config = {"Healthcheck": {"Test": ["CMD", "true"]}, "Shell": ["sh"]}
+    digest = registry.add("app:1", BASE, layer(("top", b"2")), compression="zstd", **config)["digest"]
+    name = f"{registry.address}/app:1@{digest}"
+    with pytest.raises(NoImage):
+        await images.acquire("task", name)
+    await images.pull(name, AUTH)
+    async with images.save(name) as chunks:
+        archive = b"".join([chunk async for chunk in chunks])
+    (saved,) = await asyncio.to_thread(read_archive, io.BytesIO(archive), tmp_path)
+
+    monkeypatch.setattr(images._podman, "run", None)  # a start runs no podman
+    image = await images.acquire("task", name)
+    assert [[path.name for path in folder.iterdir()] for folder in image.layers] == [["top"], ["base"]]
+    assert image.config == config
+    assert image.id in saved.blobs
+    with pytest.raises(NoImage):
+        await images.acquire("other", name, f"linux/{OTHER_ARCHITECTURE}")
+
+
+async def test_registry_is_asked_for_access_even_if_the_node_has_the_image(images, registry) -> None:
+    name = f"{registry.address}/private@{registry.add('private:1', BASE)['digest']}"
+    await images.check_access(name, AUTH)
+    assert await images.find(name) is None
+    await images.pull(name, AUTH)
+    with pytest.raises(TaskError, match="authentication required") as caught:
+        await images.check_access(name, credentials("hunter2"))
+    assert "hunter2" not in str(caught.value)
+
+
+async def test_cleaning_keeps_a_nameless_image_until_its_last_container_is_removed(images, registry) -> None:
+    name = f"{registry.address}/moving:1"
+    registry.add("moving:1", BASE)
+    await images.pull(name, AUTH)
+    parent = await images.acquire("old", name)
+    registry.add("moving:1", BASE, layer(("child", b"")))
+    await images.pull(name, AUTH)
+    child = await images.acquire("new", name)
+    with pytest.raises(TaskError, match="a container uses"):
+        await images.remove(name)
+
+    images.release("new")
+    await images.remove(name)
+    await images.clean()
+    assert await images.ids() == [parent.id]
+    assert [folder.exists() for folder in child.layers] == [False, True]
+    images.release("old")
+    await images.clean()
+    assert not parent.layers[0].exists()

@@ -1,0 +1,169 @@
+"""The images of a node without an engine. Implements `worker.images.local.LocalImages`."""
+
+import asyncio
+import os
+import shutil
+import time
+from collections.abc import AsyncIterator, Collection
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+from core.files import make_private_folder
+from core.logs import logger
+from worker.executor.containers import NoImage
+from worker.executor.native.images.catalog import Catalog, Entry, Image
+from worker.executor.native.images.cleaning import Unused, next_to_delete
+from worker.executor.native.images.names import auth_file, full_name, has_platform, is_on_loopback
+from worker.executor.native.images.podman import Podman, in_memory, store_errors
+from worker.images.local import LocalImage
+from worker.task_errors import TaskError
+
+CLEANING_SECONDS = 300.0
+_REJECTED = "Source image rejected"
+
+log = logger("worker.images")
+
+
+class NativeImages:
+    """`folder` has podman's store, and in `pulled/` a file for each pulled image, with the time of its last use.
+
+    Images without such a file are never deleted, because they may be in no registry.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self._podman = Podman(folder)
+        self._catalog = Catalog(self._podman)
+        self._pulled = folder / "pulled"
+        self._users: dict[str, str] = {}
+        """The id of each task's image."""
+        self._pulls = 0
+        self._deleting = asyncio.Lock()
+        """A pull relies on the layers that it has found, so pulls and deletions never overlap."""
+        self._may_have_garbage = asyncio.Event()
+
+    # For containers
+
+    async def acquire(self, task_id: str, name: str, platform: str = "") -> Image:
+        """Return the image with this name or id, and keep it until `release`. Raises NoImage."""
+        image = await self._catalog.image(name)
+        if image is None or not has_platform(image.platform, platform):
+            raise NoImage(f"image {name} is not on this node" + (platform and f" for the platform {platform}"))
+        self.hold(task_id, image.id)
+        return image
+
+    def hold(self, task_id: str, image_id: str) -> None:
+        """Keep the image of an earlier daemon's container until `release`."""
+        self._users[task_id] = image_id
+
+    def release(self, task_id: str) -> None:
+        if image_id := self._users.pop(task_id, None):
+            with suppress(OSError):  # it was not pulled
+                os.utime(self._pulled / image_id)
+
+    async def entries(self) -> Collection[Entry]:
+        return await self._catalog.entries()
+
+    async def keep_clean(self) -> None:
+        """Delete images until cancelled. Call `hold` for all existing containers first."""
+        while True:
+            self._may_have_garbage.clear()
+            try:
+                await self.clean()
+            except TaskError as error:
+                log.warning("cannot delete unused images", error=str(error))
+            with suppress(TimeoutError):
+                async with asyncio.timeout(CLEANING_SECONDS):
+                    await self._may_have_garbage.wait()
+
+    async def clean(self) -> None:
+        """Delete the images that `next_to_delete` chooses. Stop if a pull runs."""
+        while True:
+            async with self._deleting:
+                entries = await self._catalog.entries()
+                with store_errors():
+                    if self._pulls or (image_id := self._garbage(entries)) is None:
+                        return
+                    log.info("deleting an unused image", image=image_id)
+                    await self._catalog.delete(image_id)
+                    (self._pulled / image_id).unlink()
+
+    # The methods of `LocalImages`
+
+    async def find(self, image: str) -> LocalImage | None:
+        entry, found = await self._catalog.entry(image), await self._catalog.image(image)
+        if entry is None or found is None:
+            return None
+        return LocalImage(found.id, entry.size, found.platform.partition("/")[2].partition("/")[0])
+
+    async def names(self) -> Collection[str]:
+        return [name for entry in await self._catalog.entries() for name in entry.names if "@" not in name]
+
+    async def ids(self) -> Collection[str]:
+        return [entry.id for entry in await self._catalog.entries()]
+
+    async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
+        async with self._deleting:
+            self._pulls += 1
+        try:
+            output = await self._podman_pull(image, registry_auth, *([f"--platform={platform}"] if platform else []))
+            image_id = f"sha256:{output.decode().split()[-1]}"
+            with store_errors():
+                make_private_folder(self._pulled)
+                (self._pulled / image_id).touch()
+            found = await self._catalog.image(image_id)
+        finally:
+            self._pulls -= 1
+            self._may_have_garbage.set()
+        if found is not None and not has_platform(found.platform, platform or "linux"):  # podman only warns
+            raise TaskError(f"the image is for the platform {found.platform}, not for {platform or 'linux'}")
+        return image
+
+    async def check_access(self, image: str, registry_auth: str) -> None:
+        # Podman has no command that only reads a manifest. But it applies the policy after reading the manifest.
+        try:
+            await self._podman_pull(image, registry_auth, f"--signature-policy={self._podman.rejecting_policy}")
+        except TaskError as error:
+            if not str(error).startswith(_REJECTED):
+                raise
+
+    async def tag(self, image: str, new_name: str) -> None:
+        await self._podman.run("tag", (await self._existing(image)).id, full_name(new_name))
+
+    async def remove(self, image: str) -> None:
+        """Remove the name. `clean` deletes a pulled image that has no name left."""
+        entry, name = await self._catalog.entry(image), full_name(image)
+        if entry is None or name not in entry.names:
+            return
+        if entry.names == (name,) and entry.id in self._users.values():
+            raise TaskError(f"a container uses the image {image}")
+        await self._podman.run("untag", entry.id, name)
+        self._may_have_garbage.set()
+
+    @asynccontextmanager
+    async def save(self, image: str) -> AsyncIterator[AsyncIterator[bytes]]:
+        found = await self._existing(image)
+        # A conversion to the OCI format would drop the health check, and one to Docker's fails for zstd.
+        kind = "oci-archive" if found.is_oci else "docker-archive"
+        async with self._podman.output("save", "--quiet", f"--format={kind}", found.id) as chunks:
+            yield chunks
+
+    async def _existing(self, image: str) -> Image:
+        if (found := await self._catalog.image(image)) is None:
+            raise NoImage(f"image {image} is not on this node")
+        return found
+
+    async def _podman_pull(self, image: str, registry_auth: str, *options: str) -> bytes:
+        name = full_name(image)
+        if is_on_loopback(name):
+            options += ("--tls-verify=false",)
+        with store_errors(), in_memory(auth_file(name, registry_auth)) as path:
+            return await self._podman.run("pull", "--quiet", f"--authfile={path}", *options, f"docker://{name}")
+
+    def _garbage(self, entries: Collection[Entry]) -> str | None:
+        unused, in_use = [], set(self._users.values())
+        for entry in entries:
+            if entry.id not in in_use:
+                with suppress(FileNotFoundError):
+                    unused.append(Unused((self._pulled / entry.id).stat().st_mtime, entry.id, bool(entry.names)))
+        disk = shutil.disk_usage(self._podman.root)
+        return next_to_delete(unused, disk.used / max(1, disk.used + disk.free), time.time())

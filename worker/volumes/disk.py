@@ -53,7 +53,7 @@ class Disk:
         self._volumes = folder.path.resolve(strict=True)
         self._owner = folder.owner
         inside = self._volumes / COPIES_INSIDE
-        is_mount = _mount_id(self._volumes) != _mount_id(self._volumes.parent)  # a rename cannot leave its mount
+        is_mount = mount_id(self._volumes) != mount_id(self._volumes.parent)  # a rename cannot leave its mount
         self._copies = inside if is_mount or inside.exists() else self._volumes.parent / COPIES
         self._removed = self._copies / ".removed.json"
         self._trash = self._copies / ".trash"
@@ -319,7 +319,8 @@ def _rename(source: Path, target: Path) -> None:
     sync_folder(source.parent)
 
 
-def _mount_id(folder: Path) -> str:
+def mount_id(folder: Path) -> str:
+    """Return the id of the mount that contains the folder. Unlike the device, it also differs for a bind mount."""
     descriptor = os.open(folder, os.O_PATH | os.O_CLOEXEC)
     try:
         return Path(f"/proc/self/fdinfo/{descriptor}").read_text().partition("mnt_id:")[2].split()[0]

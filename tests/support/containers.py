@@ -30,19 +30,19 @@ def python(code: str, *arguments: str) -> tuple[str, ...]:
 class Container:
     """A running container. Its methods do not need the engine, so they work while the engine is stopped."""
 
-    def __init__(self, host: Host, container_id: str) -> None:
+    def __init__(self, host: Host, container_id: str, pid: int = 0) -> None:
         self.id = container_id
         self.host = host
-        self._pid = host.run("docker", "inspect", "-f", "{{.State.Pid}}", container_id).stdout.decode().strip()
+        self.pid = str(pid or int(host.run("docker", "inspect", "-f", "{{.State.Pid}}", container_id).stdout))
 
     def begin(self, script: str) -> "subprocess.Popen[bytes]":
         """Start a shell script in the container, and return its process with pipes."""
-        command = self.host.command("nsenter", "-t", self._pid, "-m", "-n", "--", "sh", "-c", script)
+        command = self.host.command("nsenter", "-t", self.pid, "-m", "-n", "--", "sh", "-c", script)
         return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
 
     def python(self, code: str, *arguments: str) -> list[str]:
         """Return the command line that runs `code` in the container's network, with the Python of this machine."""
-        return self.host.command("nsenter", "-t", self._pid, "-n", "--", *python(code, *arguments))
+        return self.host.command("nsenter", "-t", self.pid, "-n", "--", *python(code, *arguments))
 
     def run(self, script: str) -> list[str]:
         """Run a shell script in the container, and return the lines of its output."""
@@ -101,3 +101,13 @@ def containers(cluster: Cluster, service: str, count: int) -> list[Container]:
         return found if len(found) == count else []
 
     return [Container(*item) for item in wait_for(f"{count} containers of {service}", ignoring_errors(running))]
+
+
+def task_containers(cluster: Cluster, service: str, count: int) -> list[Container]:
+    """Like `containers`, but ask the manager m1. This also works for hosts without an engine."""
+    names = {node["ID"]: name for name, node in cluster.nodes().items()}
+    found = [
+        (names[task["NodeID"]], task["Status"]["ContainerStatus"]) for task in cluster.wait_running(service, count)
+    ]
+    found.sort(key=lambda item: item[0])
+    return [Container(cluster.host(name), status["ContainerID"][:12], status["PID"]) for name, status in found]

@@ -19,8 +19,7 @@ def on_host(host: Host, function: Callable[[], T]) -> T:
 
 
 def in_container(container: Container, function: Callable[[], T]) -> T:
-    pid = container.host.run("docker", "inspect", "-f", "{{.State.Pid}}", container.id).stdout.decode().strip()
-    return call_in(container.host.path(f"/proc/{pid}/ns/net"), function, container.id)
+    return call_in(container.host.path(f"/proc/{container.pid}/ns/net"), function, container.id)
 
 
 def address_of(container: Container) -> str:

@@ -19,7 +19,7 @@ from pyswarm.daemon.node.state import StateDir
 from pyswarm.daemon.node_api import InitRequest, JoinRequest
 from tests.support.fake_executor import FakeExecutor
 from tests.support.ports import free_port
-from worker.network.node import UnsupportedNetworks
+from worker.network.unsupported import UnsupportedNetworks
 
 
 class NoRelay:

@@ -69,8 +69,10 @@ PURE_MODULES = {
     "worker/engine_calls": "allowed network_names terminal_size",
     "worker/executor": "labels pull_policy",
     "worker/executor/docker": "config describe health logs run_options",
+    "worker/executor/native/network": "names plan rules",
     "worker/network/tunnel": "plan",
-    "worker/network": "conntrack_timeouts fast_path firewall_requirements plan rules rulesets stale_connections state",
+    "worker/network": "attachments conntrack_timeouts fast_path firewall_requirements plan rules rulesets "
+    "stale_connections state",
     "worker/network/dns": "container_settings rules zones",
     "worker/router": "certificates config container counters layout",
     "worker/usage": "counters report sample",

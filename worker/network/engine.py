@@ -1,8 +1,9 @@
 """What the node needs from its executor's backend for networks: a bridge for each cluster network."""
 
-from collections.abc import Container
-from typing import Protocol
+from collections.abc import Collection
+from typing import Protocol, runtime_checkable
 
+from core.linux.host_changes import HostChanges, Part
 from worker.network.plan import NodeLink, short
 from worker.network.state import KnownNetwork
 
@@ -29,6 +30,15 @@ class Bridges(Protocol):
         """
         ...
 
-    async def remove_others(self, kept: Container[str]) -> set[str]:
+    async def remove_others(self, kept: Collection[str]) -> set[str]:
         """Remove the bridges of the networks whose ids are not in `kept`. Return the ids that containers still use."""
+        ...
+
+
+@runtime_checkable
+class OwnBridges(Bridges, Protocol):
+    """Bridges of an executor without an engine. It keeps their NAT and their exceptions in iptables itself."""
+
+    async def repair(self, changes: HostChanges) -> set[Part]:
+        """Undo other programs' changes, and return the restored parts. Raises PyswarmError and OSError."""
         ...

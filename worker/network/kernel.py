@@ -41,10 +41,11 @@ log = logger("worker.network")
 class Kernel:
     """Raises PyswarmError if this host does not support overlay networks, or another daemon manages its networks.
 
-    Without `encryption`, encrypted networks fail.
+    Without `encryption`, encrypted networks fail. `has_engine` tells whether the bridges are the Docker Engine's.
     """
 
-    def __init__(self, node_id: str, encryption: Encryption | None = None) -> None:
+    def __init__(self, node_id: str, encryption: Encryption | None = None, has_engine: bool = True) -> None:
+        self._has_engine = has_engine
         self._node_id = node_id
         self._encryption = encryption
         self._owner = socket.socket(socket.AF_UNIX)
@@ -146,7 +147,7 @@ class Kernel:
 
     def _set_up_bridges(self, networks: Networks) -> dict[str, str]:
         """Configure the bridges that are new. Return the commands that failed."""
-        indexes = _link_indexes()
+        indexes = link_indexes()
         current = {key: indexes.get(bridge_name(key)) for key in networks}
         new = {key: networks[key] for key, number in current.items() if self._bridges.get(key) != number}
         failures = bridges.set_up(new)
@@ -156,6 +157,8 @@ class Kernel:
         return failures
 
     def _open_engine_firewall(self, networks: Networks) -> set[Part]:
+        if not self._has_engine:
+            return set()
         ingress = next((bridge_name(key) for key, network in networks.items() if network.settings.ingress), "")
         return self._engine_firewall.apply([name for name in interfaces() if name.startswith(BRIDGE_PREFIX)], ingress)
 
@@ -199,7 +202,7 @@ class Kernel:
 
         Change nothing while the relay's link is missing. A relay of version 0.2.0 has no link and needs no rules.
         """
-        indexes = _link_indexes()
+        indexes = link_indexes()
         self._dns_link = indexes.get(DNS_LINK)
         if self._dns_link is not None:
             try:
@@ -211,7 +214,7 @@ class Kernel:
 
     def has_dns_link(self) -> bool:
         """Return whether the relay's link is the same as at the last call of `connect_dns`."""
-        return _link_indexes().get(DNS_LINK) == self._dns_link
+        return link_indexes().get(DNS_LINK) == self._dns_link
 
     def adapt_ports(self) -> None:
         """Configure new links on the bridges. Call this when the host's links have changed."""
@@ -226,7 +229,7 @@ class Kernel:
                 self._networks = networks
             if self._ports is None:
                 self._ports = adapt_ports()
-            indexes = _link_indexes()
+            indexes = link_indexes()
             if any(indexes.get(name) != number for name, number in self._indexes.items()):
                 self._fast_path.check()  # the kernel has removed the chains of removed links
             self._indexes = {name: indexes[name] for name in self._ports if name in indexes}
@@ -312,7 +315,7 @@ def interfaces() -> set[str]:
     return {name for _, name in socket.if_nameindex()}
 
 
-def _link_indexes() -> dict[str, int]:
+def link_indexes() -> dict[str, int]:
     return {name: number for number, name in socket.if_nameindex()}
 
 

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from core.errors import FailedPrecondition
+from worker.network import rtnetlink
 from worker.network.entries import change_entries
 from worker.network.plan import (
     BRIDGE_PREFIX,
@@ -103,19 +104,18 @@ def adapt_ports() -> Mapping[str, str]:
     In hairpin mode, a bridge can send a packet out of the port at which it arrived. So a container that connects
     to its own service can be connected to itself.
     """
-    slaves = query("ip", "-details", "link", "show", "type", "bridge_slave")
-    ports = {slave["ifname"]: slave for slave in slaves if slave.get("master", "").startswith(BRIDGE_PREFIX)}
+    ports = [port for port in rtnetlink.bridge_ports() if port.bridge.startswith(BRIDGE_PREFIX)]
     lines = []
-    for name, port in ports.items():
+    for name, bridge, is_hairpin in ports:
         if name.startswith(DEVICE_PREFIX):
             use_all_processors(name)
-        elif not port["linkinfo"]["info_slave_data"]["hairpin"]:
+        elif not is_hairpin:
             use_all_processors(name)
             # Without packets, a bridge forgets a container's port. Most packets skip the bridge (see fast_path.py).
-            lines.append(f"link set dev {port['master']} type bridge ageing_time {AGEING_TIME}")
+            lines.append(f"link set dev {bridge} type bridge ageing_time {AGEING_TIME}")
             lines.append(f"link set dev {name} type bridge_slave hairpin on")
     run_batch("ip", lines)  # failures are ignored: a container may have ended in the meantime
-    return {name: port["master"] for name, port in ports.items()}
+    return {port.name: port.bridge for port in ports}
 
 
 def use_all_processors(device: str) -> None:

@@ -20,6 +20,8 @@ IPNetwork = IPv4Network | IPv6Network
 
 _GET_LINK, _GET_ADDRESS, _GET_ROUTE = 18, 22, 26
 _LINK_NAME, _LINK_MTU, _LINK_INFO, _LINK_PROPERTIES, _LINK_KIND = 3, 4, 18, 52, 1
+_LINK_MASTER, _LINK_PORT, _HAIRPIN = 10, 12, 4
+_BRIDGE_FAMILY = 7
 _PEER, _LOCAL, _LABEL = 1, 2, 3
 _DESTINATION, _DEVICE, _GATEWAY, _NEXT_HOPS, _VIA = 1, 4, 5, 9, 18
 _LOOPBACK = 0x8
@@ -43,6 +45,12 @@ class Interface(NamedTuple):
     carries_packets: bool
     """False for `lo` and dummy interfaces, which only hold addresses."""
     altnames: tuple[str, ...]
+
+
+class BridgePort(NamedTuple):
+    name: str
+    bridge: str
+    is_hairpin: bool
 
 
 class Address(NamedTuple):
@@ -79,6 +87,16 @@ def interface(index: int) -> Interface | None:
     altnames = tuple(text(name) for _, name in attributes(found.get(_LINK_PROPERTIES, b"")))
     carries_packets = not flags & _LOOPBACK and kind != "dummy"
     return Interface(text(found[_LINK_NAME]), _number(found[_LINK_MTU]), carries_packets, altnames)
+
+
+def bridge_ports() -> Iterator[BridgePort]:
+    """Yield the interfaces that belong to a bridge."""
+    names = dict(socket.if_nameindex())
+    for message in _request(_GET_LINK, DUMP, bytes([_BRIDGE_FAMILY]).ljust(_LINK.size, b"\0")):
+        found = dict(attributes(message[_LINK.size :]))
+        if _LINK_PORT in found and (bridge := names.get(_number(found.get(_LINK_MASTER)))):
+            mode = next((value for kind, value in attributes(found[_LINK_PORT]) if kind == _HAIRPIN), None)
+            yield BridgePort(text(found[_LINK_NAME]), bridge, bool(_number(mode)))
 
 
 def addresses() -> Iterator[Address]:

@@ -44,9 +44,10 @@ from worker.engine_calls.local_engine import LocalEngine
 from worker.engine_calls.serving import EngineCalls
 from worker.engine_calls.swarm_containers import serve_swarm_containers
 from worker.engine_calls.swarm_leave import serve_swarm_leave
-from worker.network.node import NodeNetworks, UnsupportedNetworks, open_networks
+from worker.network.node import NodeNetworks, open_networks
 from worker.network.state import KnownNetwork, attached_to
 from worker.network.tunnel.encryption import Encryption
+from worker.network.unsupported import UnsupportedNetworks
 from worker.streams import Serve, StreamServer, connect_port
 from worker.usage.meter import Meter
 from worker.usage.server import UsageServer

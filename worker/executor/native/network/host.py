@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import socket
 import threading
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import cached_property
@@ -21,8 +20,9 @@ from worker.executor.native.network.forwarding import Forwarding
 from worker.executor.native.network.record import Record
 from worker.network import rtnetlink
 from worker.network.bridges import gateway_command
+from worker.network.kernel import link_indexes
 from worker.network.links import AGEING_TIME, query, run_all
-from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE, DEFAULT_LINK, NodeLink, bridge_name, mtu
+from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE, DEFAULT_LINK, DEVICE_PREFIX, NodeLink, bridge_name, mtu
 from worker.network.routes import host_routes, host_subnets, is_engine_bridge
 from worker.network.state import KnownNetwork
 from worker.network.uplink import default_mtu
@@ -132,13 +132,13 @@ class HostNetwork:
     def _remove(self) -> None:
         with self._lock:
             self._default, self._published = None, {}
-            if DEFAULT_BRIDGE in _interfaces():
+            if DEFAULT_BRIDGE in link_indexes():
                 run_all([f"link delete {DEFAULT_BRIDGE}"])
             self._table.remove([rules.TABLE])
             self._forwarding.remove()
 
     def _apply_rules(self, default: Subnet) -> None:
-        foreign = [name for name in _interfaces() if is_engine_bridge(name) and name != DEFAULT_BRIDGE]
+        foreign = [name for name in link_indexes() if is_engine_bridge(name) and name != DEFAULT_BRIDGE]
         self._table.apply([rules.table(default.subnet, self._published.values(), foreign)])
 
 
@@ -151,7 +151,7 @@ async def _in_thread(function: Callable[..., T], *arguments: object) -> T:
 
 def _set_up_default_bridge() -> Subnet:
     """Create the bridge of tasks without networks, unless it exists. Return its subnet."""
-    index = _interfaces().get(DEFAULT_BRIDGE)
+    index = link_indexes().get(DEFAULT_BRIDGE)
     found = [address for address in rtnetlink.addresses() if address.local.version == 4]
     own = [Subnet(str(item.subnet), str(item.local)) for item in found if item.interface == index]
     used = [IPv4Network(item) for item in (*host_subnets(), *(address.subnet for address in found))]
@@ -166,7 +166,7 @@ def _set_up_default_bridge() -> Subnet:
 
 def _repair_default_bridge(subnet: Subnet) -> bool:
     """Return whether the bridge or one of its settings was missing."""
-    if DEFAULT_BRIDGE not in _interfaces():
+    if DEFAULT_BRIDGE not in link_indexes():
         _add_bridge(DEFAULT_BRIDGE, (subnet,), min(default_mtu(4), DEFAULT_LINK.mtu))
         return True
     if query("ip", "link", "show", DEFAULT_BRIDGE, "up") and _has_addresses(DEFAULT_BRIDGE, (subnet,)):
@@ -187,22 +187,15 @@ def _address_commands(name: str, subnets: Iterable[Subnet]) -> list[str]:
 
 
 def _has_addresses(name: str, subnets: Iterable[Subnet]) -> bool:
-    index = _interfaces().get(name)
+    index = link_indexes().get(name)
     found = {str(address.local) for address in rtnetlink.addresses() if address.interface == index}
     return all(subnet.gateway in found for subnet in subnets)
 
 
 def _remove_bridges(kept: Collection[str]) -> set[str]:
     """Delete the bridges of networks that are not in `kept`. Return the short ids of those that tasks still use."""
-    names = {name for name in _interfaces() if name.startswith(BRIDGE_PREFIX)}
+    names = {name for name in link_indexes() if name.startswith(BRIDGE_PREFIX)}
     names -= {DEFAULT_BRIDGE, *map(bridge_name, kept)}
-    if not names:
-        return set()
-    ports = query("ip", "link", "show", "type", "veth")
-    used = names.intersection(port.get("master") for port in ports)
+    used = names & {port.bridge for port in rtnetlink.bridge_ports() if not port.name.startswith(DEVICE_PREFIX)}
     run_all([f"link delete {name}" for name in names - used])
     return {name.removeprefix(BRIDGE_PREFIX) for name in used}
-
-
-def _interfaces() -> dict[str, int]:
-    return {name: number for number, name in socket.if_nameindex()}

@@ -1,0 +1,36 @@
+"""Decides how a task's container is connected to its networks."""
+
+from collections.abc import Iterable
+
+from core.model import DNSConfig, Task
+from worker.network import Attachment
+from worker.network.dns.container_settings import engine_settings
+from worker.network.dns.zones import gateway
+from worker.network.engine import engine_name
+from worker.network.plan import bridge_name, mac_address
+from worker.network.state import KnownNetwork
+
+
+def attachments_of(task: Task, networks: Iterable[KnownNetwork], dns_defaults: DNSConfig) -> tuple[Attachment, ...]:
+    """Return an attachment for each of the task's `networks`."""
+    # The container's default route uses the first network, so internal networks come last.
+    ordered = sorted(networks, key=lambda network: (network.settings.internal, network.settings.ingress, network.id))
+    options = {reference.network_id: reference.driver_options for reference in task.spec.networks}
+    dns = engine_settings(task.spec.container.dns or DNSConfig(), ordered, dns_defaults)
+    found = []
+    for network in ordered:
+        addresses = tuple(item.address.partition("/")[0] for item in task.addresses if item.network_id == network.id)
+        found.append(
+            Attachment(
+                network=engine_name(network),
+                addresses=addresses,
+                mac=mac_address(addresses),
+                nameserver=gateway(network),
+                internal=network.settings.internal,
+                driver_options=options.get(network.id, {}),
+                dns=dns,
+                bridge=bridge_name(network.id),
+                subnets=network.settings.subnets,
+            )
+        )
+    return tuple(found)

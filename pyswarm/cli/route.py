@@ -10,8 +10,9 @@ from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import filter_option, filters_of, format_option, no_trunc_option
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import OperationFailed, unless_not_found
-from pyswarm.client.formatting import duration_in_words, ellipsis, natural_sort_key, seconds_of
+from pyswarm.client.formatting import ellipsis, natural_sort_key, seconds_of
 from pyswarm.client.texts.findings import PROGRESS, problems_in
+from pyswarm.common.durations import duration_in_words
 
 _LISTS = ("Redirects", "Allow")
 _LIST_WIDTH = 30

@@ -4,10 +4,10 @@ import re
 from datetime import UTC, datetime
 
 from core.images import is_cluster_image
+from pyswarm.common.durations import duration_in_words
 
 SHORT_ID = 12
 
-_DAY = 24
 _DOCKER_COMMAND = re.compile(r'"docker swarm ([a-z-]+)"')
 _TIME = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d)", re.ASCII)
 
@@ -38,28 +38,6 @@ def go_time(text: str) -> str:
     moment = datetime.fromisoformat(match[1] + match[3].replace("Z", "+00:00")).astimezone(UTC)
     fraction = (match[2] or "").rstrip("0")
     return f"{moment:%Y-%m-%d %H:%M:%S}{'.' + fraction if fraction else ''} +0000 UTC"
-
-
-def duration_in_words(seconds: float) -> str:
-    """Return words like `Less than a second`, `About a minute` or `3 hours`."""
-    whole = int(seconds)
-    if whole < 1:
-        return "Less than a second"
-    if whole < 60:
-        return "1 second" if whole == 1 else f"{whole} seconds"
-    minutes = whole // 60
-    if minutes < 60:
-        return "About a minute" if minutes == 1 else f"{minutes} minutes"
-    hours = int(seconds / 3600 + 0.5)
-    if hours < 2 * _DAY:
-        return "About an hour" if hours == 1 else f"{hours} hours"
-    if hours < 14 * _DAY:
-        return f"{hours // _DAY} days"
-    if hours < 60 * _DAY:
-        return f"{hours // _DAY // 7} weeks"
-    if hours < 730 * _DAY:
-        return f"{hours // _DAY // 30} months"
-    return f"{int(seconds) // 3600 // _DAY // 365} years"
 
 
 def ago(moment: str, now: float) -> str:

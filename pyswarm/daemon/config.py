@@ -44,6 +44,16 @@ class DaemonConfig:
     """The cgroup that contains the cgroups of the native executor's containers."""
 
     @property
+    def native_socket(self) -> Path | None:
+        """The private socket that takes the place of the Docker Engine's; None unless the executor is native."""
+        return self.state_dir.absolute() / "native.sock" if self.executor == "native" else None
+
+    @property
+    def executor_url(self) -> str:
+        """The URL that answers Docker's calls about this node's containers."""
+        return self.engine if self.native_socket is None else f"unix://{self.native_socket}"
+
+    @property
     def discovery_socket(self) -> Path:
         """The socket for read-only discovery. Two daemons whose sockets share a folder get different names."""
         is_default = self.socket.name == Path(DEFAULT_SOCKET).name

@@ -116,7 +116,8 @@ class SocketMounts:
         if kind is Kind.DISCOVERY:
             path.chmod(_EVERY_USER)
             return
-        original = self._paths[kind].stat()
+        # A node with the native executor may have no socket of an engine.
+        original = self._paths[kind if self._paths[kind].exists() else Kind.API].stat()
         os.chown(path, original.st_uid, original.st_gid)
         path.chmod(stat.S_IMODE(original.st_mode))
 

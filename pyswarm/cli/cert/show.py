@@ -18,7 +18,8 @@ from pyswarm.cli.parsing.options import (
     pretty_option,
 )
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.formatting import ago, duration_in_words, ellipsis, local_time, seconds_of
+from pyswarm.client.formatting import ago, ellipsis, local_time, seconds_of
+from pyswarm.common.durations import duration_in_words
 
 CERTIFICATES = "/pyswarm/certificates"
 _LIST_WIDTH = 40

@@ -12,7 +12,8 @@ from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import inspect_format_option
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import CannotConnect
-from pyswarm.client.formatting import duration_in_words, with_own_commands
+from pyswarm.client.formatting import with_own_commands
+from pyswarm.common.durations import duration_in_words
 
 _UNSET_PLACEMENT = (
     "prefer (a task may start with an empty volume on another node; to prevent this, run "

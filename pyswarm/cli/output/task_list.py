@@ -13,7 +13,6 @@ from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import ApiError
 from pyswarm.client.formatting import (
     capitalised,
-    duration_in_words,
     ellipsis,
     natural_sort_key,
     seconds_of,
@@ -21,6 +20,7 @@ from pyswarm.client.formatting import (
     short_image_name,
 )
 from pyswarm.client.texts.services import task_name
+from pyswarm.common.durations import duration_in_words
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -16,8 +16,9 @@ from pyswarm.cli.service.routes import route_lines
 from pyswarm.cli.service.run_options import pretty_lines
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
-from pyswarm.client.formatting import duration_in_words, seconds_of
+from pyswarm.client.formatting import seconds_of
 from pyswarm.client.texts.canary import progress_of
+from pyswarm.common.durations import duration_in_words
 
 
 @command("inspect", "Display detailed information on one or more services.")

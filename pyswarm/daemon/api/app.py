@@ -87,7 +87,7 @@ class _Dispatcher:
 
 
 def _application(node: NodeApi, dispatcher: _Dispatcher) -> web.Application:
-    app = web.Application(middlewares=[_show_errors], client_max_size=MAX_BODY)
+    app = web.Application(middlewares=[show_errors], client_max_size=MAX_BODY)
     app[NODE], app[ENGINE], app[JSON_CACHE] = node, LocalEngine(node.engine_url), JsonCache()
     app.router.add_route("*", "/{path:(?s:.*)}", dispatcher.handle)
     app.on_response_prepare.append(_add_headers)
@@ -101,7 +101,7 @@ async def _add_headers(request: web.Request, response: web.StreamResponse) -> No
 
 
 @web.middleware
-async def _show_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
+async def show_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Return every error as `{"message": ...}`. The text of an unexpected exception is only logged."""
     try:
         return await handler(request)

@@ -44,6 +44,7 @@ from pyswarm.daemon.node_api import (
     RestoreRequest,
     SwarmLocked,
 )
+from worker.executor.backend import Backend
 from worker.network.state import KnownNetwork
 from worker.usage.meter import Meter
 
@@ -86,7 +87,11 @@ class LocalNodeApi:
 
     @property
     def engine_url(self) -> str:
-        return self._config.engine
+        return self._config.executor_url
+
+    @property
+    def backend(self) -> Backend | None:
+        return self._member.backend if self._member is not None else None
 
     @property
     def build_folder(self) -> Path:
@@ -327,7 +332,7 @@ class LocalNodeApi:
         raise NotManager(in_swarm=member is not None)
 
     async def engine_info(self) -> Mapping[str, Any]:
-        return await engine_info(self._config.engine)
+        return await engine_info(self.engine_url)
 
     def _check_not_removed(self) -> None:
         """Raise Unavailable if the cluster has removed this node.

@@ -90,12 +90,12 @@ class Member:
         self._tasks: set[asyncio.Task[None]] = set()
         self._ports = RelayPorts(state.relay_socket, credentials, on_ports=lambda ack: self._agent.ports_changed(ack))
         self._database = SqliteDatabase(state.worker_database)
-        self._backend = backend_of(config, state, self.identity.cluster_id, self.identity.node_id)
+        self.backend = backend_of(config, state, self.identity.cluster_id, self.identity.node_id)
         self._networks = self._open_networks()
         self.repairs = HostRepairs((self._networks.repair, self._ports.kernel.repair))
-        self._execution = Execution(config, state, credentials, self._backend, self._networks, lambda: self._agent)
+        self._execution = Execution(config, state, credentials, self.backend, self._networks, lambda: self._agent)
         self.images, self.volumes = self._execution.images, self._execution.volumes
-        engine = LocalEngine(config.engine)
+        engine = LocalEngine(config.executor_url)
         self.attachments = self._new_attachments(engine)
         self.meter = Meter(lambda: self._agent.tasks)
         self._cleanup = Cleanup(engine, state.execs)
@@ -110,7 +110,7 @@ class Member:
         return open_networks(
             node_id,
             Encryption(node_id, self._state.tunnel_key, self._leaf, self._config.userspace_wireguard),
-            self._backend.bridges,
+            self.backend.bridges,
             self._ports.dns,
             self._database,
             on_ack=lambda ack: self._agent.networks_changed(ack),
@@ -289,7 +289,7 @@ class Member:
             await remove_port_rules()
             await wait_for_removal(self.attachments.disconnect_all())
             await wait_for_removal(self._networks.remove())
-        await wait_for_removal(self._backend.leave())
+        await wait_for_removal(self.backend.leave())
         await self._close()
 
     async def _close(self) -> None:
@@ -298,7 +298,7 @@ class Member:
         await self._cleanup.close()
         await self._networks.close()
         await self._execution.close()
-        await self._backend.close()
+        await self.backend.close()
         await self._database.close()  # the agent does this too, but only if it has run
 
     def _new_manager(self, bootstrap: bool) -> Manager:

@@ -56,7 +56,7 @@ async def list_engine_networks(request: web.Request, wanted: Filters) -> list[Js
     """
     found = await read_engine(request, f"/networks?{urlencode({'filters': json.dumps(wanted)})}")
     if found is None:
-        return [network for network in PREDEFINED if _matches(network, wanted)]
+        return [network for network in PREDEFINED if matches(network, wanted)]
     return [network for network in found if LABEL not in (network.get("Labels") or {}) and not owns_network(network)]
 
 
@@ -93,7 +93,7 @@ async def read_engine(request: web.Request, path: str) -> Any:
     return found if engine_response.status == 200 else None
 
 
-def _matches(network: Json, wanted: Filters) -> bool:
+def matches(network: Json, wanted: Filters) -> bool:
     """Return whether the network matches all filters.
 
     A filter for name or id also matches if its value is only a part of the network's name or id.

@@ -90,11 +90,11 @@ async def forward(remote: Remote) -> web.StreamResponse:
         if call.action == "json" and command.description:
             return web.Response(body=command.description, content_type="application/json")
         if call.action == "resize":
-            await command.resize(TerminalSize(height=_length(request, "h"), width=_length(request, "w")))
+            await command.resize(requested_size(request))
             return web.Response()
         if call.action == "start":
             options = parse_json(await request.read() or b"{}", "the request body")
-            if not isinstance(options, dict) or not _is_size(options.get("ConsoleSize")):
+            if not isinstance(options, dict) or not is_size(options.get("ConsoleSize")):
                 raise InvalidArgument("the request body must be an object, and ConsoleSize must be [HEIGHT, WIDTH]")
             if not options.get("Detach"):
                 return await run_command(remote, command, options)
@@ -141,6 +141,10 @@ async def _upload(request: web.Request, stream: Stream) -> None:
         await stream.end()
 
 
+def requested_size(request: web.Request) -> TerminalSize:
+    return TerminalSize(height=_length(request, "h"), width=_length(request, "w"))
+
+
 def _length(request: web.Request, name: str) -> int:
     text = request.query.get(name, "")
     if not (text.isascii() and text.isdigit() and int(text) < _MAX_SIZE):
@@ -148,7 +152,7 @@ def _length(request: web.Request, name: str) -> int:
     return int(text)
 
 
-def _is_size(value: object) -> bool:
+def is_size(value: object) -> bool:
     """Return whether `value` is a terminal's size, [HEIGHT, WIDTH], or None."""
     match value:
         case None:

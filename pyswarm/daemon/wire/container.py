@@ -77,7 +77,7 @@ def show_container(spec: ContainerSpec) -> Json:
         ),
         **omit_none(
             StopGracePeriod=spec.stop_grace_period,
-            Healthcheck=spec.health_check and _show_health(spec.health_check),
+            Healthcheck=spec.health_check and show_health(spec.health_check),
         ),
         **omit_zero(Hosts=list(spec.hosts)),
         **omit_none(DNSConfig=spec.dns and _show_dns(spec.dns)),
@@ -110,7 +110,7 @@ def _read_health(fields: Fields | None) -> HealthCheck | None:
     )
 
 
-def _show_health(check: HealthCheck) -> Json:
+def show_health(check: HealthCheck) -> Json:
     return omit_zero(
         Test=list(check.test),
         Interval=check.interval,

@@ -1,5 +1,6 @@
 """A simulated host: power it on and off, disconnect it, freeze it, and run commands on it."""
 
+import json
 import os
 import shutil
 import signal
@@ -11,7 +12,7 @@ from pathlib import Path
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.config import CGROUP_PARENT, EXECUTOR, USERSPACE_WIREGUARD
-from pyswarm.daemon.node.state import NODE_FILE
+from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
 from pyswarm.tools.dev import image
 from pyswarm.tools.dev.cgroups import HostCgroup
 from pyswarm.tools.dev.init import Boot
@@ -22,6 +23,10 @@ OTHER_ENGINE = "PYSWARM_DEV_ENGINE"
 """If this environment variable names a folder with an unpacked Docker Engine, the hosts use that engine."""
 _BOOT_SECONDS = 60.0
 _START_DAEMON = f"from pyswarm.daemon.launch import detached; detached({DEFAULT_SOCKET!r})"
+_PODMAN = (
+    "import json, pathlib; from worker.executor.native.images.podman import podman_command; "
+    f"print(json.dumps(podman_command(pathlib.Path('{DEFAULT_STATE_DIR}/native/images'))))"
+)
 _START_ENGINE = (
     "import pathlib, sys; from pyswarm.tools.dev.init import start_engine; "
     "start_engine(pathlib.Path(sys.argv[1]), sys.argv[2])"
@@ -234,12 +239,21 @@ class Host:
 
     def load_image(self, saved: bytes | None) -> None:
         """Load the image `saved` unless the host has it. If `saved` is None, build an image from busybox."""
-        if self.run("docker", "image", "inspect", image.IMAGE, check=False).returncode == 0:
+        program = self.image_program()
+        if self.run(*program, "image", "inspect", image.FULL_NAME, check=False).returncode == 0:
             return
         if saved is not None:
-            self.run("docker", "load", input=saved)
+            self.run(*program, "load", input=saved)
         else:
-            self.run("docker", "import", "--change", 'CMD ["sh"]', "-", image.IMAGE, input=image.built_from_busybox())
+            self.run(
+                *program, "import", "--change", 'CMD ["sh"]', "-", image.FULL_NAME, input=image.built_from_busybox()
+            )
+
+    def image_program(self) -> list[str]:
+        """Return the command for the host's images, with `load`, `import` and `tag`. Give it full names of images."""
+        if not self.native:
+            return ["docker"]
+        return list(json.loads(self.run(sys.executable, "-c", _PODMAN).stdout))
 
     def _up(self) -> int:
         pid = self.pid

@@ -9,6 +9,7 @@ from pyswarm.tools.dev.shell import LabError, run
 
 BUSYBOX = Path("/bin/busybox")
 IMAGE = "busybox:latest"
+FULL_NAME = f"docker.io/library/{IMAGE}"
 
 
 def saved_by_engine(image: str = IMAGE) -> bytes | None:

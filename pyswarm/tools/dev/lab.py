@@ -125,7 +125,7 @@ class Lab:
         for host in hosts:
             if not host.native:
                 host.wait_for_engine()
-                host.load_image(saved)
+            host.load_image(saved)
         return hosts
 
     def down(self) -> None:

@@ -7,7 +7,6 @@ from hypothesis import strategies as st
 from pyswarm.cli.main import COMMANDS
 from pyswarm.client.formatting import (
     capitalised,
-    duration_in_words,
     ellipsis,
     go_time,
     natural_sort_key,
@@ -16,6 +15,7 @@ from pyswarm.client.formatting import (
     tagged_image_name,
     with_own_commands,
 )
+from pyswarm.common.durations import duration_in_words
 from pyswarm.daemon.node_api import AlreadyInSwarm, NotManager, SwarmLocked
 
 HOUR = 3600

@@ -21,9 +21,9 @@ _MAX_TAIL = 2**31 - 1
 
 
 async def service_logs(request: web.Request) -> web.StreamResponse:
-    cluster, options = control(request), _read_options(request)
+    cluster, options = control(request), read_log_options(request)
     service = await rpc(cluster.get_service(request.match_info["ref"]))
-    return await _stream(request, cluster.logs([service.id], [], options), service.spec.task.container.tty)
+    return await stream_log(request, cluster.logs([service.id], [], options), service.spec.task.container.tty)
 
 
 async def logs_of_several_services(request: web.Request) -> web.StreamResponse:
@@ -31,20 +31,20 @@ async def logs_of_several_services(request: web.Request) -> web.StreamResponse:
 
     The other parameters and the format are those of Docker's service logs. Each line has a frame.
     """
-    cluster, options = control(request), _read_options(request)
+    cluster, options = control(request), read_log_options(request)
     service_ids = [service.id for service, _ in await rpc(cluster.list_services(filters(request)))]
     if not service_ids:
         raise NotFound("no service matches the filters")
-    return await _stream(request, cluster.logs(service_ids, [], options))
+    return await stream_log(request, cluster.logs(service_ids, [], options))
 
 
 async def task_logs(request: web.Request) -> web.StreamResponse:
-    cluster, options = control(request), _read_options(request)
+    cluster, options = control(request), read_log_options(request)
     task = await rpc(cluster.get_object(Task, request.match_info["ref"]))
-    return await _stream(request, cluster.logs([], [task.id], options), task.spec.container.tty)
+    return await stream_log(request, cluster.logs([], [task.id], options), task.spec.container.tty)
 
 
-async def _stream(
+async def stream_log(
     request: web.Request, batches: AsyncGenerator[Sequence[LogLine], None], is_raw: bool = False
 ) -> web.StreamResponse:
     """Send the lines, each with a frame. `is_raw` omits the frames, as Docker does for containers with a terminal.
@@ -68,7 +68,7 @@ async def _stream(
     return response
 
 
-def _read_options(request: web.Request) -> LogOptions:
+def read_log_options(request: web.Request) -> LogOptions:
     stdout, stderr = flag(request, "stdout"), flag(request, "stderr")
     if not (stdout or stderr):
         raise InvalidArgument("Bad parameters: you must choose at least one stream")

@@ -1,13 +1,14 @@
 """Chooses the backend of a node's executor."""
 
-from core.errors import InvalidArgument
 from worker.executor.backend import Backend, BackendSettings
 
 
 def open_backend(kind: str, settings: BackendSettings) -> Backend:
-    """Return the backend for a value of `--executor`. Import only the modules of this backend."""
-    if kind != "docker":
-        raise InvalidArgument(f"this version has no executor {kind}: use `--executor docker`")
+    """Return the backend for a value of `--executor`. Import the modules of only this backend."""
+    if kind == "native":
+        from worker.executor.native.backend import NativeBackend
+
+        return NativeBackend(settings)
     from worker.executor.docker.backend import DockerBackend
 
     return DockerBackend(settings)

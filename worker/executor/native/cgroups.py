@@ -98,6 +98,11 @@ class Cgroup:
             else:
                 return
 
+    def remove_if_empty(self) -> None:
+        for folder in self._folders():
+            with suppress(OSError):
+                folder.rmdir()
+
     def _kill(self) -> None:
         if pids := self.pids():
             for pid in filter(None, pids):  # 0 is a process of another pid namespace

@@ -162,6 +162,9 @@ def test_rules_and_default_bridge_are_repaired_and_at_last_removed(node: Node) -
     assert restored == {Part.NFTABLES, Part.IPTABLES, Part.LINKS}
     assert node.outside.call(ask, HERE, 8070) == f"repaired {OUTSIDE}"
     assert task.call(ask, OUTSIDE, 80) == f"outside {HERE}"
+    node.namespace.ip(f"link delete {DEFAULT_BRIDGE}")
+    assert node.run(node.host.repair(HostChanges(links=True))) == {Part.LINKS}
+    assert node.namespace.call(ask, "127.0.0.1", 8070).startswith("repaired ")
     node.run(node.host.remove())
     assert "pyswarm" not in node.namespace.call(run, "nft", "list ruleset").lower()
     assert DEFAULT_BRIDGE not in node.namespace.call(interfaces)

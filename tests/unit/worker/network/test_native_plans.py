@@ -33,7 +33,7 @@ def test_default_routes_use_internal_networks_only_if_there_is_no_other(
 
 
 def test_default_bridge_avoids_the_subnets_of_the_host() -> None:
-    assert plan.default_subnet([IPv4Network("172.30.0.2/32")]) == Subnet("172.30.16.0/20", "172.30.16.1")
+    assert plan.default_subnet([IPv4Network("172.17.0.2/32")]) == Subnet("172.17.16.0/20", "172.17.16.1")
     assert plan.default_subnet([IPv4Network("172.16.0.0/12")]).subnet == "192.168.192.0/20"
     with pytest.raises(TaskError, match="ip link add psw0"):
         plan.default_subnet([IPv4Network("0.0.0.0/0")])

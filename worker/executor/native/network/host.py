@@ -15,13 +15,13 @@ from core.linux.filter_tables import FilterTables
 from core.linux.host_changes import HostChanges, Part
 from core.linux.nftables import Nftables
 from core.model import Protocol, Subnet
-from worker.executor.native.network import plan, rules
+from worker.executor.native.network import devices, plan, rules
 from worker.executor.native.network.forwarding import Forwarding
 from worker.executor.native.network.record import Record
 from worker.network import rtnetlink
 from worker.network.bridges import gateway_command
 from worker.network.kernel import link_indexes
-from worker.network.links import AGEING_TIME, query, run_all
+from worker.network.links import AGEING_TIME, query, run_all, run_batch
 from worker.network.plan import BRIDGE_PREFIX, DEFAULT_BRIDGE, DEFAULT_LINK, DEVICE_PREFIX, NodeLink, bridge_name, mtu
 from worker.network.routes import host_routes, host_subnets, is_engine_bridge
 from worker.network.state import KnownNetwork
@@ -43,8 +43,8 @@ class HostNetwork:
         self._connections = Connections()
         self._default: Subnet | None = None
         """The subnet of the default bridge; None while the host is not set up."""
-        self._published: dict[Path, Record] = {}
-        """The tasks with host-mode ports, by their folders."""
+        self.tasks: dict[Path, Record] = {}
+        """The connected tasks by their folders, the newest last. Call `apply_ports` after a change of their ports."""
         self._nftables: Nftables | None = None
 
     @cached_property
@@ -58,28 +58,19 @@ class HostNetwork:
             return subnet
         with self._lock:
             if self._default is None:
-                subnet = _set_up_default_bridge()
+                subnet = _default_subnet()
+                self._repair_default_bridge(subnet)
                 self._apply_rules(subnet)
                 self._forwarding.enable(4)
                 self._default = subnet
             return self._default
 
-    def restore(self, records: dict[Path, Record]) -> None:
-        """Record the tasks from before the daemon's restart. Call this first, so that their ports stay open."""
-        self._published = {folder: record for folder, record in records.items() if record.ports}
-
-    def publish(self, folder: Path, record: Record) -> None:
-        """Replace the host-mode ports of the task in `folder`. Raises PyswarmError and OSError."""
-        if not record.ports and folder not in self._published:
-            return
+    def apply_ports(self, changed: Record) -> None:
+        """Open or close the host-mode ports of a task that was added or removed. Raises PyswarmError and OSError."""
         with self._lock:
-            # The rules of the newest task come first. The rules of an ended task with the same port can still exist.
-            before = self._published.pop(folder, Record())
-            if record.ports:
-                self._published = {folder: record, **self._published}
             self._apply_rules(self.prepare())
-            ports = {port.published_port for port in (*before.ports, *record.ports) if port.protocol == Protocol.UDP}
-            if ports:  # otherwise, a client that keeps sending would keep its old destination
+            if ports := {port.published_port for port in changed.ports if port.protocol == Protocol.UDP}:
+                # Otherwise, a client that keeps sending would keep its old destination.
                 own = {str(address.local) for address in rtnetlink.addresses()}
                 self._connections.delete_flows(
                     ports, lambda flow: flow.destination_port in ports and flow.destination in own
@@ -111,6 +102,7 @@ class HostNetwork:
                 self._forwarding.enable(6)
             if not bridge_exists:
                 _add_bridge(name, subnets, mtu(network, link))
+                self._plug_again(name)
             elif not _has_addresses(name, subnets):  # a killed daemon has left it incomplete
                 run_all(_address_commands(name, subnets))
 
@@ -121,7 +113,7 @@ class HostNetwork:
                 return set()
             if self._table.repair(changes):
                 restored.add(Part.NFTABLES)
-            if changes.links and _repair_default_bridge(self._default):
+            if changes.links and self._repair_default_bridge(self._default):
                 restored.add(Part.LINKS)
             if changes.firewall:  # an engine changes the firewall for each of its bridges
                 self._apply_rules(self._default)
@@ -131,7 +123,7 @@ class HostNetwork:
 
     def _remove(self) -> None:
         with self._lock:
-            self._default, self._published = None, {}
+            self._default = None
             if DEFAULT_BRIDGE in link_indexes():
                 run_all([f"link delete {DEFAULT_BRIDGE}"])
             self._table.remove([rules.TABLE])
@@ -139,7 +131,29 @@ class HostNetwork:
 
     def _apply_rules(self, default: Subnet) -> None:
         foreign = [name for name in link_indexes() if is_engine_bridge(name) and name != DEFAULT_BRIDGE]
-        self._table.apply([rules.table(default.subnet, self._published.values(), foreign)])
+        # The newest task comes first, because the rules of an ended task with the same port can still exist.
+        self._table.apply([rules.table(default.subnet, list(self.tasks.values())[::-1], foreign)])
+
+    def _repair_default_bridge(self, subnet: Subnet) -> bool:
+        """Return whether the bridge or one of its settings was missing."""
+        if DEFAULT_BRIDGE not in link_indexes():
+            _add_bridge(DEFAULT_BRIDGE, (subnet,), min(default_mtu(4), DEFAULT_LINK.mtu))
+            self._plug_again(DEFAULT_BRIDGE)
+        elif query("ip", "link", "show", DEFAULT_BRIDGE, "up") and _has_addresses(DEFAULT_BRIDGE, (subnet,)):
+            return False
+        else:
+            run_all(_address_commands(DEFAULT_BRIDGE, (subnet,)))
+        return True
+
+    def _plug_again(self, bridge: str) -> None:
+        """Connect the running tasks to a bridge that another program had removed."""
+        existing = link_indexes()
+        for task in list(self.tasks.values()):
+            for link in task.links:
+                if link.bridge == bridge and link.name in existing:
+                    run_batch("ip", [f"link set {link.name} master {bridge}"])  # the task may have ended meanwhile
+                    if task.ports:
+                        devices.route_loopback(bridge)
 
 
 async def _in_thread(function: Callable[..., T], *arguments: object) -> T:
@@ -149,30 +163,17 @@ async def _in_thread(function: Callable[..., T], *arguments: object) -> T:
         raise TemporaryError(str(error)) from error
 
 
-def _set_up_default_bridge() -> Subnet:
-    """Create the bridge of tasks without networks, unless it exists. Return its subnet."""
+def _default_subnet() -> Subnet:
+    """Return the subnet of the default bridge. If it has none, choose one."""
     index = link_indexes().get(DEFAULT_BRIDGE)
     found = [address for address in rtnetlink.addresses() if address.local.version == 4]
     own = [Subnet(str(item.subnet), str(item.local)) for item in found if item.interface == index]
     used = [IPv4Network(item) for item in (*host_subnets(), *(address.subnet for address in found))]
     routed = [IPv4Network(route) for route in host_routes()]
     try:
-        subnet = own[0] if own else plan.default_subnet(used + routed)
+        return own[0] if own else plan.default_subnet(used + routed)
     except TaskError:  # a VPN can have routes for all private addresses
-        subnet = plan.default_subnet(used)
-    _repair_default_bridge(subnet)
-    return subnet
-
-
-def _repair_default_bridge(subnet: Subnet) -> bool:
-    """Return whether the bridge or one of its settings was missing."""
-    if DEFAULT_BRIDGE not in link_indexes():
-        _add_bridge(DEFAULT_BRIDGE, (subnet,), min(default_mtu(4), DEFAULT_LINK.mtu))
-        return True
-    if query("ip", "link", "show", DEFAULT_BRIDGE, "up") and _has_addresses(DEFAULT_BRIDGE, (subnet,)):
-        return False
-    run_all(_address_commands(DEFAULT_BRIDGE, (subnet,)))
-    return True
+        return plan.default_subnet(used)
 
 
 def _add_bridge(name: str, subnets: Sequence[Subnet], size: int) -> None:

@@ -10,8 +10,8 @@ from worker.network import Attachment
 from worker.network.plan import DEFAULT_BRIDGE, mac_address
 from worker.task_errors import TaskError
 
-_POOLS = tuple(map(IPv4Network, ("172.30.0.0/16", "172.29.0.0/16", "192.168.192.0/18", "10.255.0.0/16")))
-"""The sources of the default bridge's subnet. An engine on the same host begins at 172.17.0.0."""
+_POOLS = tuple(map(IPv4Network, ("172.17.0.0/16", "192.168.192.0/18", "172.30.0.0/16", "10.255.0.0/16")))
+"""The sources of the default bridge's subnet. Users already avoid the first one, which is Docker's."""
 _PREFIX_LENGTH = 20
 
 

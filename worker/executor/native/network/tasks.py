@@ -47,14 +47,12 @@ class TaskNetworks:
     def __init__(self, host: HostNetwork) -> None:
         self._host = host
         self._lock = threading.Lock()
-        self._addresses: dict[Path, str] = {}
-        """The first address of each connected task."""
+        """Held while a task gets its address."""
 
     async def start(self, folders: Iterable[Path]) -> None:
         """Read the connections from before the daemon's restart, and set up the host. Call this first."""
         records = await asyncio.to_thread(lambda: {folder: record.load(folder) for folder in folders})
-        self._addresses = {folder: found.address for folder, found in records.items() if found.links}
-        self._host.restore(records)
+        self._host.tasks = {folder: found for folder, found in records.items() if found.links}
         try:
             await asyncio.to_thread(self._host.prepare)
         except (PyswarmError, OSError, TaskError) as error:  # each task tries again, and fails with the reason
@@ -88,15 +86,15 @@ class TaskNetworks:
             reserved = [ports.reserve(port, opened) for port in task.ports if port.publish_mode == PublishMode.HOST]
             if "host" not in task.spec.node_networks:
                 with self._lock:
-                    places = attachments or (plan.default_attachment(default, set(self._addresses.values())),)
+                    places = attachments or (plan.default_attachment(default, self._addresses()),)
                     found = Record(plan.links(task.id, places), tuple(port for port, _ in reserved))
-                    self._addresses[folder] = found.address
+                    self._host.tasks[folder] = found
                 record.save(folder, found)
                 descriptor = new_namespace()
                 opened.callback(os.close, descriptor)
                 devices.plug(descriptor, found, plan.gateways(places), places[0].nameserver)
                 if found.ports:
-                    self._host.publish(folder, found)
+                    self._host.apply_ports(found)
                     devices.route_loopback(places[0].bridge)
                 namespace = devices.path_of(descriptor)
             binds = _write_files(task, attachments, found, default, folder, hostname)
@@ -104,12 +102,16 @@ class TaskNetworks:
             return Connection(namespace, binds, found.address, found.ports, sockets, opened.pop_all())
 
     def _disconnect(self, folder: Path) -> None:
-        self._host.publish(folder, Record())
-        if links := record.load(folder).links:
-            devices.unplug(links)
-            record.delete(folder)
-        with self._lock:
-            self._addresses.pop(folder, None)
+        found = record.load(folder)
+        if found.ports:
+            self._host.tasks[folder] = found._replace(ports=())
+            self._host.apply_ports(found)
+        devices.unplug(found.links)
+        record.delete(folder)
+        self._host.tasks.pop(folder, None)
+
+    def _addresses(self) -> set[str]:
+        return {found.address for found in list(self._host.tasks.values())}
 
 
 def _write_files(

@@ -17,7 +17,7 @@ from worker.executor.native.volumes.tasks import TaskVolumes
 
 class NativeBackend:
     def __init__(self, settings: BackendSettings) -> None:
-        self._settings = settings
+        self.settings = settings
         task_volumes = TaskVolumes(settings.folder)
         self.bridges = HostNetwork()
         self.images = NativeImages(settings.folder / "images")
@@ -30,7 +30,7 @@ class NativeBackend:
         self._upkeep = asyncio.create_task(self._keep_up())
 
     async def describe(self) -> NodeDescription:
-        return description(self._settings.generic_resources)
+        return description(self.settings.generic_resources)
 
     async def leave(self) -> None:
         await self.bridges.remove()

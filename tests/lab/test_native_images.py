@@ -7,13 +7,16 @@ from collections.abc import Iterator
 import pytest
 
 from core.image_archive import read_archive
+from pyswarm.client.deployment.build_or_pull import Lookup, lookup_for
+from pyswarm.client.errors import ApiError
 from tests.support.registry import credentials
-from tests.support.registry_files import OTHER_ARCHITECTURE, RegistryFiles, layer, loopback_registry
+from tests.support.registry_files import ARCHITECTURE, OTHER_ARCHITECTURE, RegistryFiles, layer, loopback_registry
 from worker.executor.containers import NoImage
+from worker.executor.native.images.registries import look_up
 from worker.executor.native.images.store import NativeImages
 from worker.task_errors import TaskError
 
-pytestmark = [pytest.mark.root, pytest.mark.programs("podman", "docker-registry", "zstd")]
+pytestmark = [pytest.mark.root, pytest.mark.programs("podman", "skopeo", "docker-registry", "zstd")]
 
 AUTH = credentials()
 BASE = layer(("base", b"1"))
@@ -50,14 +53,22 @@ async def test_pulled_image_has_its_layers_and_its_whole_configuration(images, r
         await images.acquire("other", name, f"linux/{OTHER_ARCHITECTURE}")
 
 
-async def test_registry_is_asked_for_access_even_if_the_node_has_the_image(images, registry) -> None:
-    name = f"{registry.address}/private@{registry.add('private:1', BASE)['digest']}"
-    await images.check_access(name, AUTH)
-    assert await images.find(name) is None
-    await images.pull(name, AUTH)
-    with pytest.raises(TaskError, match="authentication required") as caught:
-        await images.check_access(name, credentials("hunter2"))
-    assert "hunter2" not in str(caught.value)
+async def test_look_up_finds_digests_and_platforms_without_a_pull(registry) -> None:
+    own, other = registry.add("both:own", BASE), registry.add("both:other", BASE, architecture=OTHER_ARCHITECTURE)
+    digest = registry.add_index("both:1", own, other)
+    index, single = await asyncio.gather(*(look_up(f"{registry.address}/both:{tag}", AUTH) for tag in ("1", "own")))
+    assert index.manifest["digest"] == digest
+    assert {item["architecture"] for item in index.platforms} == {ARCHITECTURE, OTHER_ARCHITECTURE}
+    assert single.manifest | {"platform": single.platforms[0]} == own
+
+
+async def test_deployments_can_tell_a_missing_image_from_refused_credentials(images, registry) -> None:
+    registry.add("private:1", BASE)
+    for tag, auth, meaning in ((2, AUTH, Lookup.MISSING), (1, credentials("hunter2"), Lookup.DENIED)):
+        with pytest.raises(TaskError) as caught:
+            await images.check_access(f"{registry.address}/private:{tag}", auth)
+        assert lookup_for(ApiError(500, str(caught.value))) is meaning, caught.value
+        assert "hunter2" not in str(caught.value)
 
 
 async def test_cleaning_keeps_a_nameless_image_until_its_last_container_is_removed(images, registry) -> None:

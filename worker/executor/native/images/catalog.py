@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 from core.images import is_digest
 from core.oci import MANIFEST
 from worker.executor.native.images.names import full_name, platform_of
-from worker.executor.native.images.podman import Podman, store_errors
+from worker.executor.native.images.podman import Podman
+from worker.executor.native.images.tools import tool_errors
 from worker.task_errors import TaskError
 
 _ID_PREFIX = "sha256:"
@@ -95,7 +96,7 @@ class Catalog:
 
     def _present_version(self) -> tuple[int, ...]:
         """Return a value that changes with each change of the store, also by another process."""
-        with store_errors():
+        with tool_errors():
             try:
                 status = (self._folder / "images.json").stat()
             except FileNotFoundError:
@@ -108,7 +109,7 @@ class Catalog:
         layers = tuple(map(Path, filter(None, (folders.get("UpperDir"), *folders.get("LowerDir", "").split(":")))))
         if not layers:
             raise TaskError("the image has no files")
-        with store_errors():
+        with tool_errors():
             found = await asyncio.to_thread(self._configuration, image_id.removeprefix(_ID_PREFIX))
         is_oci = details["ManifestType"] == MANIFEST
         return Image(image_id, layers, found.get("config") or {}, platform_of(found), is_oci)

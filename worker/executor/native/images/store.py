@@ -11,15 +11,15 @@ from pathlib import Path
 from core.files import make_private_folder
 from core.logs import logger
 from worker.executor.containers import NoImage
+from worker.executor.native.images import registries, tools
 from worker.executor.native.images.catalog import Catalog, Entry, Image
 from worker.executor.native.images.cleaning import Unused, next_to_delete
-from worker.executor.native.images.names import auth_file, full_name, has_platform, is_on_loopback
-from worker.executor.native.images.podman import Podman, in_memory, store_errors
+from worker.executor.native.images.names import full_name, has_platform
+from worker.executor.native.images.podman import Podman
 from worker.images.local import LocalImage
 from worker.task_errors import TaskError
 
 CLEANING_SECONDS = 300.0
-_REJECTED = "Source image rejected"
 
 log = logger("worker.images")
 
@@ -80,7 +80,7 @@ class NativeImages:
         while True:
             async with self._deleting:
                 entries = await self._catalog.entries()
-                with store_errors():
+                with tools.tool_errors():
                     if self._pulls or (image_id := self._garbage(entries)) is None:
                         return
                     log.info("deleting an unused image", image=image_id)
@@ -102,12 +102,14 @@ class NativeImages:
         return [entry.id for entry in await self._catalog.entries()]
 
     async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
+        name, wanted = full_name(image), [f"--platform={platform}"] if platform else []
         async with self._deleting:
             self._pulls += 1
         try:
-            output = await self._podman_pull(image, registry_auth, *([f"--platform={platform}"] if platform else []))
+            with tools.registry_options(name, registry_auth) as options:
+                output = await self._podman.run("pull", "--quiet", *options, *wanted, f"docker://{name}")
             image_id = f"sha256:{output.decode().split()[-1]}"
-            with store_errors():
+            with tools.tool_errors():
                 make_private_folder(self._pulled)
                 (self._pulled / image_id).touch()
             found = await self._catalog.image(image_id)
@@ -119,12 +121,7 @@ class NativeImages:
         return image
 
     async def check_access(self, image: str, registry_auth: str) -> None:
-        # Podman has no command that only reads a manifest. But it applies the policy after reading the manifest.
-        try:
-            await self._podman_pull(image, registry_auth, f"--signature-policy={self._podman.rejecting_policy}")
-        except TaskError as error:
-            if not str(error).startswith(_REJECTED):
-                raise
+        await registries.read_manifest(image, registry_auth)
 
     async def tag(self, image: str, new_name: str) -> None:
         await self._podman.run("tag", (await self._existing(image)).id, full_name(new_name))
@@ -144,20 +141,15 @@ class NativeImages:
         found = await self._existing(image)
         # A conversion to the OCI format would drop the health check, and one to Docker's fails for zstd.
         kind = "oci-archive" if found.is_oci else "docker-archive"
-        async with self._podman.output("save", "--quiet", f"--format={kind}", found.id) as chunks:
+        async with tools.output(
+            await self._podman.command(), "save", "--quiet", f"--format={kind}", found.id
+        ) as chunks:
             yield chunks
 
     async def _existing(self, image: str) -> Image:
         if (found := await self._catalog.image(image)) is None:
             raise NoImage(f"image {image} is not on this node")
         return found
-
-    async def _podman_pull(self, image: str, registry_auth: str, *options: str) -> bytes:
-        name = full_name(image)
-        if is_on_loopback(name):
-            options += ("--tls-verify=false",)
-        with store_errors(), in_memory(auth_file(name, registry_auth)) as path:
-            return await self._podman.run("pull", "--quiet", f"--authfile={path}", *options, f"docker://{name}")
 
     def _garbage(self, entries: Collection[Entry]) -> str | None:
         unused, in_use = [], set(self._users.values())

@@ -69,7 +69,9 @@ PURE_MODULES = {
     "worker/engine_calls": "allowed network_names terminal_size",
     "worker/executor": "labels pull_policy",
     "worker/executor/docker": "config describe health logs run_options",
+    "worker/executor/native/images": "cleaning names",
     "worker/executor/native/network": "names plan rules",
+    "worker/executor/native/volumes": "options",
     "worker/network/tunnel": "plan",
     "worker/network": "attachments conntrack_timeouts fast_path firewall_requirements plan rules rulesets "
     "stale_connections state",

@@ -74,6 +74,10 @@ class NodeBuilder:
     def architecture(self) -> str:
         return architecture_name(self._info["Architecture"])
 
+    @property
+    def has_engine(self) -> bool:
+        return "pyswarm.executor=native" not in (self._info.get("Labels") or ())
+
     @cached_property
     def _info(self) -> Json:
         return self._client.get("/info")

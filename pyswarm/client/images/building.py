@@ -110,18 +110,27 @@ class Building:
         arguments = (self._client, self._reporter.status, self._reporter.start_progress)
         own, node = ClientBuilder(*arguments), NodeBuilder(*arguments)
         if self._choice == "node":
-            return [node]
+            return [_with_engine(node)]
         try:
             _ = own.architecture
         except FailedPrecondition as error:
             if self._choice == "client":
                 raise FailedPrecondition(f"this machine cannot build: {error.message}") from None
-            return [node]
-        return [own] if self._choice == "client" else [own, node]
+            return [_with_engine(node)]
+        return [own, node] if self._choice == "auto" and node.has_engine else [own]
 
     @cached_property
     def _nodes(self) -> list[str]:
         return node_architectures(self._client.get("/nodes"))
+
+
+def _with_engine(node: NodeBuilder) -> NodeBuilder:
+    if not node.has_engine:
+        raise FailedPrecondition(
+            f"a build needs a Docker Engine, and there is none {node.place}, which uses the native executor: run the "
+            "command on a machine with Docker and `--builder client`, or send it to a manager with an engine (`--host`)"
+        )
+    return node
 
 
 def node_architectures(nodes: Iterable[Json]) -> list[str]:

@@ -5,7 +5,7 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from core.errors import InvalidArgument
+from core.errors import FailedPrecondition, InvalidArgument
 from core.images import DEFAULT_TAG, DOCKER_HUB, check_name, registry_of
 from core.oci import Descriptor, digest_of, index_of
 from pyswarm.client.connection import Client, Json
@@ -31,7 +31,12 @@ def name_in_cluster(image: str) -> tuple[str, str]:
 def push_image(client: Client, docker: Docker, image: str, name: str, tag: str, progress: Progress) -> Json:
     """Store the engine's `image` under `name` and `tag`. Return the stored image."""
     check_daemon(client)
-    image_id = docker.inspect(image)["Id"]
+    try:
+        image_id = docker.inspect(image)["Id"]
+    except FailedPrecondition as error:
+        raise FailedPrecondition(
+            f"{error.message.rstrip('.')}; run this command on a machine whose Docker Engine has {image}"
+        ) from None
     known = digests_by_engine_id(client.get(IMAGES)).get(image_id)
     digest, index = (known, {}) if known else joined(send_local_image(client, docker, image_id, progress))
     return store_image(client, name, digest, index, progress, tag, {ENGINE_ID: image_id})

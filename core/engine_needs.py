@@ -6,6 +6,7 @@ from core.model import (
     ContainerSpec,
     LogDriver,
     MountType,
+    NodeDescription,
     PortConfig,
     PublishMode,
     RunOptions,
@@ -15,6 +16,8 @@ from core.model import (
 from core.run_options import is_cdi_name
 from core.socket_mounts import is_engine_socket, wants_engine
 
+EXECUTOR_LABEL, NATIVE = "pyswarm.executor", "native"
+"""The engine label of a node without an engine. Unlike a new field, it reaches managers of all versions."""
 _FILE_OPTIONS = frozenset({"max-size", "max-file"})
 NATIVE_LOG_OPTIONS = {
     "json-file": _FILE_OPTIONS,
@@ -25,6 +28,10 @@ NATIVE_LOG_OPTIONS = {
 """The log drivers of the native executor, with their options."""
 ENGINE_OPTIONS = ("gpus", "runtime", "cgroup_parent", "storage_opt", "annotations", "cpu_rt_period", "cpu_rt_runtime")
 """Fields of RunOptions. Annotations are among them because crun has some that turn confinement off."""
+
+
+def is_native(description: NodeDescription) -> bool:
+    return description.engine_labels.get(EXECUTOR_LABEL) == NATIVE
 
 
 def engine_needs(

@@ -33,7 +33,7 @@ from manager.routing.ports import port_conflict, router_ports
 from manager.routing.settings import routed_service, router_of, router_service
 from manager.scheduler.filters import READY, filters_for, objection_of
 from manager.scheduler.node_info import NodeInfo
-from manager.scheduler.requirements import requirements_of, special_features, with_images
+from manager.scheduler.requirements import current_requirements
 from manager.store import Event, EventKind, Transaction, View
 from manager.store.level import level_of
 from manager.tasks import example_task, is_live, is_usable, must_leave, node_changed
@@ -175,8 +175,7 @@ def _suitable_nodes(view: View, service: Service) -> Iterator[Node]:
 
     A node that has not yet connected to a new leader counts, so that a change of the leader stops no task.
     """
-    example = example_task(service)
-    wanted = with_images(requirements_of(example, special_features(view)), example, view)
+    wanted = current_requirements(example_task(service), view)
     filters = [item for item in filters_for(wanted) if item is not READY]
     occupied = {task.node_id for task in view.tasks_of_service(service.id) if is_live(task)}
     for node in view.nodes():

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
+from core.engine_needs import EXECUTOR_LABEL, NATIVE
 from core.model import Availability, NodeState, Platform, Plugin, Role
 from core.model.tunnels import WIREGUARD
 from core.run_options import CDI, GPU
@@ -48,6 +49,13 @@ def on_resources(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
         if number > free_units:
             has = sum(units(item) for item in total.generic if item.kind == kind)
             yield f"needs {number - free_units} more {kind}; {max(0, free_units)} of {has} free"
+
+
+def on_executor(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
+    yield (
+        f"has no Docker Engine, which the task needs for {', '.join(wanted.engine_needs)}: do without, or use only "
+        f"nodes with an engine, with the constraint engine.labels.{EXECUTOR_LABEL}!={NATIVE}"
+    )
 
 
 def on_plugins(missing: Iterable[Plugin]) -> Iterator[str]:
@@ -126,6 +134,10 @@ def _unmet(constraint: Constraint, node: NodeInfo) -> str:
     if not is_label(key):
         return f"{key} is {found.lower() or 'unknown'}, {requirement}{_promotion(constraint, node)}"
     name, found = label_name(key), found or "not set"
+    if is_engine_label(key) and name == EXECUTOR_LABEL:
+        return f"has {'no' if node.is_native else 'a'} Docker Engine, {requirement}: see `pyswarm daemon --executor`"
+    if is_engine_label(key) and node.is_native:
+        return f"has no engine, and so no engine label {name}, {requirement}: use a label of the node"
     if is_engine_label(key):
         return f"engine label {name} is {found}, {requirement}: change the label in the engine's daemon.json"
     change = f"--label-add {value}" if constraint.equal else f"--label-rm {name}"

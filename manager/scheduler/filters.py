@@ -60,7 +60,7 @@ def _has_resources(wanted: Requirements, node: NodeInfo) -> bool:
 
 
 def _has_plugins(wanted: Requirements, node: NodeInfo) -> bool:
-    return all(_has_plugin(node, plugin) for plugin in wanted.plugins)
+    return node.is_native or all(_has_plugin(node, plugin) for plugin in wanted.plugins)
 
 
 def _has_plugin(node: NodeInfo, wanted: Plugin) -> bool:
@@ -99,6 +99,14 @@ FILTERS = (
         advise=advice.on_resources,
         follows_load=True,
     ),
+    # On a native node, this filter stands for "plugins" and "engine features", whose advice is about an engine.
+    Filter(
+        name="executor",
+        concerns=lambda wanted: bool(wanted.engine_needs),
+        accepts=lambda wanted, node: not node.is_native,
+        objection="no Docker Engine on {nodes}",
+        advise=advice.on_executor,
+    ),
     Filter(
         name="plugins",
         concerns=lambda wanted: bool(wanted.plugins),
@@ -132,7 +140,7 @@ FILTERS = (
     Filter(
         name="engine features",
         concerns=lambda wanted: bool(wanted.engine_features),
-        accepts=lambda wanted, node: node.engine_features.issuperset(wanted.engine_features),
+        accepts=lambda wanted, node: node.is_native or node.engine_features.issuperset(wanted.engine_features),
         objection="missing runtime or GPU on {nodes}",
         advise=advice.on_engine_features,
     ),

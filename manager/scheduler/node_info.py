@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from core.engine_needs import is_native
 from core.host_addresses import PortHolders
 from core.levels import FIRST
 from core.model import (
@@ -39,6 +40,7 @@ class NodeInfo:
         "generic",
         "host_ports",
         "id",
+        "is_native",
         "level",
         "load",
         "memory_bytes",
@@ -77,6 +79,7 @@ class NodeInfo:
         self.usable = node.status.state is NodeState.READY and node.spec.availability is Availability.ACTIVE
         description = node.description or _UNDESCRIBED
         self.level = max(FIRST, description.level)
+        self.is_native = is_native(description)
         self.engine_features = frozenset(description.engine_features)
         self.network_features = frozenset(description.network_features)
         self.platform = normal_platform(description.platform) if node.description else Platform()

@@ -1,10 +1,12 @@
 """What a task requires of a node."""
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
+from dataclasses import replace
 from functools import lru_cache
 from typing import NamedTuple
 
+from core.engine_needs import engine_needs
 from core.images import SINCE as IMAGES_SINCE
 from core.images import images_of, is_cluster_image, without_tag
 from core.levels import FIRST
@@ -82,6 +84,8 @@ class Requirements(NamedTuple):
     """`service_id` and `service_name` are empty if `max_replicas` is 0."""
     level: int = FIRST
     """The feature level that the node's agent needs. An agent with a lower level would ignore part of the task."""
+    engine_needs: tuple[str, ...] = ()
+    """The task's features that the native executor lacks."""
     engine_features: tuple[str, ...] = ()
     network_features: tuple[str, ...] = ()
     is_routed: bool = False
@@ -118,7 +122,7 @@ def features_of(spec: NetworkSpec) -> tuple[str, ...]:
     return tuple(feature for feature, is_needed in wanted.items() if is_needed)
 
 
-def with_images(wanted: Requirements, task: Task, view: View) -> Requirements:
+def _with_images(wanted: Requirements, task: Task, view: View) -> Requirements:
     """Add the requirements of the cluster's images that the task uses."""
     if not images_of(task.spec):
         return wanted
@@ -132,14 +136,26 @@ def with_images(wanted: Requirements, task: Task, view: View) -> Requirements:
     return wanted._replace(level=max(wanted.level, IMAGES_SINCE), image_platforms=platforms)
 
 
+def current_requirements(task: Task, view: View) -> Requirements:
+    """Return the requirements with the cluster's networks and images. A task without an id is an example."""
+    if not task.id and view.cluster is not None:
+        task = replace(task, log_driver=view.cluster.spec.log_driver)
+    return _with_images(requirements_of(task, special_features(view)), task, view)
+
+
 def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> Requirements:
     """Raises InvalidArgument for an invalid constraint. Stored tasks have valid constraints."""
     spec = task.spec
     level = max(level_needed(spec), *map(level_needed, task.ports)) if task.ports else level_needed(spec)
     options = spec.container.run_options
     is_routed = needs_route_address(spec)
-    if options is None and not (
-        spec.resources or spec.placement or spec.container.mounts or spec.log_driver or task.ports or spec.networks
+    needs = engine_needs(spec, task.ports, task.log_driver)
+    if (
+        options is None
+        and not needs
+        and not (
+            spec.resources or spec.placement or spec.container.mounts or spec.log_driver or task.ports or spec.networks
+        )
     ):
         if is_routed:
             return Requirements(
@@ -161,6 +177,7 @@ def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> R
         service_id=task.service_id if placement.max_replicas else "",
         service_name=task.service_name if placement.max_replicas else "",
         level=max(level, ROUTES_SINCE) if is_routed else level,
+        engine_needs=needs,
         engine_features=needed_features(options) if options else (),
         network_features=_network_features(task, features, is_routed),
         is_routed=is_routed,
@@ -212,7 +229,7 @@ def _host_ports(task: Task) -> tuple[Binding, ...]:
 class RequirementsCache:
     """Returns the same object for equal requirements.
 
-    Tasks of one spec version can have different ports, so the cache's key includes the ports.
+    Tasks of one spec version can have different ports and default log drivers, so the cache's key includes both.
     """
 
     def __init__(self, features: FeaturesByNetwork = _NO_FEATURES, view: View | None = None) -> None:
@@ -222,11 +239,12 @@ class RequirementsCache:
         """
         self._view = view
         self._features = features
-        self._known: dict[tuple[str, int, tuple[PortConfig, ...]], Requirements] = {}
+        self._known: dict[tuple[str, int, tuple[PortConfig, ...], Hashable], Requirements] = {}
         self._distinct: dict[Requirements, Requirements] = {}
 
     def of(self, task: Task) -> Requirements:
-        key = (task.service_id, task.spec_version, task.ports)
+        driver = task.log_driver
+        key = (task.service_id, task.spec_version, task.ports, driver and (driver.name, *driver.options.items()))
         known = self._known.get(key)
         if known is None:
             for cached in (self._known, self._distinct):
@@ -234,6 +252,6 @@ class RequirementsCache:
                     cached.clear()
             found = requirements_of(task, self._features)
             if self._view is not None:
-                found = with_images(found, task, self._view)
+                found = _with_images(found, task, self._view)
             known = self._known[key] = self._distinct.setdefault(found, found)
         return known

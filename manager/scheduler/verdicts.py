@@ -8,13 +8,7 @@ from manager.scheduler.advice import name_of
 from manager.scheduler.filters import filters_for
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.nodes import Nodes
-from manager.scheduler.requirements import (
-    Requirements,
-    RequirementsCache,
-    requirements_of,
-    special_features,
-    with_images,
-)
+from manager.scheduler.requirements import Requirements, RequirementsCache, current_requirements
 from manager.store import View
 
 
@@ -35,7 +29,7 @@ def _verdicts(
         mirror.update_suspect(mirror.put(node))
     for task in tasks:
         mirror.observe(task)
-    requirements = with_images(requirements_of(wanted, special_features(view)), wanted, view)
+    requirements = current_requirements(wanted, view)
     return tuple(_verdict(info, wanted.service_id, requirements) for info in sorted(mirror, key=name_of))
 
 

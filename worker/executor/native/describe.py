@@ -4,7 +4,7 @@ import os
 
 import psutil
 
-from core.engine_needs import NATIVE_LOG_OPTIONS
+from core.engine_needs import EXECUTOR_LABEL, NATIVE, NATIVE_LOG_OPTIONS
 from core.model import GenericResource, NodeDescription, Platform, Plugin, Resources
 from worker.executor.native.runtime import find_runtime
 
@@ -18,6 +18,7 @@ def description(generic: tuple[GenericResource, ...]) -> NodeDescription:
         hostname=host.nodename,
         platform=Platform(architecture=host.machine, os=host.sysname.lower()),
         resources=Resources(nano_cpus=nano_cpus, memory_bytes=psutil.virtual_memory().total, generic=generic),
-        engine_labels={"pyswarm.executor": "native"},
+        engine_version=NATIVE,
+        engine_labels={EXECUTOR_LABEL: NATIVE},
         plugins=(*(Plugin("Log", name) for name in sorted(NATIVE_LOG_OPTIONS)), Plugin("Volume", "local")),
     )

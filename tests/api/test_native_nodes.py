@@ -1,7 +1,6 @@
 """Where tasks go in a cluster with nodes that have no Docker Engine, and what users are told about it."""
 
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -47,14 +46,11 @@ async def test_task_that_needs_an_engine_waits_for_one(pyswarm: PyswarmCli, clus
     assert nodes_of(cluster, "logged") == {added.id}
 
 
-async def test_plan_names_the_features_without_advice_about_an_engine(
-    pyswarm: PyswarmCli, native: set[str], tmp_path: Path
-):
-    file = tmp_path / "compose.yml"
-    file.write_text("{services: {web: {image: nginx, runtime: runsc, volumes: ['v:/v']}}, volumes: {v: {driver: s3}}}")
-    done = await pyswarm.run("stack", "plan", "--resolve-image=never", "-c", str(file), "s")
-    assert "needs for the option runtime, the volume driver s3" in " ".join(done.stdout.split())
-    assert "its engine" not in done.stdout
+async def test_dry_run_names_the_features_without_advice_about_an_engine(pyswarm: PyswarmCli, native: set[str]):
+    flags = ("--dry-run", "--runtime=runsc", "--mount=src=v,dst=/v,volume-driver=s3")
+    text = " ".join((await pyswarm.run(*CREATE, *flags, "nginx")).stdout.split())
+    assert "needs for the option runtime, the volume driver s3" in text
+    assert "its engine" not in text
 
 
 async def test_default_log_driver_of_the_cluster_counts(pyswarm: PyswarmCli, cluster: MemoryCluster, native: set[str]):

@@ -18,13 +18,13 @@ def use_containerd_store(host: Host) -> None:
     host.path("/etc/docker/daemon.json").write_text(json.dumps({"features": {"containerd-snapshotter": True}}))
     version = host.run("docker", "version", "--format", "{{.Server.Version}}").stdout
     host.poweroff()
-    with patch.dict(os.environ, {} if int(version.split(b".")[0]) >= 25 else {OTHER_ENGINE: str(_unpacked())}):
+    with patch.dict(os.environ, {} if int(version.split(b".")[0]) >= 25 else {OTHER_ENGINE: str(debian_13_engine())}):
         host.boot()
     host.wait_for_engine()
     assert b"io.containerd.snapshotter" in host.run("docker", "info").stdout
 
 
-def _unpacked() -> Path:
+def debian_13_engine() -> Path:
     """Return a folder with Debian 13's engine. Its runc needs a newer C library, so the system's runc is used."""
     if not _FOLDER.exists():
         _FOLDER.parent.mkdir(exist_ok=True)

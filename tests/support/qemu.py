@@ -34,8 +34,18 @@ mount -t tmpfs tmpfs /root/run
 mkdir -p /root/lib/modules
 mount --bind /root{kernel}/lib/modules /root/lib/modules
 cp /command /bin/busybox /root/run/
-exec switch_root /root /bin/sh /run/command
+{start}
 """
+_START = "exec switch_root /root /bin/sh /run/command"
+_START_SYSTEMD = """mount -t tmpfs tmpfs /root/etc/systemd/system
+rm -f /root/.dockerenv /root/etc/fstab
+cat > /root/etc/systemd/system/command.service <<END
+[Service]
+ExecStart=/bin/sh /run/command
+StandardOutput=tty
+END
+exec switch_root /root /lib/systemd/systemd --unit=command.service --show-status=yes"""
+"""Of this machine's services, only systemd's own start."""
 _COMMAND = """export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
 ip link set lo up
 (cd {folder} && {command})
@@ -44,8 +54,10 @@ echo "{end} $?"
 """
 
 
-def run_in_qemu(command: Sequence[str], timeout: float, memory: int = 2048) -> str:
+def run_in_qemu(command: Sequence[str], timeout: float, memory: int = 2048, systemd: bool = False) -> str:
     """Run `command` as root in the current folder, and print and return the console's output. `memory` is in MiB.
+
+    With `systemd`, the command runs in a service.
 
     Raises AssertionError if the command fails, or takes more than `timeout` seconds.
     """
@@ -57,7 +69,7 @@ def run_in_qemu(command: Sequence[str], timeout: float, memory: int = 2048) -> s
         arguments = [
             *(_QEMU, "-accel", "tcg", "-m", str(memory), "-no-reboot"),
             *("-nodefaults", "-display", "none", "-serial", "stdio"),
-            *("-kernel", str(kernel), "-initrd", str(_ram_disk(Path(work), kernel, command))),
+            *("-kernel", str(kernel), "-initrd", str(_ram_disk(Path(work), kernel, command, _START_SYSTEMD if systemd else _START))),
             *("-append", "console=ttyS0 quiet loglevel=1 panic=-1 mitigations=off"),
             *("-virtfs", "local,path=/,mount_tag=machine,security_model=none,readonly=on,multidevs=remap"),
         ]
@@ -89,7 +101,7 @@ def _unpacked_kernel() -> Path:
     return next(_FOLDER.glob("boot/vmlinuz-*"))
 
 
-def _ram_disk(work: Path, kernel: Path, command: Sequence[str]) -> Path:
+def _ram_disk(work: Path, kernel: Path, command: Sequence[str], start: str) -> Path:
     files = work / "files"
     for name in ("bin", "modules"):
         (files / name).mkdir(parents=True)
@@ -99,7 +111,8 @@ def _ram_disk(work: Path, kernel: Path, command: Sequence[str]) -> Path:
     modules = dict.fromkeys(map(Path, re.findall(r"^insmod (\S+)", subprocess.check_output(listing, text=True), re.M)))
     for module in modules:
         shutil.copy(module, files / "modules")
-    (files / "init").write_text(_INIT.format(modules=" ".join(module.name for module in modules), kernel=_FOLDER))
+    loaded = " ".join(module.name for module in modules)
+    (files / "init").write_text(_INIT.format(modules=loaded, kernel=_FOLDER, start=start))
     (files / "init").chmod(0o755)
     folder = shlex.quote(str(Path.cwd()))
     (files / "command").write_text(_COMMAND.format(folder=folder, command=shlex.join(command), end=_END))

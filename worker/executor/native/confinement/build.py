@@ -37,7 +37,7 @@ def build_config(task: Task, image: Mapping[str, Any], place: Place) -> dict[str
             sources={mount.source: _source(mount) for mount in spec.mounts if mount.type == MountType.BIND},
             init=_init_program() if has_init(spec) else "",
         )
-        config = oci_config(task, image, host, place, found, _default_seccomp())
+        config = oci_config(task, image, host, place, found, default_seccomp())
         if profile := config["process"].get("apparmorProfile"):
             apparmor.provide(profile)
     except OSError as error:
@@ -90,5 +90,5 @@ def _init_program() -> str:
 
 
 @functools.cache
-def _default_seccomp() -> str:
+def default_seccomp() -> str:
     return (Path(__file__).with_name("profiles") / "seccomp.json").read_text()

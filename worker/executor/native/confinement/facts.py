@@ -37,6 +37,8 @@ class User(NamedTuple):
     uid: int
     gid: int
     groups: tuple[int, ...]
+    has_account: bool
+    """Whether the image's /etc/passwd has the user."""
 
 
 class DeviceNode(NamedTuple):

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from core.model import ContainerSpec, RunOptions, Task, Ulimit
+from worker.executor.labels import resource_variables
 from worker.executor.native.confinement.facts import User
 from worker.executor.native.confinement.security import Security
 from worker.task_errors import TaskError
@@ -11,17 +12,19 @@ from worker.task_errors import TaskError
 INIT_PATH = "/sbin/docker-init"
 _PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _TERMINAL = "TERM=xterm"
+_NO_HOME = "HOME=/"
+"""The first variable of a user without an account. runc would set it, but crun does not."""
 _ULIMITS = "as core cpu data fsize locks memlock msgqueue nice nofile nproc rss rtprio rttime sigpending stack"
 
 
 def main_process(task: Task, image: Mapping[str, Any], hostname: str, user: User, security: Security) -> dict[str, Any]:
     spec = task.spec.container
-    defaults = [_PATH, f"HOSTNAME={hostname}", *([_TERMINAL] if spec.tty else [])]
+    defaults = [*_home(user), _PATH, f"HOSTNAME={hostname}", *([_TERMINAL] if spec.tty else [])]
     process = {
         "terminal": spec.tty,
         "user": _user(user),
         "args": [INIT_PATH, "--", *command_of(spec, image)] if has_init(spec) else command_of(spec, image),
-        "env": _environment([*defaults, *(image.get("Env") or ()), *spec.env, *_resource_variables(task)]),
+        "env": _environment([*defaults, *(image.get("Env") or ()), *spec.env, *resource_variables(task)]),
         "cwd": _folder(spec.dir or image.get("WorkingDir") or "/"),
         "capabilities": _capability_sets(security.capabilities),
         "rlimits": list({limit["type"]: limit for limit in map(_rlimit, spec.ulimits)}.values()),
@@ -42,11 +45,14 @@ def further_process(
     capabilities: frozenset[str] | None = None,
 ) -> dict[str, Any]:
     """Return the process for a command in a running container. It is confined like the `main` process."""
+    inherited = main["env"]
+    if user is not None:
+        inherited = [*_home(user), *(inherited[1:] if inherited[:1] == [_NO_HOME] else inherited)]
     process = {
         **main,
         "terminal": tty,
         "args": list(command),
-        "env": _environment([*([_TERMINAL] if tty else []), *main["env"], *env]),
+        "env": _environment([*([_TERMINAL] if tty else []), *inherited, *env]),
         "cwd": _folder(folder or main["cwd"]),
     }
     if user is not None:
@@ -70,10 +76,8 @@ def has_init(spec: ContainerSpec) -> bool:
     return bool(spec.init) and (spec.run_options or RunOptions()).pid != "host"
 
 
-def _resource_variables(task: Task) -> list[str]:
-    kinds = dict.fromkeys(resource.kind for resource in task.generic)
-    values = {kind: [each.id or str(each.value) for each in task.generic if each.kind == kind] for kind in kinds}
-    return [f"DOCKER_RESOURCE_{kind.upper()}={','.join(found)}" for kind, found in values.items()]
+def _home(user: User) -> list[str]:
+    return [] if user.has_account else [_NO_HOME]
 
 
 def _environment(variables: Iterable[str]) -> list[str]:

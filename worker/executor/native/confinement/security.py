@@ -41,7 +41,7 @@ def security_of(spec: ContainerSpec, host: Host) -> Security:
     options, privileges = spec.run_options or RunOptions(), spec.privileges or Privileges()
     given = {key: value or "true" for key, _, value in (text.partition("=") for text in options.security_opt)}
     if privileges.seccomp == "custom":
-        seccomp = privileges.seccomp_profile.decode(errors="replace")
+        seccomp = " " + privileges.seccomp_profile.decode(errors="replace")  # never equal to the name of a mode
     else:
         seccomp = UNCONFINED if options.privileged or privileges.seccomp == UNCONFINED else BUILTIN
     apparmor = UNCONFINED if options.privileged or privileges.apparmor == "disabled" else ""

@@ -27,7 +27,7 @@ def find_user(wanted: str, added_groups: Sequence[str], passwd: str, group: str)
         memberships = [_id_in(row, 2, "group") for row in groups if account[0] in row[3].split(",")]
     added = [_group_id(name, groups) for name in added_groups]
     # With the primary group among the others, a setgid program cannot drop it to get around a denial for this group.
-    return User(uid, gid, tuple(dict.fromkeys([gid, *memberships, *added])))
+    return User(uid, gid, tuple(dict.fromkeys([gid, *memberships, *added])), account is not None)
 
 
 def _rows(text: str) -> Iterator[list[str]]:

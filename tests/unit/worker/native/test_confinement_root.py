@@ -1,0 +1,59 @@
+"""Links and special files in an image never lead the executor outside the container's root."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from core.linux.inside_root import read_inside
+from worker.executor.native.confinement.root import prepare_root, user_in
+from worker.task_errors import TaskError
+
+ACCOUNT = "app:x:{0}:{0}::/:/bin/sh\n"
+
+
+@pytest.fixture
+def outside(tmp_path: Path) -> Path:
+    (tmp_path / "outside").mkdir()
+    (tmp_path / "outside/passwd").write_text(ACCOUNT.format(1))
+    return tmp_path / "outside"
+
+
+@pytest.fixture
+def root(tmp_path: Path) -> Path:
+    (tmp_path / "root/etc").mkdir(parents=True)
+    return tmp_path / "root"
+
+
+@pytest.mark.parametrize("is_relative", [False, True])
+def test_link_at_passwd_is_followed_inside_the_root(root, outside, is_relative):
+    inside = root / ("outside" if is_relative else outside.relative_to("/"))
+    (root / "etc/passwd").symlink_to("../../outside/passwd" if is_relative else outside / "passwd")
+    with pytest.raises(TaskError, match="no user app"):
+        user_in(root, "app")
+    inside.mkdir(parents=True)
+    (inside / "passwd").write_text(ACCOUNT.format(2))
+    assert user_in(root, "app").uid == 2
+
+
+@pytest.mark.parametrize("make", [os.mkfifo, os.mkdir, lambda path: path.symlink_to("passwd")])
+def test_passwd_that_is_no_file_fails_the_task(root, make):
+    make(root / "etc/passwd")
+    with pytest.raises(TaskError, match="cannot read /etc/passwd"):
+        user_in(root, "")
+
+
+def test_file_above_the_limit_is_refused(outside):
+    with pytest.raises(OSError, match="larger than 5 bytes"):
+        read_inside(outside, "passwd", 5)
+
+
+@pytest.mark.parametrize("name", ["etc", "dev", "proc", "sys", "etc/hosts", "etc/resolv.conf", ".dockerenv", "etc/mtab"])
+def test_preparing_the_root_changes_nothing_outside(root, outside, name):
+    if name == "etc":
+        (root / name).rmdir()
+    (root / name).symlink_to(outside if name in ("etc", "dev", "proc", "sys") else outside / "new")
+    prepare_root(root)
+    assert [path.name for path in outside.iterdir()] == ["passwd"]
+    for path in ("dev", "proc", "sys", "etc/hosts", "etc/resolv.conf"):
+        assert (root / path).resolve(strict=True) == root / path

@@ -37,15 +37,17 @@ cp /command /bin/busybox /root/run/
 {start}
 """
 _START = "exec switch_root /root /bin/sh /run/command"
-_START_SYSTEMD = """mount -t tmpfs tmpfs /root/etc/systemd/system
+_START_SYSTEMD = """for units in etc/systemd/system usr/lib/systemd/system/sysinit.target.wants; do
+    mount -t tmpfs tmpfs /root/$units
+done
 rm -f /root/.dockerenv /root/etc/fstab
 cat > /root/etc/systemd/system/command.service <<END
 [Service]
 ExecStart=/bin/sh /run/command
 StandardOutput=tty
 END
-exec switch_root /root /lib/systemd/systemd --unit=command.service --show-status=yes"""
-"""Of this machine's services, only systemd's own start."""
+exec switch_root /root /lib/systemd/systemd --unit=command.service --show-status=no"""
+"""None of this machine's services start. One of them would take minutes to empty /tmp."""
 _COMMAND = """export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
 ip link set lo up
 (cd {folder} && {command})

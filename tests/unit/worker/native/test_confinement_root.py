@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from core.linux.inside_root import read_inside
-from worker.executor.native.confinement.root import prepare_root, user_in
+from worker.executor.native.confinement.root import prepare_root, provide_behind_links, user_in
 from worker.task_errors import TaskError
 
 ACCOUNT = "app:x:{0}:{0}::/:/bin/sh\n"
@@ -57,3 +57,18 @@ def test_preparing_the_root_changes_nothing_outside(root, outside, name):
     assert [path.name for path in outside.iterdir()] == ["passwd"]
     for path in ("dev", "proc", "sys", "etc/hosts", "etc/resolv.conf"):
         assert (root / path).resolve(strict=True) == root / path
+
+
+@pytest.mark.parametrize("target", ["/outside", "//outside", "../../outside", "missing/../../../outside"])
+def test_targets_of_dangling_links_are_created_inside_the_root(root, outside, target):
+    (root / "etc/link").symlink_to(target)
+    provide_behind_links(root, "/etc/link/a/file", is_folder=False)
+    provide_behind_links(root, "/etc/link/folder", is_folder=True)
+    assert ((root / "outside/a/file").is_file(), (root / "outside/folder").is_dir()) == (True, True)
+    assert [path.name for path in outside.iterdir()] == ["passwd"]
+
+
+def test_loop_of_links_is_refused(root):
+    (root / "loop").symlink_to("loop")
+    with pytest.raises(OSError, match="levels of symbolic links"):
+        provide_behind_links(root, "/loop", is_folder=True)

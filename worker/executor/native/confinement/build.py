@@ -14,7 +14,7 @@ from worker.executor.native.confinement.facts import Found, Place, Source
 from worker.executor.native.confinement.host import device_nodes, disk_numbers, propagation_of, this_host
 from worker.executor.native.confinement.limits import unsupported_tuning
 from worker.executor.native.confinement.process import further_process, has_init
-from worker.executor.native.confinement.root import prepare_root, user_in
+from worker.executor.native.confinement.root import make_folders, prepare_root, provide_behind_links, user_in
 from worker.task_errors import TaskError
 
 INIT_PROGRAM = "tini-static"
@@ -38,6 +38,10 @@ def build_config(task: Task, image: Mapping[str, Any], place: Place) -> dict[str
             init=_init_program() if has_init(spec) else "",
         )
         config = oci_config(task, image, host, place, found, default_seccomp())
+        for mount in config["mounts"]:
+            is_folder = mount["type"] != "bind" or Path(mount["source"]).is_dir()
+            provide_behind_links(place.rootfs, mount["destination"], is_folder)
+        provide_behind_links(place.rootfs, config["process"]["cwd"], is_folder=True)
         if profile := config["process"].get("apparmorProfile"):
             apparmor.provide(profile)
     except OSError as error:
@@ -76,10 +80,7 @@ def _source(mount: Mount) -> Source:
     if not source.exists():
         if not (mount.bind and mount.bind.create_mountpoint):
             raise TaskError(f'invalid mount config for type "bind": bind source path does not exist: {source}')
-        for folder in (*reversed(source.parents), source):
-            if not folder.exists():
-                folder.mkdir(exist_ok=True)
-                folder.chmod(0o755)  # whatever the daemon's umask is
+        make_folders(source)
     return Source(source.is_dir(), propagation_of(mount.source))
 
 

@@ -1,5 +1,6 @@
 """Reads and prepares a container's root file system, without following links out of it. All functions block."""
 
+import errno
 import os
 import stat
 from collections.abc import Sequence
@@ -13,6 +14,7 @@ from worker.executor.native.confinement.users import find_user
 from worker.task_errors import TaskError
 
 _MOST_BYTES = 16 * 2**20
+_MOST_LINKS = 40
 _SYSTEM_FOLDERS = ("dev", "proc", "sys", "etc")
 
 
@@ -50,6 +52,38 @@ def prepare_root(root: Path) -> None:
                 os.mknod(name, stat.S_IFREG | 0o644, dir_fd=etc)
         if not _kind(etc, "mtab"):
             os.symlink("/proc/mounts", "mtab", dir_fd=etc)
+
+
+def provide_behind_links(root: Path, path: str, is_folder: bool) -> None:
+    """Create the folder or file to which dangling links in `path` lead. crun only creates paths without such links.
+
+    Call this before the container starts, while nothing else changes its root. Raises OSError.
+    """
+    parts, done, links = list(PurePath(path).parts), root, 0
+    while parts:
+        name = parts.pop(0)
+        if name.startswith("/"):
+            done = root
+        elif name == "..":
+            done = root if done == root else done.parent
+        elif not (done / name).is_symlink():
+            done /= name
+        elif (links := links + 1) > _MOST_LINKS:
+            raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
+        else:
+            parts[:0] = (done / name).readlink().parts
+    if links and not done.exists():
+        make_folders(done if is_folder else done.parent)
+        if not is_folder:
+            done.touch()
+
+
+def make_folders(path: Path) -> None:
+    """Create a folder and its missing parents with the mode 755, whatever the daemon's umask is."""
+    for folder in (*reversed(path.parents), path):
+        if not folder.exists():
+            folder.mkdir(exist_ok=True)
+            folder.chmod(0o755)
 
 
 def _kind(folder: int, name: str) -> int:

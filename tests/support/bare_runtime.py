@@ -56,7 +56,9 @@ def make_bundle(folder: Path, archive: bytes, task: Task, image: Mapping[str, An
         volume.mkdir()
     (folder / "network").touch()
     network = None if "host" in task.spec.node_networks else folder / "network"
-    config = build_config(task, image, Place(folder / "rootfs", f"/pyswarm-{task.id}", network, HOSTNAME, binds, volumes))
+    config = build_config(
+        task, image, Place(folder / "rootfs", f"/pyswarm-{task.id}", network, HOSTNAME, binds, volumes)
+    )
     (folder / "config.json").write_text(json.dumps(config))
     return config
 

@@ -56,11 +56,13 @@ echo "{end} $?"
 """
 
 
-def run_in_qemu(command: Sequence[str], timeout: float, memory: int = 2048, systemd: bool = False) -> str:
+def run_in_qemu(
+    command: Sequence[str], timeout: float, memory: int = 2048, slow_clock: bool = False, systemd: bool = False
+) -> str:
     """Run `command` as root in the current folder, and print and return the console's output. `memory` is in MiB.
 
+    With `slow_clock`, the busy guest's clock advances 1 ns per instruction, so emulation causes no timeouts.
     With `systemd`, the command runs in a service.
-
     Raises AssertionError if the command fails, or takes more than `timeout` seconds.
     """
     install(_QEMU, "qemu-system-x86")
@@ -70,8 +72,14 @@ def run_in_qemu(command: Sequence[str], timeout: float, memory: int = 2048, syst
     with tempfile.TemporaryDirectory() as work:
         arguments = [
             *(_QEMU, "-accel", "tcg", "-m", str(memory), "-no-reboot"),
+            *(("-icount", "shift=0") if slow_clock else ()),
             *("-nodefaults", "-display", "none", "-serial", "stdio"),
-            *("-kernel", str(kernel), "-initrd", str(_ram_disk(Path(work), kernel, command, _START_SYSTEMD if systemd else _START))),
+            *(
+                "-kernel",
+                str(kernel),
+                "-initrd",
+                str(_ram_disk(Path(work), kernel, command, _START_SYSTEMD if systemd else _START)),
+            ),
             *("-append", "console=ttyS0 quiet loglevel=1 panic=-1 mitigations=off"),
             *("-virtfs", "local,path=/,mount_tag=machine,security_model=none,readonly=on,multidevs=remap"),
         ]

@@ -5,17 +5,26 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.bare_runtime import busybox_with
+from pyswarm.tools.dev.init import HYBRID_CGROUPS
+from tests.support.bare_runtime import RUNTIMES, busybox_with
 from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts
-from tests.support.native_hosts import ended, outcome
+from tests.support.native_hosts import CONTAINERS, ended, outcome
+from worker.executor.native.cgroups import Layout, layout
 
 OUTSIDE = "/srv/host/outside"
 MARK = "of-the-host"
 FILES = {"passwd": f"{MARK}:x:7:7::/:/bin/sh\n", "group": f"{MARK}:x:7:\n", "hosts": MARK, "folder/file": MARK}
-SCRIPT = "cat /etc/hosts /etc/resolv.conf /data/* /run/secrets/*; echo new > /data/new; echo new >> /etc/hosts; pwd"
+SCRIPT = f"""
+cat /etc/hosts /etc/hostname /data/* /up/folder/* /run/secrets/* > /tmp/seen
+for file in /data/new /up/folder/new /etc/hosts /etc/resolv.conf new; do echo new >> $file; done
+grep -q localhost /tmp/seen && ! grep -q {MARK} /tmp/seen
+"""
 VOLUME = "--mount=type=volume,target=/data"
 CASES = {
-    "network-files": ({"etc/hosts": "hosts", "etc/resolv.conf": "new", "etc/hostname": "folder", "etc/mtab": "new"}, ()),
+    "network-files": (
+        {"etc/hosts": "hosts", "etc/resolv.conf": "new", "etc/hostname": "folder", "etc/mtab": "new"},
+        (),
+    ),
     "etc": ({"etc": ""}, ()),
     "system-folders": ({"dev": "folder", "proc": "folder", "sys": "new", ".dockerenv": "new"}, ()),
     "volume": ({"data": "folder"}, (VOLUME,)),
@@ -29,33 +38,34 @@ CASES = {
 """For each case: the links of the image, with their targets in OUTSIDE, and the service's flags."""
 
 
-@pytest.fixture(scope="module", params=["crun", "runc"])
+@pytest.fixture(scope="module", params=RUNTIMES if layout() is Layout.HYBRID else ["crun"])
 def node(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     with new_hosts(1, 0, native=("m1",)) as cluster:
         host = cluster.host("m1")
-        if request.param == "runc":  # the executor uses runc with hybrid cgroups, and if crun is missing
-            host.run("sh", "-c", 'mount --bind /dev/null "$(command -v crun)"')
+        if request.param == "runc":
+            host.run("mount", "-t", "cgroup2", "cgroup2", str(HYBRID_CGROUPS))
         for name, text in FILES.items():
             host.path(f"{OUTSIDE}/{name}").parent.mkdir(exist_ok=True)
             host.path(f"{OUTSIDE}/{name}").write_text(text)
         cluster.form(*SLOW_HEARTBEAT)
         cluster.pyswarm("m1", "secret", "create", "word", "-", input=b"hidden\n")
         yield cluster
+        assert [path.name for path in host.path(CONTAINERS).with_name("runtime").iterdir()] == [request.param]
 
 
 def content(folder: Path) -> dict[str, str]:
     return {str(path.relative_to(folder)): path.read_text() if path.is_file() else "" for path in folder.rglob("*")}
 
 
-def run(node: Cluster, name: str, links: dict[str, str], *flags: str) -> tuple[tuple[str, int | None, str], str]:
-    """Run a task of an image with these links, check that OUTSIDE is as before, and return its outcome and output."""
+def run(node: Cluster, name: str, links: dict[str, str], *flags: str) -> tuple[str, int | None, str]:
+    """Run a task of an image with these links, check that OUTSIDE is as before, and return its outcome."""
     host, image = node.host("m1"), f"docker.io/library/{name}:latest"
     host.run(*host.image_program(), "import", "--quiet", "-", image, input=busybox_with(links=links))
     flags = ("--detach", "--no-resolve-image", "--restart-condition=none", f"--name={name}", *flags)
     node.pyswarm("m1", "service", "create", *flags, name, "sh", "-c", SCRIPT)
     (task,) = ended(node, name)
     assert content(host.path(OUTSIDE)) == FILES | {"folder": ""}
-    return outcome(task), node.pyswarm("m1", "service", "logs", name)
+    return outcome(task)
 
 
 @pytest.mark.parametrize("start", ["", "../" * 12 + ".."], ids=["absolute", "relative"])
@@ -63,13 +73,10 @@ def run(node: Cluster, name: str, links: dict[str, str], *flags: str) -> tuple[t
 def test_08_links_stay_inside_the_root(node: Cluster, case: str, start: str) -> None:
     links, flags = CASES[case]
     targets = {name: f"{start}{OUTSIDE}/{target}" for name, target in links.items()}
-    result, output = run(node, f"{case}-{len(start)}", targets, *flags)
-    assert result == ("complete", 0, "")
-    assert "localhost" in output
-    assert MARK not in output
+    assert run(node, f"{case}-{len(start)}", targets, *flags) == ("complete", 0, "")
 
 
 @pytest.mark.parametrize(("file", "flag"), [("passwd", "user"), ("group", "group")])
 def test_08_users_are_not_read_from_the_host(node: Cluster, file: str, flag: str) -> None:
-    (_, _, error), _ = run(node, file, {f"etc/{file}": f"{OUTSIDE}/{file}"}, f"--{flag}={MARK}")
+    _, _, error = run(node, file, {f"etc/{file}": f"{OUTSIDE}/{file}"}, f"--{flag}={MARK}")
     assert f"the image has no {flag} {MARK}" in error

@@ -48,7 +48,9 @@ def test_file_above_the_limit_is_refused(outside):
         read_inside(outside, "passwd", 5)
 
 
-@pytest.mark.parametrize("name", ["etc", "dev", "proc", "sys", "etc/hosts", "etc/resolv.conf", ".dockerenv", "etc/mtab"])
+@pytest.mark.parametrize(
+    "name", ["etc", "dev", "proc", "sys", "etc/hosts", "etc/resolv.conf", ".dockerenv", "etc/mtab"]
+)
 def test_preparing_the_root_changes_nothing_outside(root, outside, name):
     if name == "etc":
         (root / name).rmdir()

@@ -9,7 +9,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
     "core": "acme backup_credentials defaults host_addresses image_cache images newer_values port_table proxy_protocol"
-    " canary oci task_template"
+    " canary engine_needs oci task_template"
     " client_addresses engine_swarm routes run_options paths socket_mounts text timing volumes",
     "core/gotemplate": "*",
     "core/model": "secrets_and_configs",
@@ -70,6 +70,7 @@ PURE_MODULES = {
     "worker/executor": "labels pull_policy",
     "worker/executor/docker": "config describe health logs run_options",
     "worker/executor/native/images": "cleaning names",
+    "worker/executor/native/confinement": "config devices facts limits mounts process seccomp security users",
     "worker/executor/native/network": "names plan rules",
     "worker/executor/native/volumes": "options",
     "worker/network/tunnel": "plan",

@@ -83,7 +83,7 @@ async def test_connection_stays_usable_after_a_refused_upgrade(session, engine: 
     assert b"Server: pyswarm" in await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), 20)
     assert b'"Name":"pyswarm"' in await asyncio.wait_for(reader.readuntil(b"}"), 20)
     writer.close()
-    assert engine.asked == ["POST /containers/nosuch/resize {}"]
+    assert engine.asked == ["GET /containers/nosuch/json", "POST /containers/nosuch/resize {}"]
 
 
 @pytest.mark.parametrize("call", ["exec/1/start", "containers/web/attach?stream=1&stdin=1"])

@@ -42,7 +42,7 @@ async def proxy_request(request: web.Request) -> web.StreamResponse:
     if isinstance(path, Remote):
         return await forward(path)
     stream, headers = upgrade(request, path), forwarded_headers(request.headers.items())
-    if request.method == "DELETE" and (call := parse_any_container_call(request.method, path)) is not None:
+    if (call := parse_any_container_call(request.method, path)) is not None:
         await refuse_swarm_container(request, call.ref)
     if (volume := removed_volume(request.method, path)) is not None:
         if not volume:

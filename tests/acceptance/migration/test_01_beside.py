@@ -107,7 +107,9 @@ def test_02_socket_never_lists_uses_or_removes_swarms_objects(swarm: Swarm) -> N
             output = docker(swarm, "m1", "network", *command)
             assert "not found" in output or "No such network" in output
     (ended,) = containers.intersection(cluster.containers("m1", all=True, status=["exited"]))
-    assert "belongs to Docker Swarm" in docker(swarm, "m1", "rm", ended)
+    running = containers.intersection(cluster.containers("m1")).pop()
+    for command in (("rm", ended), ("start", ended), ("stop", running), ("exec", running, "true"), ("logs", running)):
+        assert "belongs to Docker Swarm" in docker(swarm, "m1", *command)
     assert "no volume was removed" in docker(swarm, "m1", "volume", "prune", "--force")
     cluster.pyswarm("m1", "stack", "rm", "shop")
     docker(swarm, "m1", "system", "prune", "--force")

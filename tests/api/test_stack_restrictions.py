@@ -1,9 +1,11 @@
 """A setting in a compose file that restricts something has its effect, or the user is told."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from core.model.tunnels import WIREGUARD
 from tests.support.docker_cli import Result
 from tests.support.memory_cluster import MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli
@@ -52,6 +54,21 @@ async def test_changed_settings_of_an_existing_network_are_reported(
     refused = await deploy(pyswarm, tmp_path, "", "attachable: true, driver_opts: {encrypted: ''}")
     assert (refused.exit, "network s_default exists and is not encrypted" in refused.stderr) == (1, True)
     assert (await deploy(pyswarm, tmp_path, "", "attachable: true, driver_opts: {encrypted: 'false'}")).stderr == ""
+
+
+async def test_plan_says_whether_a_new_network_is_encrypted(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
+):
+    node = await cluster.add_node("w1")
+    description = replace(node.description, network_features=(WIREGUARD,))
+    await cluster.write(lambda tx: tx.update(replace(node, description=description)))
+    file = tmp_path / "s.yml"
+    networks = "a: {driver_opts: {encrypted: ''}}, b: {driver_opts: {encrypted: 'false'}}, c: {}"
+    file.write_text(f"services: {{web: {{image: nginx, networks: [a, b, c]}}}}\nnetworks: {{{networks}}}")
+    result = await pyswarm.run("stack", "plan", "--resolve-image=never", "-c", str(file), "s")
+    assert result.stdout.startswith(
+        "+ network s_a\n    encrypted between nodes\n+ network s_b\n    not encrypted between nodes\n+ network s_c\n+ "
+    )
 
 
 async def test_no_new_privileges_applies_and_other_security_options_are_named_as_rights(

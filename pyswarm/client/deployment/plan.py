@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from core.model.network import ENCRYPTED, is_encrypted
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
@@ -27,7 +28,11 @@ def plan_stack(client: Client, desired: DesiredStack, options: DeployOptions, re
 
 def _new_objects(client: Client, desired: DesiredStack) -> Iterator[str]:
     networks = {network["Name"] for network in objects_of(client, "networks", desired.name)}
-    yield from (f"+ network {item['Name']}" for item in desired.networks if item["Name"] not in networks)
+    for item in desired.networks:
+        if item["Name"] not in networks:
+            yield f"+ network {item['Name']}"
+            if ENCRYPTED in item["Options"]:
+                yield f"    {'encrypted' if is_encrypted(item['Options']) else 'not encrypted'} between nodes"
     for noun in NOUNS:
         known = {item["Spec"]["Name"] for item in client.get(f"/{noun}s")}
         for item in desired.files[noun]:

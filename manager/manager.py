@@ -107,20 +107,7 @@ class Manager:
         )
         self._logs = LogBroker(self.store, self._dispatcher.sessions, clock, new_id)
         self._router_images = RouterImageMaker(self.store, replicator, clock, downloader) if downloader else None
-        self._local_control = Control(
-            self.store,
-            replicator,
-            clock,
-            read_barrier=self._raft.read_barrier,
-            members=self._raft.members,
-            logs=self._logs.logs,
-            is_suspect=self._dispatcher.is_suspect,
-            invite=self._dispatcher.invite,
-            router_images=self._router_images,
-            routing=lambda service_ids: self.traffic.status(
-                service_ids, self._dispatcher.pending_routes(), clock.now()
-            ),
-        )
+        self._local_control = self._new_control(clock)
         self.control = RoutedControl(self._local_control, self._raft, credentials)
         self.streams = Streams(self.store, self.control.invite_node, config.addr)
         self.authority = Authority(self.store, replicator, self._raft, credentials, WallClock(), new_id)
@@ -140,6 +127,22 @@ class Manager:
         self._watch_cluster(self._follow_settings)
         self.store.watch(self._follow_size)
         self._unwatch = self._raft.watch_leadership(self._follow)
+
+    def _new_control(self, clock: Clock) -> Control:
+        return Control(
+            self.store,
+            self._replicator,
+            clock,
+            read_barrier=self._raft.read_barrier,
+            members=self._raft.members,
+            logs=self._logs.logs,
+            is_suspect=self._dispatcher.is_suspect,
+            invite=self._dispatcher.invite,
+            router_images=self._router_images,
+            routing=lambda service_ids: self.traffic.status(
+                service_ids, self._dispatcher.pending_routes(), clock.now()
+            ),
+        )
 
     @property
     def is_leader(self) -> bool:

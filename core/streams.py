@@ -39,7 +39,7 @@ class Stream:
         async with self._sending:  # grpc.aio hangs if two asyncio tasks write at the same time
             try:
                 await self._call.write(frame)
-            except (grpc.RpcError, grpc.aio.UsageError, grpc.aio.InternalError, asyncio.InvalidStateError):
+            except (grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError):
                 raise _lost() from None
 
     async def send_data(self, data: bytes) -> None:
@@ -67,7 +67,7 @@ class Stream:
             frame = await asyncio.shield(self._reading)  # gRPC ends the whole call if its `read` is cancelled
         except grpc.aio.AioRpcError as error:
             raise error_of(error) from None
-        except (grpc.RpcError, grpc.aio.UsageError, grpc.aio.InternalError, asyncio.InvalidStateError):
+        except (grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError):
             raise _lost() from None
         self._reading = None
         if not isinstance(frame, StreamFrame):

@@ -37,6 +37,8 @@ class World:
         self.node = StreamServer(self.issuer.credentials("w").channel, {"engine_call": serve})
         self.invite: Callable[[StreamInvitation], Awaitable[None]] = self.accept
         self.streams = Streams(store, self._invite, "")
+        self.root = b""
+        self.access = AccessInterceptor(lambda *_: None, root=lambda: self.root)
 
     async def accept(self, invitation: StreamInvitation) -> None:
         self.node.accept(invitation)
@@ -48,7 +50,7 @@ class World:
 @asynccontextmanager
 async def world(serve: Serve, store: Store | None = None) -> AsyncIterator[World]:
     made = World(serve, store or Store())
-    server = grpc.aio.server(interceptors=[AccessInterceptor(lambda *_: None)], options=list(SERVER_OPTIONS))
+    server = grpc.aio.server(interceptors=[made.access], options=list(SERVER_OPTIONS))
     add_StreamsServicer_to_server(made.streams, server)
     port = server.add_secure_port("127.0.0.1:0", made.issuer.credentials("m", Role.MANAGER).server_credentials())
     made.streams._addr = f"127.0.0.1:{port}"
@@ -117,6 +119,18 @@ async def test_node_stops_its_work_when_the_manager_closes_the_stream():
         async with made.streams.open("w", REQUEST) as stream:
             await stream.receive()
         await stopped.wait()
+
+
+async def test_manager_notices_that_a_new_root_has_ended_the_stream():
+    async with world(echo) as made, made.streams.open("w", REQUEST) as stream:
+        await stream.receive()
+        made.root = Issuer().credentials("other").bundle.root
+        made.access.end_outdated_streams()
+        while made.streams._calls:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        for call in (stream.receive, stream.end):
+            with pytest.raises(Unavailable, match="was lost"):
+                await call()
 
 
 async def test_manager_notices_that_the_node_has_stopped():

@@ -8,6 +8,7 @@ import re
 import shlex
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
@@ -18,6 +19,11 @@ _QEMU = "qemu-system-x86_64"
 _FOLDER = Path("/var/cache/pyswarm-images/kernel")
 _BOOT_MODULES = ("virtio_pci", "9pnet_virtio", "9p", "overlay")
 _END = "the command has ended with status"
+_PYTEST = (
+    "PYTHONDONTWRITEBYTECODE= PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 "
+    '"$0" -m pytest -c /dev/null --rootdir=. --noconftest -p no:cacheprovider --color=no --durations=20 -x -s -v "$1"'
+)
+"""The project's plugins and settings would take most of the time."""
 _INIT = """#!/bin/busybox sh
 /bin/busybox --install -s /bin
 for module in {modules}; do insmod /modules/$module; done
@@ -38,15 +44,25 @@ exec switch_root /root /bin/sh /run/command
 """
 _COMMAND = """export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
 ip link set lo up
+echo 1 > /proc/sys/net/ipv4/ip_forward  # the namespace of Swarm's routing mesh inherits this
 (cd {folder} && {command})
 echo "{end} $?"
 /run/busybox poweroff -f
 """
 
 
-def run_in_qemu(command: Sequence[str], timeout: float, memory: int = 2048) -> str:
+def run_tests_in_qemu(tests: Path, modules: Sequence[str], timeout: float, slow_clock: bool = False) -> str:
+    """Load the kernel's `modules`, run the file `tests` with pytest, and return the output. See `run_in_qemu`."""
+    # Compile all modules here, because the guest is slow and cannot store the results.
+    subprocess.run(["sh", "-c", f"{_PYTEST} --collect-only", sys.executable, tests], check=True, capture_output=True)
+    script = f"modprobe -a {' '.join(modules)} && {_PYTEST}"
+    return run_in_qemu(["sh", "-c", script, sys.executable, str(tests)], timeout, slow_clock=slow_clock)
+
+
+def run_in_qemu(command: Sequence[str], timeout: float, memory: int = 2048, slow_clock: bool = False) -> str:
     """Run `command` as root in the current folder, and print and return the console's output. `memory` is in MiB.
 
+    With `slow_clock`, the busy guest's clock advances 1 ns per instruction, so emulation causes no timeouts.
     Raises AssertionError if the command fails, or takes more than `timeout` seconds.
     """
     install(_QEMU, "qemu-system-x86")
@@ -56,9 +72,10 @@ def run_in_qemu(command: Sequence[str], timeout: float, memory: int = 2048) -> s
     with tempfile.TemporaryDirectory() as work:
         arguments = [
             *(_QEMU, "-accel", "tcg", "-m", str(memory), "-no-reboot"),
+            *(("-icount", "shift=0") if slow_clock else ()),
             *("-nodefaults", "-display", "none", "-serial", "stdio"),
             *("-kernel", str(kernel), "-initrd", str(_ram_disk(Path(work), kernel, command))),
-            *("-append", "console=ttyS0 quiet loglevel=1 panic=-1 mitigations=off"),
+            *("-append", "console=ttyS0 quiet loglevel=1 panic=-1 mitigations=off apparmor=0"),
             *("-virtfs", "local,path=/,mount_tag=machine,security_model=none,readonly=on,multidevs=remap"),
         ]
         limited = ["timeout", str(timeout), *arguments]

@@ -1,8 +1,11 @@
 """A service without volumes moves without a failed request."""
 
+from pathlib import Path
+
 from tests.support.handovers import migrate
 from tests.support.lab import fetch
 from tests.support.load import load_on
+from tests.support.qemu import run_tests_in_qemu
 from tests.support.swarm import both_clusters, web_service
 from tests.support.waiting import wait_for
 
@@ -33,3 +36,8 @@ def test_06_port_that_the_engine_holds_is_taken_over_without_a_failed_request() 
         assert not [key for key in service["Spec"]["Labels"] if key.startswith("pyswarm.")]
         for host in cluster.hosts:
             host.run("curl", "--fail", "--silent", f"http://127.0.0.1:{PORT}/")
+
+
+def test_06_port_of_swarms_routing_mesh_is_handed_over_on_a_kernel_with_ipvs() -> None:
+    tests = Path(__file__).with_name("routing_mesh.py")
+    run_tests_in_qemu(tests, ("br_netfilter", "ip_vs", "ip_vs_rr"), timeout=1700, slow_clock=True)

@@ -16,7 +16,7 @@ from pyswarm.common.spec_changes import changes
 NOUNS = ("secret", "config")
 SOURCE_LABEL = "pyswarm.copy-of"
 """On a copied secret or config: the id of the original. Swarm never changes the data that belongs to an id."""
-NODE_ID = re.compile(r"\s*node\.id\s*(==|!=)\s*(\S+)\s*", re.IGNORECASE)
+_NODE_ID = re.compile(r"\s*node\.id\s*(==|!=)\s*(\S+)\s*", re.IGNORECASE)
 _VXLAN_IDS = "com.docker.network.driver.overlay.vxlanid_list"
 _NO_SPEC: Json = {"Mode": {}, "TaskTemplate": {"ContainerSpec": {}}}
 
@@ -52,14 +52,19 @@ def translated(state: State, name: str) -> Json:
         copy = files_of(state.own, noun).get(reference[f"{kind}Name"])
         reference[f"{kind}ID"] = copy["ID"] if copy else reference[f"{kind}Name"]
     placement = spec["TaskTemplate"].get("Placement") or {}
-    if any(map(NODE_ID.fullmatch, placement.get("Constraints") or ())):
+    if any(map(_NODE_ID.fullmatch, placement.get("Constraints") or ())):
         nodes = matching_nodes(state)
         placement["Constraints"] = [_with_node_id(constraint, nodes) for constraint in placement["Constraints"]]
     return spec
 
 
+def node_id_constraints(spec: Json) -> Iterator[re.Match[str]]:
+    """Yield the spec's constraints on node.id. Their groups are the operator and the id."""
+    return filter(None, map(_NODE_ID.fullmatch, (spec["TaskTemplate"].get("Placement") or {}).get("Constraints") or ()))
+
+
 def _with_node_id(constraint: str, nodes: Mapping[str, Json]) -> str:
-    match = NODE_ID.fullmatch(constraint)
+    match = _NODE_ID.fullmatch(constraint)
     return constraint.replace(match[2], nodes[match[2]]["ID"]) if match and match[2] in nodes else constraint
 
 

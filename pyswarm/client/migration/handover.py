@@ -12,7 +12,7 @@ from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from pyswarm.client.migration import pins
 from pyswarm.client.migration.copies import is_outdated
 from pyswarm.client.migration.mounts import data_of, mounts_engine_socket, written_by
-from pyswarm.client.migration.nodes import hostname, is_ready, matching_nodes
+from pyswarm.client.migration.nodes import hostname, hostnames, is_ready, matching_nodes
 from pyswarm.client.migration.state import ClusterState, Json, Phase, State, labels_of, stack_of
 from pyswarm.client.migration.tasks import is_live, replicas_of, running_tasks, wanted_count
 from pyswarm.client.stopping import is_job, is_stopped, resumed
@@ -48,6 +48,8 @@ def select(state: State, stacks: Collection[str]) -> tuple[list[str], list[str]]
     """Return the names of Swarm's services in the stacks: those to hand over, and those that must not run again."""
     known = {stack_of(service) for service in state.swarm.services.values()}
     if unknown := sorted(set(stacks) - known):
+        if service := state.swarm.services.get(unknown[0]):
+            raise NotFound(f"{unknown[0]} is a service, and moves only with its stack: name {stack_of(service)}")
         raise NotFound(
             f"Swarm has no stack {unknown[0]}, or such a service outside a stack: see `pyswarm migrate status`"
         )
@@ -83,13 +85,28 @@ def is_active(cluster: ClusterState, name: str) -> bool:
 
 def stops_first(spec: Json) -> bool:
     """Return whether the service must stop in the source before it starts, with this spec, in the target."""
-    has_host_ports = any(port.get("PublishMode") == "host" for port in ports_of(spec))
+    return bool(written_by(spec)) or mounts_engine_socket(spec) or has_host_ports(spec)
 
-    return bool(written_by(spec)) or mounts_engine_socket(spec) or has_host_ports
+
+def has_host_ports(spec: Json) -> bool:
+    return any(port.get("PublishMode") == "host" for port in ports_of(spec))
 
 
 def ports_of(spec: Json) -> list[Json]:
     return (spec.get("EndpointSpec") or {}).get("Ports") or []
+
+
+def moved_host_ports(before: ClusterState, after: ClusterState, name: str) -> str:
+    """Return a warning if machines no longer have the service's ports in mode host; else an empty string."""
+    old, new = (
+        {hostnames(item).get(task["NodeID"], "") for task in running_tasks(item, name)} for item in (before, after)
+    )
+    if not (new and old - new and has_host_ports(before.services[name]["Spec"])):
+        return ""
+    return (
+        f"the ports of {name} in mode host are now on {', '.join(sorted(new))}, and no longer on "
+        f"{', '.join(sorted(old - new))}: change DNS records and load balancers, or give the service constraints"
+    )
 
 
 def steps_of(state: State, direction: Direction, names: Sequence[str], stop_first: Collection[str]) -> list[Step]:

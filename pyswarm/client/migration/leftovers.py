@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from pyswarm.client.migration.nodes import hostname, is_ready, matching_nodes
+from pyswarm.client.migration.nodes import hostname, hostnames, is_ready, matching_nodes
 from pyswarm.client.migration.state import Json, Phase, State, stack_of
 from pyswarm.client.migration.steps import Step
 from pyswarm.client.migration.tasks import is_live
@@ -18,7 +18,7 @@ def obstacles(state: State, steps: Sequence[Step], attachments: Sequence[Json]) 
 
     `steps` are those that `migrate copy` would make. `attachments` are Swarm's tasks for containers without a service.
     """
-    hosts = {node["ID"]: hostname(node) for node in state.swarm.nodes}
+    hosts = hostnames(state.swarm)
     ready = {node["ID"] for node in state.swarm.nodes if is_ready(node)}
 
     def needs_swarm(task: Json) -> bool:
@@ -30,7 +30,10 @@ def obstacles(state: State, steps: Sequence[Step], attachments: Sequence[Json]) 
         if any(map(needs_swarm, state.swarm.tasks_of(name))):
             yield f"service {name} has tasks in Swarm: {move}, or wait until they have ended"
         elif state.phase(name) is Phase.IN_NEITHER:
-            yield f"service {name} is stopped in both clusters, because a move was interrupted: {move}"
+            yield (
+                f"service {name} is stopped in both clusters: {move}. If you no longer need it, run "
+                f"`docker service rm {name}`"
+            )
     for task in filter(needs_swarm, attachments):
         yield (
             f"container {task['Spec']['NetworkAttachmentSpec']['ContainerID'][:12]} on {hosts.get(task.get('NodeID'))} "

@@ -25,7 +25,7 @@ from pyswarm.client.migration.clusters import Clusters, read_state
 from pyswarm.client.migration.copies import origin
 from pyswarm.client.migration.handover import BACK, MOVE, Direction, Step
 from pyswarm.client.migration.mounts import data_of
-from pyswarm.client.migration.nodes import hostname, is_ready, matching_nodes
+from pyswarm.client.migration.nodes import hostname, hostnames, is_ready, matching_nodes
 from pyswarm.client.migration.places import Places, places_of
 from pyswarm.client.migration.remnants import Remnant, remnants, tasks_of
 from pyswarm.client.migration.startup import Startup
@@ -367,9 +367,12 @@ class _Handover:
         self._wait(self._own, report, _PORTS_TIMEOUT)
 
     def _conclude(self) -> None:
-        _, target = self._direction.clusters(self._state)
-        hosts = {node["ID"]: hostname(node) for node in target.nodes}
+        source, _ = self._direction.clusters(self._state)
+        target = with_retries(partial(_read, self._target), _NO_ADVICE)
+        hosts = hostnames(target)
         for step in self._steps:
+            if warning := handover.moved_host_ports(source, target, step.name):
+                self._reporter.warn(f"WARNING: {warning}")
             place = self._places.services[step.name]
             pins = place.own if self._direction == MOVE else place.swarm
             if pins.constraints and step.is_prepared:

@@ -2,11 +2,16 @@
 
 from collections.abc import Callable, Sequence
 
-from pyswarm.client.migration.state import Json, State
+from pyswarm.client.migration.state import ClusterState, Json, State
 
 
 def hostname(node: Json) -> str:
     return str((node.get("Description") or {}).get("Hostname") or node["ID"])
+
+
+def hostnames(cluster: ClusterState) -> dict[str, str]:
+    """Return the hostname of each node. The keys are the nodes' ids."""
+    return {node["ID"]: hostname(node) for node in cluster.nodes}
 
 
 def is_ready(node: Json) -> bool:

@@ -6,10 +6,12 @@ from collections.abc import Iterator, Sequence
 from core.model.network import ENCRYPTED, MTU, is_encrypted
 from core.socket_mounts import service_notes
 from core.units import format_size
-from pyswarm.client.migration.copies import original, with_assigned_ports
-from pyswarm.client.migration.handover import is_idle
-from pyswarm.client.migration.nodes import hostname, matching_nodes
+from pyswarm.client.migration.copies import node_id_constraints, original, with_assigned_ports
+from pyswarm.client.migration.handover import has_host_ports, is_idle, ports_of
+from pyswarm.client.migration.mounts import data_of
+from pyswarm.client.migration.nodes import hostname, hostnames, matching_nodes
 from pyswarm.client.migration.state import ClusterState, Json, Phase, State, labels_of, stack_of
+from pyswarm.client.migration.tasks import replicas_of, running_tasks
 
 NEVER_COPIED = (
     "These never carry over: ids, addresses in networks, logs, the history of tasks, specs for rollbacks, join tokens "
@@ -157,7 +159,8 @@ def _of_service(state: State, name: str) -> Iterator[str]:
             )
     sources = [mount["Source"] for mount in mounts if mount.get("Type") == "bind"]
     yield from service_notes(name, container.get("Labels") or {}, sources)
-    for stated, port in zip(_ports(service["Spec"]), _ports(with_assigned_ports(service)), strict=True):
+    yield from _of_placement(state, name, spec)
+    for stated, port in zip(ports_of(service["Spec"]), ports_of(with_assigned_ports(service)), strict=True):
         if stated != port:
             yield (
                 f"service {name} keeps the port {port['PublishedPort']} that Swarm has chosen: write that number into "
@@ -165,8 +168,21 @@ def _of_service(state: State, name: str) -> Iterator[str]:
             )
 
 
-def _ports(spec: Json) -> Sequence[Json]:
-    return (spec.get("EndpointSpec") or {}).get("Ports") or ()
+def _of_placement(state: State, name: str, spec: Json) -> Iterator[str]:
+    hosts = hostnames(state.swarm)
+    for match in node_id_constraints(spec):
+        if match[2] in hosts:
+            yield (
+                f"service {name} has the constraint {match[0]}. Its copy has pyswarm's id of that node, but your "
+                f"compose file needs node.hostname{match[1]}{hosts[match[2]]} before you deploy it to pyswarm"
+            )
+    used = sorted({hosts[task["NodeID"]] for task in running_tasks(state.swarm, name) if task["NodeID"] in hosts})
+    is_free = not (spec["TaskTemplate"].get("Placement") or {}).get("Constraints") and replicas_of(spec) is not None
+    if has_host_ports(spec) and is_free and 0 < len(used) < len(hosts) and not any(d.is_local for d in data_of(spec)):
+        yield (
+            f"service {name} has a port in mode host on {', '.join(used)}, but can start on other nodes in pyswarm: if "
+            "clients need these machines, give it constraints in Swarm, and copy again"
+        )
 
 
 def _of_rest(state: State) -> Iterator[str]:
@@ -179,7 +195,7 @@ def of_other_runtimes(state: State, plugins: Sequence[Json], attachments: Sequen
     """Yield the notes for Swarm's services that install plugins, and for its tasks that stand for containers."""
     for service in plugins:
         yield f"service {service['Spec']['Name']} manages a plugin, and is not copied: use `docker plugin install`"
-    nodes = {node["ID"]: hostname(node) for node in state.swarm.nodes}
+    nodes = hostnames(state.swarm)
     for task in attachments:
         if task["DesiredState"] == "running":
             container = task["Spec"]["NetworkAttachmentSpec"]["ContainerID"][:12]

@@ -5,7 +5,8 @@ also the only record of its nodes. All functions take specs that are not stopped
 """
 
 import json
-from collections.abc import Collection
+from collections import Counter
+from collections.abc import Collection, Mapping
 from copy import deepcopy
 from typing import Any, NamedTuple
 
@@ -22,12 +23,23 @@ class Pins(NamedTuple):
     constraints: tuple[str, ...] = ()
 
 
-def pins_to(nodes: Collection[str], all_nodes: Collection[str], is_global: bool) -> Pins:
-    """Return the pins that allow only `nodes`. Constraints have no "or", so several nodes need exclusions."""
+def pins_to(nodes: Collection[str], hostnames: Mapping[str, str], is_global: bool) -> Pins:
+    """Return the pins that allow only `nodes`. `hostnames` has all nodes of the cluster, by their ids.
+
+    Constraints have no "or", so several nodes need exclusions. They name a node by its hostname, if that is unique:
+    the id differs between the clusters, and changes when the node joins again.
+    """
+    counts = Counter(name.lower() for name in hostnames.values())
+
+    def constraint(operator: str, node: str) -> str:
+        name = hostnames.get(node, node)
+        is_unique = name != node and counts[name.lower()] == 1
+        return f"node.hostname{operator}{name}" if is_unique else f"node.id{operator}{node}"
+
     if len(nodes) == 1 and not is_global:
-        return Pins(tuple(nodes), tuple(f"node.id=={node}" for node in nodes))
-    others = sorted(set(all_nodes) - set(nodes)) if nodes else ()
-    return Pins(tuple(sorted(nodes)), tuple(f"node.id!={node}" for node in others))
+        return Pins(tuple(nodes), tuple(constraint("==", node) for node in nodes))
+    others = hostnames.keys() - set(nodes) if nodes else ()
+    return Pins(tuple(sorted(nodes)), tuple(sorted(constraint("!=", node) for node in others)))
 
 
 def pins_of(spec: Json) -> Pins:

@@ -7,7 +7,7 @@ from core.errors import FailedPrecondition
 from core.words import pluralize
 from pyswarm.client.migration.handover import BACK, MOVE, Direction, Step, has_returned, is_active
 from pyswarm.client.migration.mounts import Data, data_of
-from pyswarm.client.migration.nodes import hostname, is_ready, matching_nodes
+from pyswarm.client.migration.nodes import hostnames, is_ready, matching_nodes
 from pyswarm.client.migration.pins import Pins, pins_of, pins_to
 from pyswarm.client.migration.state import ClusterState, State
 from pyswarm.client.migration.tasks import running_tasks, wanted_count
@@ -174,11 +174,11 @@ class _Finder:
     def place(self, step: Step, nodes: Collection[str], homes: Collection[str]) -> Place:
         is_global = step.replicas is None
         swarm_ids = [self._swarm_ids[node] for node in nodes if node in self._swarm_ids]
-        own = pins_to(nodes, [node["ID"] for node in self._state.own.nodes], is_global)
+        own = pins_to(nodes, hostnames(self._state.own), is_global)
         follows_homes = all(data.can_have_home for data in self._data(step.name)) and self._names(step) <= set(homes)
         if follows_homes and not is_global and (step.replicas == 1 or self._has_slots(step.name)):
             own = Pins(own.nodes)
-        return Place(pins_to(swarm_ids, [node["ID"] for node in self._state.swarm.nodes], is_global), own)
+        return Place(pins_to(swarm_ids, hostnames(self._state.swarm), is_global), own)
 
     def _has_slots(self, name: str) -> bool:
         return all(data.is_per_slot for data in self._data(name))
@@ -200,11 +200,11 @@ class _Finder:
         if cluster is self._state.own:
             return frozenset(ids)
         if missing := sorted(set(ids) - self._own_ids.keys()):
-            host = next((hostname(node) for node in cluster.nodes if node["ID"] == missing[0]), missing[0])
+            host = hostnames(cluster).get(missing[0], missing[0])
             raise FailedPrecondition(
                 f"the data of {name} is on {host}, which is no node of pyswarm: run `pyswarm join` there"
             )
         return frozenset(self._own_ids[node] for node in ids)
 
     def _host(self, node_id: str) -> str:
-        return next((hostname(node) for node in self._state.own.nodes if node["ID"] == node_id), node_id)
+        return hostnames(self._state.own).get(node_id, node_id)

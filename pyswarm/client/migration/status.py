@@ -2,7 +2,9 @@
 
 from pyswarm.client.migration.copies import is_outdated
 from pyswarm.client.migration.handover import is_idle
+from pyswarm.client.migration.mounts import written_by
 from pyswarm.client.migration.state import ClusterState, Phase, State, stack_of
+from pyswarm.client.migration.tasks import is_live, running_tasks
 
 HEADINGS = ("STACK", "SERVICE", "SWARM", "PYSWARM", "STATE", "NEXT")
 _NEXT = {
@@ -26,8 +28,16 @@ def status_rows(state: State) -> list[tuple[str, ...]]:
             text, step = "changed in Swarm", _NEXT[Phase.NOT_COPIED]
         elif phase is Phase.COPIED and is_idle(state, name):
             text, step = "copied, stays stopped", ""
+        elif phase is Phase.IN_BOTH and _has_two_writers(state, name):
+            text, step = "WRITES DATA IN BOTH", f"scale {name} to 0 in one cluster, now"
+        elif phase is Phase.IN_NEITHER and any(map(is_live, state.swarm.tasks_of(name))):
+            text = "stopping"
         rows.append((stack, name, _running(state.swarm, name), _running(state.own, name), text, step))
     return sorted(rows)
+
+
+def _has_two_writers(state: State, name: str) -> bool:
+    return all(written_by(cluster.services[name]["Spec"]) and running_tasks(cluster, name) for cluster in state)
 
 
 def _running(cluster: ClusterState, name: str) -> str:

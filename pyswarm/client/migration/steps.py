@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from core.model.network import is_encrypted
 from pyswarm.client.migration.copies import (
-    NODE_ID,
     NOUNS,
     SOURCE_LABEL,
     file_references,
@@ -16,10 +15,11 @@ from pyswarm.client.migration.copies import (
     is_outdated,
     network_body,
     network_references,
+    node_id_constraints,
     original,
     translated,
 )
-from pyswarm.client.migration.nodes import hostname, matching_nodes
+from pyswarm.client.migration.nodes import hostname, hostnames, matching_nodes
 from pyswarm.client.migration.state import ClusterState, Json, Phase, State, labels_of
 from pyswarm.client.stopping import is_stopped, resumed
 from pyswarm.common.spec_changes import changes, other_versions
@@ -188,11 +188,11 @@ def _obstacles(state: State, spec: Json, refused: Collection[Key], nodes: Collec
     needed = [("network", names.get(item["Target"], item["Target"])) for item in network_references(spec)]
     needed += [(noun, item[f"{noun.capitalize()}Name"]) for noun, item in file_references(spec)]
     yield from (f"it needs the {key[0]} {key[1]}: see above" for key in dict.fromkeys(needed) if key in refused)
-    hostnames = {node["ID"]: hostname(node) for node in state.swarm.nodes}
-    for constraint in (spec["TaskTemplate"].get("Placement") or {}).get("Constraints") or ():
-        if (match := NODE_ID.fullmatch(constraint)) and match[2] in hostnames and match[2] not in nodes:
+    hosts = hostnames(state.swarm)
+    for match in node_id_constraints(spec):
+        if match[2] in hosts and match[2] not in nodes:
             yield (
-                f"its constraint {constraint} names {hostnames[match[2]]}, which is no node of pyswarm: run "
+                f"its constraint {match[0]} names {hosts[match[2]]}, which is no node of pyswarm: run "
                 "`pyswarm join` there, or remove the constraint"
             )
     ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
@@ -210,7 +210,7 @@ def _has_encrypted_ingress(cluster: ClusterState) -> bool:
 
 def lines_of(state: State, step: Step) -> list[str]:
     """Return the lines that describe a step."""
-    hostnames = {node["ID"]: hostname(node) for node in state.swarm.nodes} if step.noun == "node" else {}
+    hosts = hostnames(state.swarm) if step.noun == "node" else {}
     suffix = " cannot be copied" if step.action is Action.REFUSE else ""
-    heading = f"{step.action} {step.noun} {hostnames.get(step.name, step.name)}{suffix}"
+    heading = f"{step.action} {step.noun} {hosts.get(step.name, step.name)}{suffix}"
     return [heading, *(f"    {line}" for line in step.details)]

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
+from core.labels import STOPPED
 from core.model import Rebalance, Service, ServiceMode, ServiceSpec, UpdateState, UpdateStatus
 from core.units import format_duration
 from core.words import pluralize
@@ -70,6 +71,9 @@ def _spec_changes(old: ServiceSpec, new: ServiceSpec, network_names: Mapping[str
     for change in changes(before, after, network_names):
         prefix = next((prefix for prefix in _PREFIXES if change.field.startswith(prefix)), "")
         field = change.field.removeprefix(prefix)
+        if field == f"Labels.{STOPPED}":
+            yield "started after a migration" if change.after is None else "stopped for a migration"
+            continue
         # A mount's options for a volume driver, and a hook's environment, can have passwords too.
         values = str((change.before, change.after))
         is_private = change.field.startswith(_PRIVATE) or "DriverConfig" in values or "'Env':" in values

@@ -131,6 +131,23 @@ W1 = {"nodes": [node("A", "w1")]}
             {},
             "unfinished update",
         ),
+        (
+            {
+                "services": [service("db", {"Placement": {"Constraints": ["node.id != swarm-m1"]}})],
+                "tasks": [running("db")],
+            },
+            {},
+            "needs node.hostname!=m1",
+        ),
+        (
+            {
+                "services": [service("web", EndpointSpec={"Ports": [{"PublishMode": "host"}]})],
+                "tasks": [running("web")],
+                "nodes": [node("a", "w1")],
+            },
+            {"nodes": [node("b", "w1")]},
+            "port in mode host on m1, but can start on other nodes",
+        ),
         ({"services": [service("web", Mode={"GlobalJob": {}})]}, {}, "stays stopped after a move"),
         ({"services": [service("web")]}, {"services": [service("web")]}, "active in both clusters"),
     ],

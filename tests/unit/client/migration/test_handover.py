@@ -9,12 +9,22 @@ from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from core.labels import STACK
 from pyswarm.client.migration import specs
 from pyswarm.client.migration.copies import origin
-from pyswarm.client.migration.handover import BACK, MOVE, Direction, Step, check_links, select, steps_of
-from pyswarm.client.migration.pins import LABEL, Pins, pinned, pins_of, unpinned
+from pyswarm.client.migration.handover import (
+    BACK,
+    MOVE,
+    Direction,
+    Step,
+    check_links,
+    moved_host_ports,
+    select,
+    steps_of,
+)
+from pyswarm.client.migration.pins import LABEL, Pins, pinned, pins_of, pins_to, unpinned
 from pyswarm.client.migration.places import Places, places_of
 from pyswarm.client.migration.remnants import Remnant, remnants
 from pyswarm.client.migration.startup import STALL_LIMIT, Startup
 from pyswarm.client.migration.state import ClusterState, State
+from pyswarm.client.migration.status import status_rows
 from pyswarm.client.stopping import resumed, stopped
 
 
@@ -111,14 +121,14 @@ def test_service_stops_first_if_it_must_not_run_twice(mounts: Any, keys: Any, ex
 @pytest.mark.parametrize(
     ("hosts", "mount", "homes", "own", "swarm"),
     [
-        ("b", volume(), {"data": "pb"}, (), ("node.id==sb",)),
-        ("b", volume("{{.Service.Name}}"), {"db": "pb"}, (), ("node.id==sb",)),
-        ("bb", PER_SLOT, {"data-1": "pb", "data-2": "pb"}, (), ("node.id==sb",)),
-        ("b", volume(ReadOnly=True), {}, ("node.id==pb",), ("node.id==sb",)),
-        ("b", BIND, {}, ("node.id==pb",), ("node.id==sb",)),
-        ("b", with_options(type="none", o="bind", device="/srv"), {}, ("node.id==pb",), ("node.id==sb",)),
-        ("b", volume("{{.Node.Hostname}}"), {}, ("node.id==pb",), ("node.id==sb",)),
-        ("ab", volume(), {}, ("node.id!=pc",), ("node.id!=sc",)),
+        ("b", volume(), {"data": "pb"}, (), ("node.hostname==b",)),
+        ("b", volume("{{.Service.Name}}"), {"db": "pb"}, (), ("node.hostname==b",)),
+        ("bb", PER_SLOT, {"data-1": "pb", "data-2": "pb"}, (), ("node.hostname==b",)),
+        ("b", volume(ReadOnly=True), {}, ("node.hostname==b",), ("node.hostname==b",)),
+        ("b", BIND, {}, ("node.hostname==b",), ("node.hostname==b",)),
+        ("b", with_options(type="none", o="bind", device="/srv"), {}, ("node.hostname==b",), ("node.hostname==b",)),
+        ("b", volume("{{.Node.Hostname}}"), {}, ("node.hostname==b",), ("node.hostname==b",)),
+        ("ab", volume(), {}, ("node.hostname!=c",), ("node.hostname!=c",)),
         ("abc", volume(), {}, (), ()),
         ("b", with_options(type="nfs"), {}, (), ()),
     ],
@@ -141,9 +151,9 @@ def test_back_follows_the_home_or_the_running_tasks() -> None:
     def constraints(world: World, **homes: str) -> tuple[str, ...]:
         return world.places(BACK, homes).services["db"].swarm.constraints
 
-    assert constraints(World().add("db", "b", volume()).moved("db", ""), data="pc") == ("node.id==sc",)
-    assert constraints(World().add("db", "b", BIND).moved("db", "c")) == ("node.id==sc",)
-    assert constraints(World().add("db", "ab", volume()).moved("db", "a", "failed")) == ("node.id!=sc",)
+    assert constraints(World().add("db", "b", volume()).moved("db", ""), data="pc") == ("node.hostname==c",)
+    assert constraints(World().add("db", "b", BIND).moved("db", "c")) == ("node.hostname==c",)
+    assert constraints(World().add("db", "ab", volume()).moved("db", "a", "failed")) == ("node.hostname!=c",)
     with pytest.raises(FailedPrecondition, match="cannot tell which nodes have the data of db"):
         constraints(World().add("db", "b", BIND).moved("db", "c", "failed"))
 
@@ -207,7 +217,7 @@ def test_home_on_another_node_is_not_replaced() -> None:
 
 def test_several_replicas_get_pins_even_if_their_volume_has_a_home() -> None:
     places = World().add("db", "bb", volume()).places(homes={"data": "pb"})
-    assert places.services["db"].own.constraints == ("node.id==pb",)
+    assert places.services["db"].own.constraints == ("node.hostname==b",)
 
 
 def test_node_with_data_must_be_usable_in_both_clusters() -> None:
@@ -254,7 +264,9 @@ def test_jobs_and_finished_services_are_not_started_again() -> None:
     world.run(world.state.swarm, "done", "a", "complete")
     world.run(world.state.swarm, "dead", "a", "failed")
     assert select(world.state, ["d"]) == (["db", "dead"], ["dump", "done"])
-    with pytest.raises(NotFound, match="no stack db"):
+    with pytest.raises(NotFound, match="no stack x"):
+        select(world.state, ["x"])
+    with pytest.raises(NotFound, match="db is a service, and moves only with its stack: name d"):
         select(world.state, ["db"])
 
 
@@ -324,3 +336,30 @@ def test_startup_fails_if_no_node_takes_a_task() -> None:
     world, startup = World().add("web", "a"), Startup(["web"], "Swarm")
     world.run(world.state.swarm, "web", "a", "pending")
     assert [bool(startup.report(world.state.swarm, now).error) for now in (0, 1, STALL_LIMIT + 1)] == [0, 0, 1]
+
+
+def test_pin_uses_the_id_of_a_node_whose_hostname_is_not_unique() -> None:
+    hostnames = {"1": "a", "2": "A", "3": "c", "4": "4", "5": "e"}
+    assert pins_to(["1"], hostnames, is_global=False).constraints == ("node.id==1",)
+    assert pins_to(["1", "5"], hostnames, is_global=False).constraints == (
+        "node.hostname!=c",
+        "node.id!=2",
+        "node.id!=4",
+    )
+
+
+@pytest.mark.parametrize(
+    ("mode", "hosts", "warns"), [("host", "bc", True), ("host", "ba", False), ("ingress", "bc", False)]
+)
+def test_ports_in_mode_host_on_other_machines_are_reported(mode: str, hosts: str, warns: bool) -> None:
+    world = World().add("web", "ab", EndpointSpec={"Ports": [{"PublishMode": mode}]})
+    world.run(world.state.own, "web", hosts)
+    assert ("are now on b, c, and no longer on a" in moved_host_ports(*world.state, "web")) is warns
+
+
+def test_status_shows_two_writers() -> None:
+    world = World().add("db", "b", volume()).add("web", "b")
+    for name, service in world.state.own.services.items():
+        service["Spec"] = resumed(service["Spec"])
+        world.run(world.state.own, name, "b")
+    assert [row[4] for row in status_rows(world.state)] == ["WRITES DATA IN BOTH", "active in both"]

@@ -42,6 +42,12 @@ class FieldChange(NamedTuple):
         return self.field.startswith(_RESTARTING) and not self.field.startswith(_WITHOUT_RESTART)
 
     @property
+    def adds_constraints(self) -> bool:
+        return self.field == "TaskTemplate.Placement.Constraints" and bool(
+            set(self.after or ()) - set(self.before or ())
+        )
+
+    @property
     def values(self) -> str:
         """A text such as `3 -> 5`. Of long values, it shows the place where they begin to differ."""
         texts = ["(none)" if item is None else json.dumps(item, ensure_ascii=False) for item in self[1:]]

@@ -56,7 +56,7 @@ async def test_changed_settings_of_an_existing_network_are_reported(
     assert (await deploy(pyswarm, tmp_path, "", "attachable: true, driver_opts: {encrypted: 'false'}")).stderr == ""
 
 
-async def test_plan_says_whether_a_new_network_is_encrypted(
+async def test_plan_and_list_say_whether_a_network_is_encrypted(
     pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
 ):
     node = await cluster.add_node("w1")
@@ -69,6 +69,21 @@ async def test_plan_says_whether_a_new_network_is_encrypted(
     assert result.stdout.startswith(
         "+ network s_a\n    encrypted between nodes\n+ network s_b\n    not encrypted between nodes\n+ network s_c\n+ "
     )
+    assert "ENCRYPTED" not in (await pyswarm.run("network", "ls")).stdout
+    await pyswarm.run("stack", "deploy", "--detach", "--resolve-image=never", "-c", str(file), "s")
+    listed = await pyswarm.run("network", "ls", "--filter=name=s_")
+    assert [line.split()[-1] for line in listed.lines] == ["ENCRYPTED", "true", "false", "false"]
+
+
+async def test_plan_says_that_a_new_constraint_can_stop_tasks(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
+):
+    await deploy(pyswarm, tmp_path, "deploy: {placement: {constraints: [node.role==manager]}}")
+    file = tmp_path / "s.yml"
+    for constraints, effect in (("", "restarts no task"), ("node.id==x", "stops the tasks on nodes that its new")):
+        file.write_text(f"services: {{web: {{image: nginx, deploy: {{placement: {{constraints: [{constraints}]}}}}}}}}")
+        result = await pyswarm.run("stack", "plan", "--resolve-image=never", "-c", str(file), "s")
+        assert result.stdout.startswith(f"~ service s_web: {effect}")
 
 
 async def test_no_new_privileges_applies_and_other_security_options_are_named_as_rights(

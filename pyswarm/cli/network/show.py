@@ -1,7 +1,10 @@
 """`network ls` and `network inspect`."""
 
+from dataclasses import replace
+
 import click
 
+from core.model.network import is_encrypted
 from pyswarm.cli.output.printing import Listing, print_inspected, print_listing
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command, for_each
@@ -20,6 +23,7 @@ LISTING = Listing(
         "IPv4": "IPV4",
         "IPv6": "IPV6",
         "Internal": "INTERNAL",
+        "Encrypted": "ENCRYPTED",
         "Labels": "LABELS",
         "CreatedAt": "CREATED AT",
     },
@@ -40,8 +44,14 @@ def list_networks(
     client: Client, filters: tuple[tuple[str, str], ...], template: str, quiet: bool, no_trunc: bool
 ) -> None:
     found = client.get("/networks", {"filters": filters_of(filters)})
-    rows = [_row(item, no_trunc) for item in sorted(found, key=lambda item: natural_sort_key(item["Name"]))]
-    print_listing(LISTING, rows, template, quiet)
+    found.sort(key=lambda item: natural_sort_key(item["Name"]))
+    rows, listing = [_row(item, no_trunc) for item in found], LISTING
+    encrypted = [is_encrypted(item.get("Options") or {}) for item in found]
+    if any(encrypted):  # otherwise, the output is Docker's
+        listing = replace(LISTING, table=LISTING.table + "\t{{.Encrypted}}")
+        for row, value in zip(rows, encrypted, strict=True):
+            row["Encrypted"] = str(value).lower()
+    print_listing(listing, rows, template, quiet)
 
 
 def _row(item: Json, no_trunc: bool) -> Row:

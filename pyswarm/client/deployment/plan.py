@@ -84,7 +84,11 @@ def lines_for(service: str, found: Sequence[FieldChange], new_data: Sequence[str
     `new_data` has a text for each secret or config whose version changes.
     """
     if found or new_data:
-        restarts = new_data or any(change.restarts_tasks for change in found)
-        yield f"~ service {service}: {'restarts its tasks' if restarts else 'restarts no task'}"
+        effect = "restarts no task"
+        if new_data or any(change.restarts_tasks for change in found):
+            effect = "restarts its tasks"
+        elif any(change.adds_constraints for change in found):
+            effect = "stops the tasks on nodes that its new constraints exclude"
+        yield f"~ service {service}: {effect}"
         yield from (f"    {item.field}: {item.values}" for item in found)
         yield from (f"    {line}" for line in new_data)

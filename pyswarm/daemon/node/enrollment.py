@@ -273,7 +273,7 @@ async def _read_certificate(address: str) -> bytes:
     except ConnectionRefusedError:
         raise Unavailable(
             f"nothing listens on {_describe_address(address)}: check the address, and that the node there is a "
-            "manager of a cluster"
+            "manager of a cluster. `pyswarm join-token worker` on a manager prints the address and port"
         ) from None
     except ssl.SSLError:
         raise Unavailable(f"the server on {_describe_address(address)} is not a manager of a pyswarm cluster") from None

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from core.model.network import ENCRYPTED, is_encrypted
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
@@ -27,7 +28,11 @@ def plan_stack(client: Client, desired: DesiredStack, options: DeployOptions, re
 
 def _new_objects(client: Client, desired: DesiredStack) -> Iterator[str]:
     networks = {network["Name"] for network in objects_of(client, "networks", desired.name)}
-    yield from (f"+ network {item['Name']}" for item in desired.networks if item["Name"] not in networks)
+    for item in desired.networks:
+        if item["Name"] not in networks:
+            yield f"+ network {item['Name']}"
+            if ENCRYPTED in item["Options"]:
+                yield f"    {'encrypted' if is_encrypted(item['Options']) else 'not encrypted'} between nodes"
     for noun in NOUNS:
         known = {item["Spec"]["Name"] for item in client.get(f"/{noun}s")}
         for item in desired.files[noun]:
@@ -79,7 +84,11 @@ def lines_for(service: str, found: Sequence[FieldChange], new_data: Sequence[str
     `new_data` has a text for each secret or config whose version changes.
     """
     if found or new_data:
-        restarts = new_data or any(change.restarts_tasks for change in found)
-        yield f"~ service {service}: {'restarts its tasks' if restarts else 'restarts no task'}"
+        effect = "restarts no task"
+        if new_data or any(change.restarts_tasks for change in found):
+            effect = "restarts its tasks"
+        elif any(change.adds_constraints for change in found):
+            effect = "stops the tasks on nodes that its new constraints exclude"
+        yield f"~ service {service}: {effect}"
         yield from (f"    {item.field}: {item.values}" for item in found)
         yield from (f"    {line}" for line in new_data)

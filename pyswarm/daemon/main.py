@@ -101,11 +101,14 @@ async def _serve(config: DaemonConfig) -> None:
     server = Server(make_app(node), config.socket, _existing_group(config.socket_group))
     discovery = Server(make_discovery_app(node), config.discovery_socket)
     metrics = MetricsServer(config.metrics_addr, node)
+    native = _native_server(config, node)
     stop_requested = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop_requested.set)
     try:
         await state.sockets.adopt()
+        if native is not None:
+            await native.start()
         await server.start()
         await _start_discovery(discovery)
         await metrics.start()
@@ -126,8 +129,18 @@ async def _serve(config: DaemonConfig) -> None:
         await metrics.stop()
         await asyncio.gather(server.stop(), discovery.stop())
         await node.stop()
+        if native is not None:  # the node needs it to end the commands of users
+            await native.stop()
         await state.sockets.close()
         state.close()
+
+
+def _native_server(config: DaemonConfig, node: LocalNodeApi) -> Server | None:
+    if config.native_socket is None:
+        return None
+    from pyswarm.daemon.native.app import make_native_app
+
+    return Server(make_native_app(node, lambda: node.backend), config.native_socket)
 
 
 def _existing_group(name: str) -> str | None:

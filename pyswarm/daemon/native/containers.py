@@ -1,0 +1,195 @@
+"""The calls that list, inspect, measure and signal containers."""
+
+import asyncio
+import os
+import subprocess
+import time
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from contextlib import aclosing, suppress
+
+import psutil
+from aiohttp import web
+
+from core.clock import SECOND
+from core.errors import FailedPrecondition, InvalidArgument
+from core.model import LogLine
+from manager.control.filters import has_labels
+from pyswarm.common.http import JSON, as_json, json_response
+from pyswarm.daemon.api.handlers.logs import read_log_options, stream_log
+from pyswarm.daemon.http.errors import ApiError
+from pyswarm.daemon.http.request import NODE, flag
+from pyswarm.daemon.native import descriptions
+from pyswarm.daemon.native.lookup import backend_of, container_of, known_filters, running_container
+from pyswarm.daemon.wire.json_types import ZERO_TIME, Json, show_time
+from worker.executor.native import logs as native_logs
+from worker.executor.native.container import NativeContainer
+from worker.executor.native.signals import parse_signal
+from worker.task_errors import TaskError
+from worker.usage.counters import Counters
+from worker.usage.reader import CounterReader, RunningContainer
+
+_STATS_SECONDS = 1.0
+_PS_SECONDS = 30.0
+_FILTERS: Mapping[str, Callable[[NativeContainer, Json, str], bool]] = {
+    "id": lambda container, _, value: container.id.startswith(value),
+    "name": lambda _, listed, value: _has_name(listed["Names"][0], value),
+    "status": lambda _, listed, value: listed["State"] == value,
+    "health": lambda container, _, value: descriptions.health_of(container) == value,
+    "is-task": lambda _, __, value: value == "true",
+    "volume": lambda _, listed, value: any(value in (m.get("Name"), m["Destination"]) for m in listed["Mounts"]),
+    "network": lambda _, listed, value: any(
+        value in (name, endpoint.get("NetworkID")) for name, endpoint in listed["NetworkSettings"]["Networks"].items()
+    ),
+}
+
+
+async def list_containers(request: web.Request) -> web.Response:
+    backend, wanted = await backend_of(request), dict(known_filters(request, (*_FILTERS, "label")))
+    labels, limit = wanted.pop("label", ()), request.query.get("limit", "")
+    most = int(limit) if limit.isascii() and limit.isdigit() and len(limit) < 10 else 0
+    includes_ended = flag(request, "all") or most or "status" in wanted
+    networks, found = request.app[NODE].networks(), []
+    for container in sorted(backend.containers.all(), key=lambda each: -each.record.created_at):
+        if container.is_running or includes_ended:
+            listed = descriptions.show_listed(container, backend.settings.cluster_id, networks)
+            matches = (any(_FILTERS[key](container, listed, value) for value in wanted[key]) for key in wanted)
+            if all(matches) and has_labels(listed["Labels"], labels):
+                found.append(listed)
+    return json_response(found[: most or None])
+
+
+def _has_name(name: str, pattern: str) -> bool:
+    """Return whether `pattern` is a part of the name. Of Docker's regular expressions, only ^ and $ have a meaning."""
+    return any(pattern in f"^{text}$" for text in (name, name.removeprefix("/")))
+
+
+async def inspect(request: web.Request) -> web.Response:
+    backend, container = await backend_of(request), await container_of(request)
+    networks = request.app[NODE].networks()
+    return json_response(descriptions.show_inspected(container, backend.settings.cluster_id, networks))
+
+
+async def logs(request: web.Request) -> web.StreamResponse:
+    container, options = await container_of(request), read_log_options(request)
+
+    async def lines() -> AsyncGenerator[Sequence[LogLine], None]:
+        task = container.task
+        try:
+            async with aclosing(native_logs.read(container, options)) as batches:
+                async for batch in batches:
+                    yield [LogLine(task.service_id, task.node_id, task.id, *entry) for entry in batch]
+        except TaskError as error:
+            raise FailedPrecondition(str(error)) from None
+
+    return await stream_log(request, lines(), container.task.spec.container.tty)
+
+
+async def stats(request: web.Request) -> web.StreamResponse:
+    """Send the counters each second, or once. As in Docker, that is the second sample unless `one-shot`."""
+    container, reader = await container_of(request), CounterReader()
+    is_stream = "stream" not in request.query or flag(request, "stream")
+    response = web.StreamResponse(headers=JSON)
+    await response.prepare(request)
+    before: Json = {"read": ZERO_TIME, "cpu_stats": descriptions.show_cpu(Counters(), 0, 0)}
+    is_wanted = is_stream or flag(request, "one-shot") or not container.is_running
+    with suppress(ConnectionResetError):
+        while True:
+            now = await asyncio.to_thread(_sample, reader, container)
+            if is_wanted:
+                earlier = {"preread": before["read"], "precpu_stats": before["cpu_stats"]}
+                await response.write(as_json(now | earlier) + b"\n")
+                if not is_stream or container.ended.done():
+                    break
+            before, is_wanted = now, True
+            await asyncio.sleep(_STATS_SECONDS)
+    return response
+
+
+def _sample(reader: CounterReader, container: NativeContainer) -> Json:
+    has_own_network = "host" not in container.task.spec.node_networks
+    found = reader.read([RunningContainer(container.id, container.state.pid, has_own_network)])
+    counters, cpus = found.get(container.id, Counters()), os.cpu_count() or 1
+    return {
+        "id": container.id,
+        "name": f"/{container.name}",
+        "read": show_time(time.time_ns()),
+        "cpu_stats": descriptions.show_cpu(counters, int(time.monotonic() * SECOND) * cpus, cpus),
+        **descriptions.show_counters(counters, psutil.virtual_memory().total),
+    }
+
+
+async def top(request: web.Request) -> web.Response:
+    """Return the rows of the host's `ps` for the container's processes."""
+    container = await running_container(request)
+    command = ["ps", *(request.query.get("ps_args", "").split() or ["-ef"])]
+    try:
+        done = await asyncio.to_thread(
+            subprocess.run, command, stdin=subprocess.DEVNULL, capture_output=True, timeout=_PS_SECONDS
+        )
+    except FileNotFoundError:
+        raise FailedPrecondition("the container's node lacks the program ps: run `apt install procps`") from None
+    except (subprocess.TimeoutExpired, ValueError) as error:
+        raise InvalidArgument(f"ps: {error}") from None
+    head, *rows = done.stdout.decode(errors="replace").splitlines() or [""]
+    if "PID" not in (titles := head.split()):
+        reason = done.stderr.decode(errors="replace").partition("\n")[0] or "its output must have the column PID"
+        raise InvalidArgument(f"ps: {reason}")
+    pids, column = set(map(str, container.cgroup.pids())), titles.index("PID")
+    cells = (row.split(maxsplit=len(titles) - 1) for row in rows)
+    return json_response(
+        {"Titles": titles, "Processes": [row for row in cells if pids & set(row[column : column + 1])]}
+    )
+
+
+async def wait(request: web.Request) -> web.StreamResponse:
+    """Send the head at once, and the exit code at the container's end. Clients wait for the head."""
+    container = await container_of(request)
+    if request.query.get("condition", "") not in ("", "not-running", "next-exit"):
+        raise InvalidArgument("the native executor waits only for the conditions not-running and next-exit")
+    response = web.StreamResponse(headers=JSON)
+    await response.prepare(request)
+    await asyncio.wait([container.ended])
+    with suppress(ConnectionResetError):
+        await response.write(as_json({"StatusCode": container.state.exit_code}) + b"\n")
+    return response
+
+
+async def kill(request: web.Request) -> web.Response:
+    container = await running_container(request)
+    try:
+        container.signal(number := parse_signal(request.query.get("signal") or "KILL"))
+    except TaskError as error:
+        raise InvalidArgument(str(error)) from None
+    container.emit("kill")
+    if number == parse_signal("KILL"):
+        container.unpause()
+        await asyncio.wait([container.ended])
+    return web.Response(status=204)
+
+
+async def stop(request: web.Request) -> web.Response:
+    backend, container = await backend_of(request), await container_of(request)
+    if request.query.get("t") or request.query.get("signal"):
+        raise InvalidArgument("the native executor stops with the service's signal and grace period: use `docker kill`")
+    if not container.is_running:
+        return web.Response(status=304)
+    await asyncio.shield(backend.containers.stop(container))
+    return web.Response(status=204)
+
+
+async def pause(request: web.Request) -> web.Response:
+    await (await running_container(request)).pause()
+    return web.Response(status=204)
+
+
+async def unpause(request: web.Request) -> web.Response:
+    (await running_container(request)).unpause()
+    return web.Response(status=204)
+
+
+async def refuse_copy(request: web.Request) -> web.Response:
+    raise ApiError(
+        501,
+        "the container's node uses the native executor, which does not copy files: send them through a command, as "
+        "in `docker exec CONTAINER cat FILE > FILE`, or `docker exec -i CONTAINER tar -x < ARCHIVE`",
+    )

@@ -1,0 +1,225 @@
+"""Docker's JSON for native containers."""
+
+import time
+from collections.abc import Iterable, Mapping
+
+from core.clock import SECOND
+from core.model import MountType, Resources
+from pyswarm.common.durations import duration_in_words
+from pyswarm.daemon.wire.container import show_health
+from pyswarm.daemon.wire.json_types import Json, omit_none, show_time
+from pyswarm.daemon.wire.mounts import show_mount
+from worker.executor.labels import task_labels
+from worker.executor.native.confinement.process import command_of
+from worker.executor.native.container import NativeContainer
+from worker.executor.native.health import HealthStatus
+from worker.executor.native.logs.settings import driver_of
+from worker.executor.native.records import Status
+from worker.network.state import KnownNetwork
+from worker.task_errors import TaskError
+from worker.usage.counters import Counters
+
+
+def labels_of(container: NativeContainer, cluster_id: str) -> dict[str, str]:
+    task, image = container.task, container.record.image_config
+    return {**(image.get("Labels") or {}), **task.spec.container.labels, **task_labels(task, cluster_id, task.node_id)}
+
+
+def status_of(container: NativeContainer) -> str:
+    return "paused" if container.is_paused else container.state.status.value
+
+
+def health_of(container: NativeContainer) -> str:
+    return "none" if container.check is None else container.health.status.value
+
+
+def show_listed(container: NativeContainer, cluster_id: str, networks: Iterable[KnownNetwork]) -> Json:
+    """Return an item of GET /containers/json."""
+    ports = container.state.ports if container.is_running else ()
+    return {
+        "Id": container.id,
+        "Names": [f"/{container.name}"],
+        "Image": container.task.spec.container.image,
+        "ImageID": container.record.image_id,
+        "Command": " ".join(_command(container)),
+        "Created": container.record.created_at // SECOND,
+        "Ports": [
+            {
+                "IP": "0.0.0.0",  # noqa: S104
+                "PrivatePort": port.target_port,
+                "PublicPort": port.published_port,
+                "Type": port.protocol.name.lower(),
+            }
+            for port in ports
+        ],
+        "Labels": labels_of(container, cluster_id),
+        "State": status_of(container),
+        "Status": _status_text(container),
+        "HostConfig": {"NetworkMode": _network_mode(container)},
+        "NetworkSettings": {"Networks": _endpoints(container, networks)},
+        "Mounts": _mounts(container),
+    }
+
+
+def show_inspected(container: NativeContainer, cluster_id: str, networks: Iterable[KnownNetwork]) -> Json:
+    """Return the response to GET /containers/ID/json. The service's spec has the remaining options."""
+    record, spec, config = container.record, container.task.spec.container, container.config()
+    process, command, driver = config.get("process", {}), _command(container), driver_of(container.task)
+    limits = (container.task.spec.resources and container.task.spec.resources.limits) or Resources()
+    return {
+        "Id": container.id,
+        "Name": f"/{container.name}",
+        "Created": show_time(record.created_at),
+        "Path": "".join(command[:1]),
+        "Args": command[1:],
+        "State": _state(container),
+        "Image": record.image_id,
+        "RestartCount": 0,
+        "Driver": "overlay",
+        "Platform": "linux",
+        "AppArmorProfile": process.get("apparmorProfile", ""),
+        "HostConfig": {
+            "NetworkMode": _network_mode(container),
+            "LogConfig": {"Type": driver.name, "Config": dict(driver.options)},
+            "Runtime": record.runtime,
+            "Memory": limits.memory_bytes,
+            "NanoCpus": limits.nano_cpus,
+            "Mounts": list(map(show_mount, spec.mounts)),
+        },
+        "Mounts": _mounts(container),
+        "Config": {
+            "Hostname": config.get("hostname", ""),
+            "User": spec.user or record.image_config.get("User") or "",
+            "Tty": spec.tty,
+            "OpenStdin": spec.open_stdin,
+            "Env": process.get("env", []),
+            "Cmd": command,
+            "Image": spec.image,
+            "WorkingDir": process.get("cwd", ""),
+            "Labels": labels_of(container, cluster_id),
+            "StopSignal": container.stop_signal,
+            **omit_none(Healthcheck=container.check and show_health(container.check)),
+        },
+        "NetworkSettings": {"Ports": _ports(container), "Networks": _endpoints(container, networks)},
+    }
+
+
+def show_cpu(counters: Counters, system: int, cpus: int) -> Json:
+    """Return the field `cpu_stats`. `system` is the sum of all CPUs' times in nanoseconds, including idle time."""
+    return {
+        "cpu_usage": {
+            "total_usage": counters.cpu,
+            "usage_in_kernelmode": counters.cpu_system,
+            "usage_in_usermode": counters.cpu_user,
+        },
+        "system_cpu_usage": system,
+        "online_cpus": cpus,
+        "throttling_data": {
+            "periods": counters.periods,
+            "throttled_periods": counters.throttled_periods,
+            "throttled_time": counters.throttled,
+        },
+    }
+
+
+def show_counters(counters: Counters, machine_memory: int) -> Json:
+    """Return the fields of GET /containers/ID/stats about memory, disks, processes and networks."""
+    memory = {"inactive_file": counters.inactive_file, "anon": counters.anonymous, "file": counters.cache}
+    disks = {"read": counters.disk_read, "write": counters.disk_written}
+    return {
+        "memory_stats": {"usage": counters.memory, "limit": counters.memory_limit or machine_memory, "stats": memory},
+        "blkio_stats": {
+            "io_service_bytes_recursive": [
+                {"major": 0, "minor": 0, "op": operation, "value": value} for operation, value in disks.items()
+            ]
+        },
+        "pids_stats": {"current": counters.processes},
+        "networks": {
+            each.name: {
+                "rx_bytes": each.received,
+                "rx_errors": each.receive_errors,
+                "tx_bytes": each.sent,
+                "tx_errors": each.send_errors,
+            }
+            for each in counters.interfaces
+        },
+    }
+
+
+def _command(container: NativeContainer) -> list[str]:
+    try:
+        return command_of(container.task.spec.container, container.record.image_config)
+    except TaskError:  # neither the task nor its image has one
+        return []
+
+
+def _state(container: NativeContainer) -> Json:
+    state, health = container.state, container.health
+    log = [
+        {"Start": show_time(start), "End": show_time(end), "ExitCode": code, "Output": output}
+        for start, end, code, output in health.log
+    ]
+    shown = {"Status": health.status.value, "FailingStreak": health.failing_streak, "Log": log}
+    return {
+        "Status": status_of(container),
+        "Running": container.is_running,
+        "Paused": container.is_paused,
+        "Restarting": False,
+        "OOMKilled": state.is_oom,
+        "Dead": False,
+        "Pid": state.pid,
+        "ExitCode": state.exit_code,
+        "Error": state.error,
+        "StartedAt": show_time(state.started_at),
+        "FinishedAt": show_time(state.finished_at),
+        **omit_none(Health=container.check and shown),
+    }
+
+
+def _status_text(container: NativeContainer) -> str:
+    state, now = container.state, time.time_ns()
+    if state.status is Status.CREATED:
+        return "Created"
+    if state.status is Status.EXITED:
+        return f"Exited ({state.exit_code}) {duration_in_words((now - state.finished_at) / SECOND)} ago"
+    health = container.health.status
+    note = "" if container.check is None else "health: starting" if health is HealthStatus.STARTING else health.value
+    note = "Paused" if container.is_paused else note
+    return f"Up {duration_in_words((now - state.started_at) / SECOND)}" + (f" ({note})" if note else "")
+
+
+def _network_mode(container: NativeContainer) -> str:
+    return next(iter(container.task.spec.node_networks), "default")
+
+
+def _endpoints(container: NativeContainer, networks: Iterable[KnownNetwork]) -> Json:
+    names = {network.id: network.settings.name for network in networks}
+    found: dict[str, Json] = {name: {} for name in container.task.spec.node_networks}
+    for each in container.task.addresses if container.is_running else ():
+        address, _, length = each.address.partition("/")
+        keys = ("GlobalIPv6Address", "GlobalIPv6PrefixLen") if ":" in address else ("IPAddress", "IPPrefixLen")
+        endpoint = found.setdefault(names.get(each.network_id, each.network_id), {"NetworkID": each.network_id})
+        endpoint.update(zip(keys, (address, int(length or 0)), strict=True))
+    if not found and container.state.address:
+        found["bridge"] = {"IPAddress": container.state.address}
+    return found
+
+
+def _ports(container: NativeContainer) -> Mapping[str, list[Json]]:
+    found: dict[str, list[Json]] = {}
+    for port in container.state.ports if container.is_running else ():
+        binding = {"HostIp": "0.0.0.0", "HostPort": str(port.published_port)}  # noqa: S104
+        found.setdefault(f"{port.target_port}/{port.protocol.name.lower()}", []).append(binding)
+    return found
+
+
+def _mounts(container: NativeContainer) -> list[Json]:
+    return [
+        {
+            "Type": show_mount(mount)["Type"],
+            "Name" if mount.type is MountType.VOLUME else "Source": mount.source,
+            "Destination": mount.target,
+            "RW": not mount.read_only,
+        }
+        for mount in container.task.spec.container.mounts
+    ]

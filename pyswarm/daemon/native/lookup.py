@@ -1,0 +1,51 @@
+"""Finds the backend and the container that a request is about."""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import cast
+
+from aiohttp import web
+from worker.executor.native.backend import NativeBackend
+
+from core.errors import InvalidArgument, NotFound, Unavailable
+from pyswarm.daemon.http.errors import ApiError
+from pyswarm.daemon.http.request import filters
+from worker.executor.backend import Backend
+from worker.executor.native.container import NativeContainer
+
+BACKEND: web.AppKey[Callable[[], Backend | None]] = web.AppKey("backend")
+
+
+def current_backend(request: web.Request) -> NativeBackend | None:
+    return cast("NativeBackend | None", request.app[BACKEND]())
+
+
+async def backend_of(request: web.Request) -> NativeBackend:
+    """Return the backend when it has found its containers. Raises Unavailable outside a cluster."""
+    if (backend := current_backend(request)) is None:
+        raise Unavailable(
+            "this node's native executor runs only while the node is an active member of a cluster: see `pyswarm info`"
+        )
+    await backend.containers.ready()
+    return backend
+
+
+async def container_of(request: web.Request) -> NativeContainer:
+    reference = request.match_info["ref"]
+    if (container := (await backend_of(request)).containers.get(reference)) is None:
+        raise NotFound(f"No such container: {reference}")
+    return container
+
+
+async def running_container(request: web.Request) -> NativeContainer:
+    container = await container_of(request)
+    if not container.is_running:
+        raise ApiError(409, f"Container {container.id} is not running")
+    return container
+
+
+def known_filters(request: web.Request, known: Collection[str]) -> Mapping[str, Sequence[str]]:
+    """Return the filters that have values. Raises InvalidArgument for one that is not `known`."""
+    given = filters(request)
+    if unknown := sorted(given.keys() - set(known)):
+        raise InvalidArgument(f"invalid filter '{unknown[0]}'; the native executor has: {', '.join(sorted(known))}")
+    return {key: values for key, values in given.items() if values}

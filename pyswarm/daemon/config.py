@@ -16,6 +16,7 @@ EXECUTOR = "PYSWARM_EXECUTOR"
 CGROUP_PARENT = "PYSWARM_CGROUP_PARENT"
 EXECUTORS = ("docker", "native")
 DEFAULT_CGROUP_PARENT = "/pyswarm"
+NATIVE_SOCKET = "native.sock"
 
 
 @dataclass(frozen=True)
@@ -46,7 +47,7 @@ class DaemonConfig:
     @property
     def native_socket(self) -> Path | None:
         """The private socket that takes the place of the Docker Engine's; None unless the executor is native."""
-        return self.state_dir.absolute() / "native.sock" if self.executor == "native" else None
+        return self.state_dir.absolute() / NATIVE_SOCKET if self.executor == "native" else None
 
     @property
     def executor_url(self) -> str:

@@ -4,12 +4,12 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import cast
 
 from aiohttp import web
-from worker.executor.native.backend import NativeBackend
 
 from core.errors import InvalidArgument, NotFound, Unavailable
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import filters
 from worker.executor.backend import Backend
+from worker.executor.native.backend import NativeBackend
 from worker.executor.native.container import NativeContainer
 
 BACKEND: web.AppKey[Callable[[], Backend | None]] = web.AppKey("backend")

@@ -34,6 +34,7 @@ from pathlib import Path
 
 from core.errors import LEAVE_DELETES, FailedPrecondition
 from core.files import make_private_folder, replace_private_file, sync_folder
+from pyswarm.daemon.config import NATIVE_SOCKET
 
 NODE_FILE = "node.json"
 LOCK = "lock"
@@ -61,7 +62,7 @@ _OURS = (
     "paused",
     "restic-cache",
     _NATIVE,
-    "native.sock",
+    NATIVE_SOCKET,
     "sockets",
     LOCK,
 )
@@ -165,10 +166,10 @@ class StateDir:
         replace_private_file(self._interfaces, json.dumps(dict(interfaces)).encode())
 
     def wipe(self) -> None:
-        """Delete all of pyswarm's files, except the lock, mounted file systems, and native images and volumes."""
+        """Delete all of pyswarm's files, except the lock, mounted file systems, and those of the native executor."""
         self._node.unlink(missing_ok=True)
         for entry in self.path.iterdir():
-            if entry.name in (LOCK, _SUBPATHS, _NATIVE) or not _is_ours(entry):
+            if entry.name in (LOCK, _SUBPATHS, _NATIVE, NATIVE_SOCKET) or not _is_ours(entry):
                 continue
             if entry.is_dir():
                 shutil.rmtree(entry, ignore_errors=entry == self.mounts)

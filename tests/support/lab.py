@@ -21,7 +21,9 @@ from core.errors import PyswarmError
 from pyswarm.client.connection import Client
 from pyswarm.client.lookups import manager_address
 from pyswarm.common.socket_path import DEFAULT_SOCKET
+from pyswarm.daemon.config import NATIVE_SOCKET
 from pyswarm.daemon.node.addresses import parse_host_port
+from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
 from pyswarm.tools.dev import Host, Lab, LabConfig, LabError
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.engine_api import EngineApi
@@ -210,7 +212,8 @@ class Cluster:
 
     def containers(self, name: str, all: bool = False, **filters: list[str]) -> list[str]:
         """Return the ids of the host's running containers. `all` includes those that do not run."""
-        engine = EngineApi(self.host(name).path(ENGINE_SOCKET))
+        host = self.host(name)
+        engine = EngineApi(host.path(str(DEFAULT_STATE_DIR / NATIVE_SOCKET) if host.native else ENGINE_SOCKET))
         try:
             return [container["Id"] for container in engine.containers(all, **filters)]
         except OSError as error:

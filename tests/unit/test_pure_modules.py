@@ -71,6 +71,7 @@ PURE_MODULES = {
     "worker/executor/docker": "config describe health logs run_options",
     "worker/executor/native/images": "cleaning names",
     "worker/executor/native/confinement": "config devices facts limits mounts process seccomp security users",
+    "worker/executor/native/logs": "settings",
     "worker/executor/native/network": "names plan rules",
     "worker/executor/native/volumes": "options",
     "worker/network/tunnel": "plan",

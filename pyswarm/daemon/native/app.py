@@ -41,6 +41,7 @@ _ROUTES: tuple[Route, ...] = (
     ("*", "/containers/{ref}/archive", containers.refuse_copy),
     ("GET", "/images/json", stores.list_images),
     ("GET", "/images/{ref:.+}/json", stores.inspect_image),
+    ("GET", "/distribution/{ref:.+}/json", stores.distribution),
     ("GET", "/networks", networks.list_networks),
     ("GET", "/networks/{ref}", networks.inspect),
     ("GET", "/volumes", stores.list_volumes),

@@ -11,6 +11,7 @@ from pyswarm.daemon.http.request import flag
 from pyswarm.daemon.native.lookup import backend_of, known_filters
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import Json, show_time
+from worker.executor.native.images.registries import look_up
 from worker.executor.native.volumes.folders import Volume
 from worker.executor.native.volumes.options import device_mount
 
@@ -44,6 +45,11 @@ async def inspect_image(request: web.Request) -> web.Response:
     if (image := await (await backend_of(request)).images.find(name)) is None:
         raise NotFound(f"No such image: {name}")
     return json_response({"Id": image.id, "Size": image.size, "Os": "linux", "Architecture": image.architecture})
+
+
+async def distribution(request: web.Request) -> web.Response:
+    found = await look_up(request.match_info["ref"], request.headers.get("X-Registry-Auth", ""))
+    return json_response({"Descriptor": found.manifest, "Platforms": found.platforms})
 
 
 async def list_volumes(request: web.Request) -> web.Response:

@@ -66,6 +66,7 @@ def main() -> None:
         start_engine(disk, boot.cgroup_parent)
     elif HYBRID_CGROUPS.is_mount():  # crun refuses hybrid cgroups if this tree has a controller
         run("umount", str(HYBRID_CGROUPS))
+        run("mount", "-t", "tmpfs", "tmpfs", str(HYBRID_CGROUPS))  # crun still writes to this folder of the machine
     if belongs_to_cluster():
         detached(DEFAULT_SOCKET)
     (disk / "booted").touch()

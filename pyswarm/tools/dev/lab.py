@@ -20,7 +20,7 @@ from pyswarm.tools.dev.shell import LabError
 _SUBNET = IPv4Network("10.213.77.0/24")
 _REQUIRED = {"ip": "iproute2", "nsenter": "util-linux", "unshare": "util-linux"}
 _FOR_ENGINE = {"dockerd": "docker.io", "docker": "docker.io or docker-cli"}
-_FOR_NATIVE = {"conmon": "conmon", "crun": "crun", "podman": "podman"}
+_FOR_NATIVE = {"conmon": "conmon", "crun": "crun", "podman": "podman", "skopeo": "skopeo"}
 
 
 @dataclass(frozen=True)

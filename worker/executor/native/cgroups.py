@@ -114,7 +114,10 @@ class Cgroup:
         return (ROOT if self._is_v2 else ROOT / controller) / self.path.lstrip("/")
 
     def _folders(self) -> list[Path]:
-        return [self._folder("")] if self._is_v2 else list(map(self._folder, os.listdir(ROOT)))
+        """Return the group in each mounted hierarchy."""
+        if self._is_v2:
+            return [self._folder("")]
+        return [self._folder(members.parent.name) for members in ROOT.glob("*/cgroup.procs")]
 
 
 def _text(path: Path) -> str:

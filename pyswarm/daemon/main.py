@@ -87,7 +87,8 @@ async def load_remaining_modules(delay: float, executor: str = "docker") -> None
     until its next restart. `manager.certificates.acme.libraries` does the same for the large libraries of ACME.
     """
     await asyncio.sleep(delay)
-    for module in (*_LATE_MODULES, backend_module(executor)):
+    native = ("pyswarm.daemon.native.routes",) if executor == "native" else ()
+    for module in (*_LATE_MODULES, backend_module(executor), *native):
         try:
             await import_late(module)
         except Unavailable as error:

@@ -58,10 +58,10 @@ def test_relay_loads_no_library_of_the_daemon() -> None:
 def test_daemon_loads_all_remaining_modules_later_except_those_of_acme() -> None:
     loaded = subprocess.run([sys.executable, "-c", LOAD_REMAINING], capture_output=True, text=True, check=True)
     imports = grimp.build_graph(*PACKAGES, exclude_type_checking_imports=True, cache_dir=None)
-    for module in imports.find_descendants("worker.executor.native"):  # a node with an engine needs none of them
-        imports.remove_module(module)
-    imports.remove_module("worker.executor.native")
-    assert "worker.executor.native" not in loaded.stdout.split()
+    for package in ("worker.executor.native", "pyswarm.daemon.native"):  # a node with an engine needs none of them
+        for module in (*imports.find_descendants(package), package):
+            imports.remove_module(module)
+        assert package not in loaded.stdout.split()
     used = {"pyswarm.daemon.main"}
     used |= {module for user in used for module in imports.find_upstream_modules(user)}
     assert {"manager.recovery", "pyswarm.daemon.api.handlers.volumes"} <= used
@@ -82,6 +82,6 @@ async def test_daemon_logs_a_module_that_cannot_be_loaded_and_loads_the_next(mon
 
 
 def test_daemon_of_a_worker_does_not_load_the_manager() -> None:
-    loaded = packages_loaded_by("-c", DAEMON)
+    loaded = packages_loaded_by("-c", f"{DAEMON}\nimport pyswarm.daemon.native.app")
     assert "worker" in loaded
     assert not loaded & {"manager", "raft", "pysyncobj", "yaml"}

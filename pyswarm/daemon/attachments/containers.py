@@ -47,9 +47,9 @@ class EngineContainer:
 
 
 class EngineContainers:
-    """Every method may raise Unavailable."""
+    """Every method may raise Unavailable. Without an `engine`, there are no containers."""
 
-    def __init__(self, engine: LocalEngine) -> None:
+    def __init__(self, engine: LocalEngine | None) -> None:
         self._engine = engine
         self.redirects = Redirects()
         self._nameservers: dict[str, tuple[str, ...]] = {}
@@ -61,7 +61,7 @@ class EngineContainers:
         The tuple contains the container's id, and for an event of a network also the network's id. End when the engine
         ends, or at once if no engine runs.
         """
-        if not await self._engine.is_served():
+        if self._engine is None or not await self._engine.is_served():
             return
         yield ()
         filters = json.dumps({"type": ["container", "network"], "event": _EVENTS})
@@ -81,6 +81,7 @@ class EngineContainers:
 
     async def disconnect(self, container: EngineContainer, network: str) -> None:
         """Disconnect the container from the network that the engine calls `network`."""
+        assert self._engine is not None
         body = json.dumps({"Container": container.id, "Force": True}).encode()
         headers = [("Content-Type", "application/json")]
         async with self._engine.request("POST", f"/networks/{network}/disconnect", None, headers, body) as response:
@@ -127,6 +128,8 @@ class EngineContainers:
 
     async def _get(self, path: str) -> Any:
         """Return the engine's response, or None if there is no such object."""
+        if self._engine is None:
+            return None
         async with self._engine.request("GET", path, None) as response:
             found = await response.json()
         if response.status not in (200, 404):

@@ -70,7 +70,7 @@ class NodeAttachments:
         credentials: Credentials,
         managers: Callable[[], Sequence[str]],
         networks: Networks,
-        engine: LocalEngine,
+        engine: LocalEngine | None,
         expected: Callable[[], Collection[str]],
     ) -> None:
         self._credentials = credentials

@@ -5,12 +5,13 @@ from collections.abc import Callable
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
+from core.late_imports import import_late
 from pyswarm.daemon.api.app import show_errors
-from pyswarm.daemon.api.start_routes import Route, router_of
+from pyswarm.daemon.api.start_routes import router_of
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import MAX_BODY, NODE
-from pyswarm.daemon.native import containers, networks, stores, system, terminals
-from pyswarm.daemon.native.lookup import BACKEND
+from pyswarm.daemon.native import system
+from pyswarm.daemon.native.lookup import BACKEND, SESSIONS
 from pyswarm.daemon.node_api import NodeApi
 from worker.engine_calls.compatibility import API_VERSION
 from worker.executor.backend import Backend
@@ -18,51 +19,26 @@ from worker.executor.execs import UnknownExec
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.interfaces import VolumeError
 
-_ROUTES: tuple[Route, ...] = (
-    ("GET", "/_ping", system.ping),
-    ("GET", "/info", system.info),
-    ("GET", "/events", system.events),
-    ("GET", "/containers/json", containers.list_containers),
-    ("GET", "/containers/{ref}/json", containers.inspect),
-    ("GET", "/containers/{ref}/logs", containers.logs),
-    ("GET", "/containers/{ref}/stats", containers.stats),
-    ("GET", "/containers/{ref}/top", containers.top),
-    ("POST", "/containers/{ref}/wait", containers.wait),
-    ("POST", "/containers/{ref}/kill", containers.kill),
-    ("POST", "/containers/{ref}/stop", containers.stop),
-    ("POST", "/containers/{ref}/pause", containers.pause),
-    ("POST", "/containers/{ref}/unpause", containers.unpause),
-    ("POST", "/containers/{ref}/attach", terminals.attach),
-    ("POST", "/containers/{ref}/resize", terminals.resize_container),
-    ("POST", "/containers/{ref}/exec", terminals.create),
-    ("POST", "/exec/{ref}/start", terminals.start),
-    ("POST", "/exec/{ref}/resize", terminals.resize),
-    ("GET", "/exec/{ref}/json", terminals.inspect),
-    ("*", "/containers/{ref}/archive", containers.refuse_copy),
-    ("GET", "/images/json", stores.list_images),
-    ("GET", "/images/{ref:.+}/json", stores.inspect_image),
-    ("GET", "/distribution/{ref:.+}/json", stores.distribution),
-    ("GET", "/networks", networks.list_networks),
-    ("GET", "/networks/{ref}", networks.inspect),
-    ("GET", "/volumes", stores.list_volumes),
-    ("POST", "/volumes/create", stores.create_volume),
-    ("GET", "/volumes/{ref}", stores.inspect_volume),
-    ("DELETE", "/volumes/{ref}", stores.remove_volume),
-)
-_ROUTER = router_of(_ROUTES)
+_START_ROUTER = router_of((("GET", "/_ping", system.ping), ("GET", "/info", system.info)))
 
 
 def make_native_app(node: NodeApi, backend: Callable[[], Backend | None]) -> web.Application:
     """Return the application. `backend` returns the node's native backend, or None outside a cluster."""
     app = web.Application(middlewares=[show_errors], client_max_size=MAX_BODY)
-    app[NODE], app[BACKEND], app[terminals.SESSIONS] = node, backend, {}
+    app[NODE], app[BACKEND], app[SESSIONS] = node, backend, {}
     app.router.add_route("*", "/{path:(?s:.*)}", _handle)
     app.on_response_prepare.append(_add_version)
     return app
 
 
 async def _handle(request: web.Request) -> web.StreamResponse:
-    match = await _ROUTER.resolve(request.clone(method="GET") if request.method == "HEAD" else request)
+    routed = request.clone(method="GET") if request.method == "HEAD" else request
+    match = await _START_ROUTER.resolve(routed)
+    if match.http_exception is not None:
+        await import_late("pyswarm.daemon.native.routes")
+        from pyswarm.daemon.native.routes import ROUTER
+
+        match = await ROUTER.resolve(routed)
     request.match_info.update(match)
     handler: Handler = match.handler if match.http_exception is None else _refuse
     try:

@@ -1,5 +1,6 @@
 """Finds the backend and the container that a request is about."""
 
+import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import cast
 
@@ -11,8 +12,11 @@ from pyswarm.daemon.http.request import filters
 from worker.executor.backend import Backend
 from worker.executor.native.backend import NativeBackend
 from worker.executor.native.container import NativeContainer
+from worker.executor.native.execs.session import Session
 
 BACKEND: web.AppKey[Callable[[], Backend | None]] = web.AppKey("backend")
+SESSIONS: "web.AppKey[dict[str, asyncio.Future[Session | None]]]" = web.AppKey("sessions")
+"""The commands that have a client, by their ids. The result is None if the command cannot run."""
 
 
 def current_backend(request: web.Request) -> NativeBackend | None:

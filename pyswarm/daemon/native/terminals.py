@@ -17,17 +17,14 @@ from pyswarm.common.http import json_response, parse_json
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.hijack import Hijack
 from pyswarm.daemon.http.request import flag
-from pyswarm.daemon.native.lookup import backend_of, running_container
+from pyswarm.daemon.native.lookup import SESSIONS, backend_of, running_container
 from pyswarm.daemon.remote.forwarding import is_size, requested_size
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.logs import unframed
-from worker.executor.native.execs.session import Session
 from worker.executor.native.execs.table import create_exec
 from worker.executor.native.logs.rotation import tell_monitor
 from worker.task_errors import TaskError
 
-SESSIONS: "web.AppKey[dict[str, asyncio.Future[Session | None]]]" = web.AppKey("sessions")
-"""The commands that have a client, by their ids. The result is None if the command cannot run."""
 _CHUNK = 1 << 16
 _ATTACH_CHUNK = 8 << 10
 _ATTACH_STREAMS = {2: STDOUT, 3: STDERR}

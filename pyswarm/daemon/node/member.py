@@ -146,7 +146,7 @@ class Member:
             self._credentials,
             managers=lambda: self._agent.managers,
             networks=self._networks,
-            engine=engine,
+            engine=engine if self._config.native_socket is None else None,
             expected=lambda: attached_to(self.networks, self.identity.node_id),
         )
 

@@ -22,6 +22,7 @@ class Attachment:
     """The service's options for the engine's network driver."""
     internal: bool = field(default=False, kw_only=True)
     """Whether the network has no way out."""
+    ingress: bool = field(default=False, kw_only=True)
     dns: DNSConfig = field(default_factory=DNSConfig)
     """The container's other DNS settings. They are the same in all its attachments."""
     bridge: str = field(default="", kw_only=True)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from core.model import DNSConfig, Task
+from core.model import DNSConfig, Protocol, PublishMode, Task
 from worker.network import Attachment
 from worker.network.dns.container_settings import engine_settings
 from worker.network.dns.zones import gateway
@@ -13,8 +13,10 @@ from worker.network.state import KnownNetwork
 
 def attachments_of(task: Task, networks: Iterable[KnownNetwork], dns_defaults: DNSConfig) -> tuple[Attachment, ...]:
     """Return an attachment for each of the task's `networks`."""
-    # The container's default route uses the first network, so internal networks come last.
-    ordered = sorted(networks, key=lambda network: (network.settings.internal, network.settings.ingress, network.id))
+    # The container's default route uses the first network, so internal networks come last. Most UDP servers respond
+    # from the address of the default route, and clients of a published port accept only the one in the ingress network.
+    has_udp = any(port.protocol == Protocol.UDP and port.publish_mode == PublishMode.INGRESS for port in task.ports)
+    ordered = sorted(networks, key=lambda item: (item.settings.internal, item.settings.ingress != has_udp, item.id))
     options = {reference.network_id: reference.driver_options for reference in task.spec.networks}
     dns = engine_settings(task.spec.container.dns or DNSConfig(), ordered, dns_defaults)
     found = []
@@ -27,6 +29,7 @@ def attachments_of(task: Task, networks: Iterable[KnownNetwork], dns_defaults: D
                 mac=mac_address(addresses),
                 nameserver=gateway(network),
                 internal=network.settings.internal,
+                ingress=network.settings.ingress,
                 driver_options=options.get(network.id, {}),
                 dns=dns,
                 bridge=bridge_name(network.id),

@@ -1,4 +1,4 @@
-"""Keeps a container's default routes out of its internal networks.
+"""Keeps a container's default routes out of its internal networks, and in the ingress network if that comes first.
 
 The engine does not know which networks are internal, and prefers a network with IPv6 for the default routes. Only
 since version 28 can a client override this choice, and only for IPv4.
@@ -15,9 +15,12 @@ from worker.network.namespace import call_inside
 def corrections(attachments: Sequence[Attachment]) -> list[str]:
     """Return the commands that correct the default routes of a container in these networks, in their usual order."""
     external = [attachment for attachment in attachments if not attachment.internal]
-    if not external or any(map(_has_ipv6, external)) or not any(map(_has_ipv6, attachments)):
+    if not external:
         return []
-    return [f"ip route replace default via {external[0].nameserver}", "ip -6 route flush exact ::/0"]
+    first = f"ip route replace default via {external[0].nameserver}"
+    if any(map(_has_ipv6, attachments)) and not any(map(_has_ipv6, external)):
+        return [first, "ip -6 route flush exact ::/0"]
+    return [first] if external[0].ingress and len(external) > 1 else []
 
 
 def run_inside(pid: int, commands: Sequence[str]) -> None:

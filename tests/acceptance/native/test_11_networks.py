@@ -17,7 +17,7 @@ from core.routes import ROUTER_NAME
 from pyswarm.tools.dev import Host
 from pyswarm.tools.dev.hardened import REAL_SERVERS
 from tests.support.containers import ANSWER, ECHO, SERVER, Container, Talk, python, task_containers
-from tests.support.encrypted_cluster import captured, in_container, on_host
+from tests.support.encrypted_cluster import address_of, captured, in_container, on_host
 from tests.support.encryption import MARKER, userspace_wireguard
 from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.name_lookups import ASK, SERVE, Question, name_server, replies
@@ -160,7 +160,7 @@ def test_11_internal_network_has_no_way_out_and_networks_are_isolated(cluster: C
         assert replies(task.python(ASK), [Question("secret.example")])[0].code == "SERVFAIL"
         assert from_outside(cluster, task.host.address, 8083) in {other.id for other in closed}
     for task, neighbour in zip(plain, task_containers(cluster, "server", 3)[1:], strict=True):
-        own = {(task.run("hostname -i")[0], ANSWER)}
+        own = {(address_of(task), ANSWER)}
         assert task.reached(servers | own) == own
         assert neighbour.reached(own) == set()
     cluster.pyswarm("m1", "service", "rm", "closed")
@@ -173,7 +173,7 @@ def test_11_containers_of_an_engine_on_the_same_host_keep_working_and_are_isolat
     host.run("docker", "run", "-d", "--name=other", "--network=local", f"--publish=8090:{ANSWER}", *SERVER)
     other, task = Container(host, "other"), task_containers(cluster, "plain", 2)[1]
     outside, published = (cluster.host("w3").address, OUTSIDE_PORT), (host.address, 8090)
-    own = {container: (container.run("hostname -i")[0], ANSWER) for container in (other, task)}
+    own = {container: (address_of(container), ANSWER) for container in (other, task)}
     for container in own:
         assert container.reached([outside, published, *own.values()]) == {outside, published, own[container]}
     assert other.reached([(host.address, 8080), (host.address, 8082)]) == {(host.address, 8080), (host.address, 8082)}
@@ -233,7 +233,7 @@ def test_11_connections_and_ports_outlive_the_daemon_and_a_flushed_firewall(clus
         cluster.start_daemons("w1")
         create(cluster, "later", "--constraint=node.hostname==w1", *SERVER)
         (later,) = task_containers(cluster, "later", 1)
-        assert later.ask(plain.run("hostname -i")[0]) == {plain.id}
+        assert later.ask(address_of(plain)) == {plain.id}
         assert works()
         assert talk.continues()
     assert "another program changed" not in cluster.pyswarm("w1", "info")

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
+from core.executors import EXECUTOR_LABEL, NATIVE
 from core.model import (
     ContainerSpec,
     LogDriver,
@@ -16,8 +17,6 @@ from core.model import (
 from core.run_options import is_cdi_name
 from core.socket_mounts import is_engine_socket, wants_engine
 
-EXECUTOR_LABEL, NATIVE = "pyswarm.executor", "native"
-"""The engine label of a node without an engine. Unlike a new field, it reaches managers of all versions."""
 _FILE_OPTIONS = frozenset({"max-size", "max-file"})
 NATIVE_LOG_OPTIONS = {
     "json-file": _FILE_OPTIONS,

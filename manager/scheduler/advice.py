@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from core.engine_needs import EXECUTOR_LABEL, NATIVE
+from core.executors import EXECUTOR_LABEL, NATIVE
 from core.model import Availability, NodeState, Platform, Plugin, Role
 from core.model.tunnels import WIREGUARD
 from core.run_options import CDI, GPU

@@ -10,25 +10,28 @@ from pathlib import Path
 
 from core.errors import FailedPrecondition, Unavailable
 from pyswarm.common.socket_path import DEFAULT_SOCKET
+from pyswarm.daemon.node.executor_choice import store_executor
+from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
 
 UNIT = "pyswarm.service"
 LOG = Path("/var/log/pyswarm.log")
 _SECONDS = 30.0
+_SEE_JOURNAL = f"see `journalctl -u {UNIT}`"
 
 
-def start_daemon(socket_path: str, is_up: Callable[[], bool]) -> None:
-    """Start the daemon and return once `is_up` returns true.
+def start_daemon(socket_path: str, is_up: Callable[[], bool], executor: str | None = None) -> None:
+    """Start the daemon and return once `is_up` returns true. `executor` counts only outside a cluster.
 
     Uses systemd if the unit is installed, else starts a detached process. Raises FailedPrecondition if only root may
     start the daemon. Raises Unavailable if the daemon cannot be started or does not answer within 30 s.
     """
+    if executor is not None:
+        _prepare_executor(executor)
     where = f"see {LOG}"
     daemon: subprocess.Popen[bytes] | None = None
     if socket_path == DEFAULT_SOCKET and _unit_installed():
-        where = f"see `journalctl -u {UNIT}`"
-        started = subprocess.run(["systemctl", "start", UNIT], stderr=subprocess.PIPE, text=True)
-        if started.returncode != 0:
-            raise Unavailable(f"systemd cannot start {UNIT}: {started.stderr.strip()}; {where}")
+        where = _SEE_JOURNAL
+        _systemctl("start")
     else:
         try:
             daemon = detached(socket_path)
@@ -44,6 +47,31 @@ def start_daemon(socket_path: str, is_up: Callable[[], bool]) -> None:
         if time.monotonic() > end:
             raise Unavailable(f"the daemon was started but does not answer on {socket_path}; {where}")
         time.sleep(0.05)
+
+
+def restart_unit(socket_path: str, is_up: Callable[[], bool], executor: str) -> None:
+    """Restart the daemon of a node outside a cluster with `executor`. Do nothing unless systemd runs the daemon."""
+    if socket_path == DEFAULT_SOCKET and _unit_installed():
+        _prepare_executor(executor)
+        _systemctl("stop")
+        start_daemon(socket_path, is_up)
+
+
+def _prepare_executor(executor: str) -> None:
+    """Store the executor for the next daemon, except on a member of a cluster, which may have tasks."""
+    try:
+        if not (DEFAULT_STATE_DIR / NODE_FILE).exists():
+            store_executor(DEFAULT_STATE_DIR, executor)
+    except OSError as error:
+        raise FailedPrecondition(
+            f"cannot select the executor ({error.strerror}: {error.filename}): run this command as root"
+        ) from None
+
+
+def _systemctl(verb: str) -> None:
+    done = subprocess.run(["systemctl", verb, UNIT], stderr=subprocess.PIPE, text=True)
+    if done.returncode != 0:
+        raise Unavailable(f"systemd cannot {verb} {UNIT}: {done.stderr.strip()}; {_SEE_JOURNAL}")
 
 
 def _unit_installed() -> bool:

@@ -16,6 +16,7 @@ from pyswarm.cli.cluster.options import (
     advertise_option,
     availability_option,
     data_path_option,
+    executor_option,
     listen_option,
     package_option,
 )
@@ -41,7 +42,7 @@ def init_through_ssh(ctx: click.Context, host: str, package: Path | None, name: 
     address, contexts = parse_address(host), Contexts()
     name = _name_of_context(contexts, address, name)
     with ExitStack() as logins:
-        (node,) = _log_in(logins, [address], package)
+        (node,) = _log_in(logins, [address], package, ctx.params["executor"])
         flags = _given_flags(ctx, but=("ssh", "package", "context_name"))
         is_new = node.init(flags, ctx.params["data_path_port"], ctx.params["force_new_cluster"])
         if is_new and ctx.params["autolock"]:
@@ -79,13 +80,14 @@ def _name_of_context(contexts: Contexts, address: SshAddress, wanted: str | None
 @listen_option
 @data_path_option
 @availability_option
+@executor_option
 @click.pass_context
 def add(ctx: click.Context, /, hosts: tuple[str, ...], role: str, package: Path | None, **_: str) -> None:
     client: Client = ctx.obj
     addresses = list(dict.fromkeys(map(parse_address, hosts)))
     client.get("/swarm")  # only a manager can add nodes
     with ExitStack() as logins:
-        nodes = _log_in(logins, addresses, package)
+        nodes = _log_in(logins, addresses, package, ctx.params["executor"])
         for node in nodes:
             node.check_may_join(client, role)
         for node in nodes:
@@ -96,13 +98,13 @@ def add(ctx: click.Context, /, hosts: tuple[str, ...], role: str, package: Path 
             click.echo(node.address.host)
 
 
-def _log_in(logins: ExitStack, addresses: list[SshAddress], package: Path | None) -> list[NewNode]:
+def _log_in(logins: ExitStack, addresses: list[SshAddress], package: Path | None, executor: str | None) -> list[NewNode]:
     """Log in to all hosts, so that prompts and failed logins come before any change."""
     content = None if package is None else read_package(package)
     nodes = []
     for address in addresses:
         _report(f"{address.host}: logging in")
-        nodes.append(NewNode(logins.enter_context(root_shell(address, _ask_password)), content, _report))
+        nodes.append(NewNode(logins.enter_context(root_shell(address, _ask_password)), content, _report, executor))
     return nodes
 
 

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import click
 
+from core.executors import DOCKER, NATIVE
 from pyswarm.cli.parsing.options import Choice
 
 DEFAULT_LISTEN = "0.0.0.0:2377"
@@ -29,6 +30,12 @@ data_path_option = click.option(
 )
 availability_option = click.option(
     "--availability", type=Choice(["active", "pause", "drain"]), default="active", show_default=True
+)
+executor_option = click.option(
+    "--executor",
+    type=Choice([DOCKER, NATIVE]),
+    help="Run the node's tasks on the Docker Engine, or without an engine (default: the host's last executor, or else "
+    "docker).",
 )
 package_option = click.option(
     "--package",

@@ -14,6 +14,7 @@ from click.core import ParameterSource
 
 from core import engine_swarm
 from core.errors import PyswarmError
+from core.executors import executor_of
 from core.model import tunnels
 from core.ports import JOINING_OFFSET, RELAY_PORT
 from core.progress import JOINING
@@ -22,6 +23,7 @@ from pyswarm.cli.cluster.options import (
     advertise_option,
     availability_option,
     data_path_option,
+    executor_option,
     listen_option,
     package_option,
 )
@@ -152,6 +154,7 @@ def _with_settings(spec: Json, given: dict[str, Any]) -> Json:
     help="Prefix length of the subnets from the address pools.",
 )
 @availability_option
+@executor_option
 @click.option(
     "--force-new-cluster",
     is_flag=True,
@@ -181,6 +184,7 @@ def init(
     default_addr_pool: tuple[list[str], ...],
     default_addr_pool_mask_length: int,
     availability: str,
+    executor: str | None,
     force_new_cluster: bool,
     autolock: bool,
     encrypt_networks: bool,
@@ -194,7 +198,7 @@ def init(
     if package is not None or context_name is not None:
         raise click.UsageError("--package and --context-name need --ssh")
     keep_listen_addr = force_new_cluster and ctx.get_parameter_source("listen_addr") is ParameterSource.DEFAULT
-    ensure_daemon(ctx.obj)
+    ensure_daemon(ctx.obj, executor)
     if encrypt_networks and ctx.obj.feature_level() < tunnels.SINCE:
         raise click.ClickException("the daemon cannot encrypt networks: update pyswarm, and restart the daemon")
     if not ctx.obj.is_remote:
@@ -232,6 +236,7 @@ def init(
 @listen_option
 @data_path_option
 @availability_option
+@executor_option
 @click.pass_obj
 def join(
     client: Client,
@@ -241,11 +246,12 @@ def join(
     listen_addr: str,
     data_path_addr: str,
     availability: str,
+    executor: str | None,
 ) -> None:
     secret = read_line(sys.stdin.buffer, "the token").strip() if token == STDIN else token
     if not secret:
         raise click.ClickException("no token on standard input: write it there as one line")
-    ensure_daemon(client)
+    ensure_daemon(client, executor)
     if not client.is_remote:
         warn_about_machine(client)
     with _progress_printed(client):
@@ -396,11 +402,24 @@ def print_how_to_join(client: Client) -> None:
     click.echo("To add a manager to this swarm, run 'pyswarm join-token manager' and follow the instructions.")
 
 
-def ensure_daemon(client: Client) -> None:
-    """Start the daemon if it is local and does not run, for a command that makes its node a member of a cluster."""
+def ensure_daemon(client: Client, executor: str | None = None) -> None:
+    """Start the daemon if it is local and does not run, for a command that makes its node a member of a cluster.
+
+    With `executor`, restart a daemon that has another one, or else raise ClickException.
+    """
     require_one_node(client, click.get_current_context().info_name or "")
     if not client.is_remote and not client.is_up():
         require_linux("A node")
         from pyswarm.daemon.launch import start_daemon
 
-        start_daemon(client.socket_path, client.is_up)
+        start_daemon(client.socket_path, client.is_up, executor)
+    if executor is None or executor_of(info := client.get("/info")) == executor:
+        return
+    if not client.is_remote and info["Swarm"]["LocalNodeState"] == "inactive":
+        from pyswarm.daemon.launch import restart_unit
+
+        restart_unit(client.socket_path, client.is_up, executor)
+    if (found := executor_of(client.get("/info"))) != executor:
+        raise click.ClickException(
+            f"the daemon has the executor {found}: restart it with `pyswarm daemon --executor {executor}`"
+        )

@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING
 import click
 
 from core.errors import FailedPrecondition, PyswarmError
+from core.executors import DOCKER, NATIVE, executor_of
 from core.ports import DATA_PATH_PORT
 from pyswarm.cli.output.printing import Listing, print_listing, print_text
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
-from pyswarm.cli.parsing.options import IntRange, format_option
+from pyswarm.cli.parsing.options import Choice, IntRange, format_option
 from pyswarm.client.connection import Client, Json
 
 if TYPE_CHECKING:
@@ -27,6 +28,11 @@ _FINDINGS = Listing(
 @command("check", "Check whether this machine can join a cluster, and print the commands that fix what is wrong.")
 @click.argument("remote", metavar="[HOST[:PORT]]", default="")
 @click.option("--state-dir", type=click.Path(path_type=Path), default="/var/lib/pyswarm", show_default=True)
+@click.option(
+    "--executor",
+    type=Choice([DOCKER, NATIVE]),
+    help="Check what this executor needs (default: that of this machine's daemon, or else docker).",
+)
 @click.option("--engine", default="unix:///var/run/docker.sock", show_default=True, help="The Docker Engine's socket.")
 @click.option(
     "--data-path-port",
@@ -46,6 +52,7 @@ def check(
     client: Client,
     remote: str,
     state_dir: Path,
+    executor: str | None,
     engine: str,
     data_path_port: int | None,
     encrypt_networks: bool,
@@ -54,6 +61,7 @@ def check(
     """Return the exit code: 1 if a finding is an error, else 0."""
     import asyncio
 
+    from pyswarm.daemon.node.executor_choice import stored_executor
     from pyswarm.tools.check.findings import Finding, Status, node_findings
 
     if os.geteuid() != 0:
@@ -64,20 +72,23 @@ def check(
         daemon, failure = None, [Finding("node", Status.UNKNOWN, error.message)]
     membership = daemon["Swarm"] if daemon else {}
     encrypts = encrypt_networks or (membership.get("Cluster") or {}).get("Spec", {}).get("EncryptNetworks", False)
-    found = asyncio.run(_findings(remote, state_dir, engine, data_path_port, membership, encrypts))
-    found += list(node_findings(daemon, found)) if daemon else failure
+    present = executor_of(daemon) if daemon else stored_executor(state_dir)
+    executor = executor or present
+    url = engine if executor == DOCKER else None
+    found = asyncio.run(_findings(remote, state_dir, url, data_path_port, membership, encrypts))
+    found += list(node_findings(daemon, found)) if daemon and executor == present else failure
     rows = [Row(Check=name, Status=status.value, Details=details) for name, status, details in found]
     print_listing(_FINDINGS, rows, template, quiet=False)
     return int(any(finding.status is Status.ERROR for finding in found))
 
 
 async def _findings(
-    remote: str, state_dir: Path, engine: str, data_path_port: int | None, membership: Json, encrypts: bool
+    remote: str, state_dir: Path, engine: str | None, data_path_port: int | None, membership: Json, encrypts: bool
 ) -> "list[Finding]":
     """Check this machine. If `remote` is given, also check the connection to that node.
 
-    `membership` is the field Swarm of the daemon's response to GET /info. Raises InvalidArgument if `remote` is
-    not an address.
+    `engine` is None for the native executor. `membership` is the field Swarm of the daemon's response to GET /info.
+    Raises InvalidArgument if `remote` is not an address.
     """
     from core import engine_swarm
     from pyswarm.daemon.node.addresses import parse_host_port
@@ -86,12 +97,13 @@ async def _findings(
     from pyswarm.tools.check.machine import encryption_findings, quick_findings, slow_findings
     from pyswarm.tools.check.peer import peer_findings
 
-    info = await engine_info(engine)
+    info = {} if engine is None else await engine_info(engine)
     manager_port, udp_port = node_ports(membership, engine_swarm.default_ports(info))
     peer = parse_host_port(remote, manager_port) if remote else None
     vxlan = Port("UDP", data_path_port or udp_port)
     ports = (*manager_ports(manager_port), RELAY, vxlan, *([TUNNEL] if encrypts else []))
-    found = [*quick_findings(info, state_dir, ports), *swarm_findings(info, ports), *slow_findings(state_dir)]
+    found = [*quick_findings(None if engine is None else info, state_dir, ports)]
+    found += [*swarm_findings(info, ports), *slow_findings(state_dir)]
     found += encryption_findings(encrypts)
     if peer is not None:
         found += [finding async for finding in peer_findings(peer, vxlan, encrypts)]
@@ -116,6 +128,7 @@ def warn_about_machine(client: Client, data_path_port: int = 0) -> None:
         if engine["Swarm"]["LocalNodeState"] != "inactive":
             return
         ports = (RELAY, Port("UDP", data_path_port or engine["Swarm"].get("DataPathPort", DATA_PATH_PORT)))
-        for finding in quick_findings(engine if engine.get("ID") else {}, DEFAULT_STATE_DIR, ports):
+        info = engine if engine.get("ID") else {}
+        for finding in quick_findings(info if executor_of(engine) == DOCKER else None, DEFAULT_STATE_DIR, ports):
             if finding.status is not Status.OK:
                 print_text(f"WARNING: {finding.details}", err=True)

@@ -56,10 +56,9 @@ def _checked_cgroup(context: click.Context, parameter: click.Parameter, path: st
 @click.option(
     "--executor",
     type=Choice(list(EXECUTORS)),
-    default="docker",
-    show_default=True,
     envvar=EXECUTOR,
-    help=f"Run tasks on the Docker Engine, or without an engine, with conmon and crun or runc (${EXECUTOR}).",
+    help=f"Run tasks on the Docker Engine, or without an engine, with conmon and crun or runc (${EXECUTOR}; default: "
+    "the node's last executor, or else docker). A change needs a drained node.",
 )
 @click.option(
     "--cgroup-parent",
@@ -98,7 +97,7 @@ def daemon(
     state_dir: Path,
     socket: Path,
     socket_group: str,
-    executor: str,
+    executor: str | None,
     cgroup_parent: str,
     engine: str,
     listen_addr: str,
@@ -123,6 +122,7 @@ def daemon(
     sys.modules["rich"] = None  # type: ignore[assignment]
     with _no_public_certificates():
         from pyswarm.daemon.main import DaemonConfig, run
+        from pyswarm.daemon.node.executor_choice import stored_executor
 
     return run(
         DaemonConfig(
@@ -137,7 +137,7 @@ def daemon(
             timeout_factor,
             socket_group,
             userspace_wireguard,
-            executor,
+            executor or stored_executor(state_dir),
             cgroup_parent,
         )
     )

@@ -4,15 +4,17 @@ import re
 from dataclasses import dataclass
 
 from core.errors import FailedPrecondition
+from core.executors import NATIVE
 
 SURVEY = """
 PATH=$PATH:/usr/sbin:/sbin
 echo
 echo "system=$(uname -s)"
 echo "python=$(/usr/bin/python3 -V 2>/dev/null)"
-for name in apt-get dockerd pyswarm; do command -v $name >/dev/null && echo has=$name; done
+for name in apt-get dockerd pyswarm conmon crun runc podman tini; do command -v $name >/dev/null && echo has=$name; done
 test -d /run/systemd/system && echo has=systemd
 test -e /var/lib/pyswarm/node.json && echo has=state
+test -e /var/lib/pyswarm/native/selected && echo has=native
 grep -qs Y /sys/module/apparmor/parameters/enabled && echo has=apparmor
 true
 """
@@ -30,6 +32,8 @@ _NEEDED = (
     "restic",
     "haproxy",
 )
+_NATIVE_PROGRAMS = ("conmon", "crun", "runc", "podman", "tini")
+"""Each is in the package of its name. runc is for the cgroups that crun refuses."""
 _BY_HAND = "install the Docker Engine and pyswarm by hand (see docs/installation.md), and run this command again"
 
 
@@ -39,7 +43,7 @@ class Facts:
     python: tuple[int, ...]
     """The version of the system's Python; empty if it has none."""
     has: frozenset[str]
-    """Of `apt-get`, `dockerd`, `pyswarm`, `systemd`, `apparmor`, and `state` for the state of a node."""
+    """Names of programs, `systemd`, `apparmor`, `state` for the state of a node, and `native` for this executor."""
 
 
 def parse_facts(output: str) -> Facts:
@@ -49,16 +53,19 @@ def parse_facts(output: str) -> Facts:
     return Facts(values.get("system", ""), python, frozenset(value for key, value in pairs if key == "has"))
 
 
-def system_packages(facts: Facts, has_package: bool) -> list[str]:
+def system_packages(facts: Facts, has_package: bool, executor: str | None = None) -> list[str]:
     """Return the packages that apt must provide before pyswarm is installed, from a package or else from its files.
 
     Raises FailedPrecondition if the host lacks something that cannot be installed.
     """
     if facts.system != "Linux":
         raise FailedPrecondition(f"a node needs Linux, but this host runs {facts.system or 'an unknown system'}")
-    packages = []
-    if "dockerd" not in facts.has:
-        packages += ["docker.io", *(["apparmor"] if "apparmor" in facts.has else [])]
+    if executor == NATIVE or (executor is None and NATIVE in facts.has):
+        packages = [name for name in _NATIVE_PROGRAMS if name not in facts.has]
+    else:
+        packages = [] if "dockerd" in facts.has else ["docker.io"]
+    if packages and "apparmor" in facts.has:
+        packages.append("apparmor")
     if has_package or "pyswarm" not in facts.has:
         packages += [*_NEEDED, *(() if has_package else ("python3-venv",))]
         if facts.python and facts.python < _OLDEST_PYTHON:

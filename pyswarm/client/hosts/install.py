@@ -1,4 +1,4 @@
-"""Installs the Docker Engine and pyswarm on a host with apt and systemd. Each step can be repeated."""
+"""Installs pyswarm and its executor's programs on a host with apt and systemd. Each step can be repeated."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -77,14 +77,14 @@ def read_package(file: Path) -> bytes:
     raise InvalidArgument(f"{file} is not a Debian package: build one with scripts/package, or leave out --package")
 
 
-def install(shell: RootShell, facts: Facts, package: bytes | None, report: Report) -> None:
+def install(shell: RootShell, facts: Facts, package: bytes | None, executor: str | None, report: Report) -> None:
     """Install what the host lacks. Without `package`, a host that has no pyswarm gets this client's own files."""
 
     def run(script: str, *arguments: str, input: bytes = b"") -> None:
         shell.output("sh", "-c", _PREAMBLE + script, "install", *arguments, input=input)
 
     wheel = own_wheel() if package is None and "pyswarm" not in facts.has else None
-    if packages := system_packages(facts, package is not None):
+    if packages := system_packages(facts, package is not None, executor):
         report("installing " + ("the Docker Engine and other " if "docker.io" in packages else "") + "system packages")
         run(_SYSTEM_PACKAGES, *packages)
     if package is not None:

@@ -20,10 +20,14 @@ _SEVERAL_ADDRESSES = "could not choose an IP address to advertise"
 
 
 class NewNode:
-    """A host that shall become a node. `package` is the content of pyswarm's Debian package, if the user gave one."""
+    """A host that shall become a node. `package` is the content of pyswarm's Debian package, if the user gave one.
 
-    def __init__(self, shell: RootShell, package: bytes | None, report: Report) -> None:
+    Without `executor`, the host keeps its own.
+    """
+
+    def __init__(self, shell: RootShell, package: bytes | None, report: Report, executor: str | None = None) -> None:
         self._shell = shell
+        self._executor = executor
         self._package = package
         self.address = shell.address
         self._show = report
@@ -106,7 +110,7 @@ class NewNode:
         if swarm is not None and swarm["LocalNodeState"] != "inactive":
             return facts, swarm
         try:
-            system_packages(facts, self._package is not None)
+            system_packages(facts, self._package is not None, self._executor)
         except FailedPrecondition as error:
             raise self._refusal(error.message) from None
         return facts, None
@@ -130,10 +134,11 @@ class NewNode:
 
     def _prepare(self, facts: Facts, data_path_port: int, *peer: str) -> None:
         """Install what is missing, and run `pyswarm check`. Raises OperationFailed if it finds an error."""
-        install(self._shell, facts, self._package, self._report)
+        install(self._shell, facts, self._package, self._executor, self._report)
         self._report("checking the host")
         port = ("--data-path-port", str(data_path_port)) if data_path_port else ()
-        done = self._shell.run(*self._shell.pyswarm("check", "--format", "json", *port, *peer))
+        executor = ("--executor", self._executor) if self._executor else ()
+        done = self._shell.run(*self._shell.pyswarm("check", "--format", "json", *executor, *port, *peer))
         findings = _objects(done.stdout)
         for finding in findings:
             if finding["Status"] == "warning":

@@ -10,6 +10,7 @@ from typing import NamedTuple, Protocol
 
 from core.errors import FailedPrecondition, Unavailable
 from core.oci import Descriptor, architecture_name
+from core.executors import DOCKER, executor_of
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.images.inputs import Inputs, read_small_file
 from pyswarm.client.images.local import send_local_image
@@ -76,7 +77,7 @@ class NodeBuilder:
 
     @property
     def has_engine(self) -> bool:
-        return "pyswarm.executor=native" not in (self._info.get("Labels") or ())
+        return executor_of(self._info) == DOCKER
 
     @cached_property
     def _info(self) -> Json:

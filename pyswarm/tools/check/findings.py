@@ -84,7 +84,7 @@ def judged(check: str, problems: Iterable[str], fine: str, status: Status = Stat
 def engine_findings(info: Mapping[str, Any]) -> Iterator[Finding]:
     """Judge `info`, the Docker Engine's response to GET /info. `info` is empty if the engine does not answer."""
     if not info:
-        advice = "run `systemctl start docker`, or install it with `apt install docker.io`"
+        advice = "run `systemctl start docker`, or install it with `apt install docker.io`, or use --executor native"
         yield Finding("engine", Status.ERROR, f"the Docker Engine does not answer: {advice}")
         return
     version = str(info.get("ServerVersion", ""))
@@ -96,12 +96,16 @@ def engine_findings(info: Mapping[str, Any]) -> Iterator[Finding]:
     else:
         yield Finding("engine", Status.OK, f"Docker Engine {version}")
     missing = [name for field, name in _LIMITS.items() if info.get(field) is False]
+    yield from limit_findings(missing, info.get("CgroupVersion", "1"))
+
+
+def limit_findings(missing: Sequence[str], cgroup_version: str) -> Iterator[Finding]:
+    """Warn about the kinds of limits that the kernel lacks."""
     problem = (
         f"the kernel's cgroups support no {' and no '.join(missing)} limits, so services cannot have them: add "
         "`cgroup_enable=memory` to the kernel's command line and restart the machine"
     )
-    fine = f"version {info.get('CgroupVersion', '1')}"
-    yield from judged("cgroups", [problem] if missing else [], fine, Status.WARNING)
+    yield from judged("cgroups", [problem] if missing else [], f"version {cgroup_version}", Status.WARNING)
 
 
 def swarm_findings(info: Mapping[str, Any], ports: Sequence[Port]) -> Iterator[Finding]:
@@ -160,23 +164,27 @@ def port_findings(ports: Collection[Port], listeners: Iterable[Listener]) -> Ite
 
 
 def firewall_findings(
-    rulesets: Sequence[Ruleset], ports: Collection[Port], published: Collection[tuple[str, int]]
+    rulesets: Sequence[Ruleset],
+    ports: Collection[Port],
+    published: Collection[tuple[str, int]],
+    has_engine: bool = True,
 ) -> Iterator[Finding]:
     """Judge whether the firewalls drop packets that this node needs. For `ports`, see `port_findings`."""
+    # The native executor adds its own exceptions to iptables' chain FORWARD when it starts.
+    forwarding = [ruleset for ruleset in rulesets if has_engine or ruleset.name not in ("iptables", "ip6tables")]
     data_path = [port.number for port in ports if port.protocol == "UDP" and port != TUNNEL]
     managers = [port.number for port in ports if port.protocol == "TCP" and port != RELAY]
     wanted = {
-        Status.ERROR: (
-            firewall_requirements.FORWARDING,
-            *firewall_requirements.between_nodes(data_path, encrypts=TUNNEL in ports),
-        ),
+        Status.ERROR: tuple(firewall_requirements.between_nodes(data_path, encrypts=TUNNEL in ports)),
         Status.WARNING: (
             *firewall_requirements.with_managers(managers),
             *firewall_requirements.for_published(published),
             firewall_requirements.FORWARDED_QUERIES,
         ),
     }
-    found = [
+    dropped = firewall_requirements.unmet([firewall_requirements.FORWARDING], forwarding)
+    found = [Finding("firewall", Status.ERROR, text) for text in dropped]
+    found += [
         Finding("firewall", key, text)
         for key, group in wanted.items()
         for text in firewall_requirements.unmet(group, rulesets)
@@ -191,11 +199,12 @@ def _is_ours(command: Sequence[str]) -> bool:
     return "ingress.relay" in command or "pyswarm" in programs or is_tunnel
 
 
-def space_findings(free: Mapping[str, int]) -> Iterator[Finding]:
+def space_findings(free: Mapping[str, int], has_engine: bool = True) -> Iterator[Finding]:
     """Judge the free bytes of each folder."""
     for folder, size in free.items():
         status = Status.ERROR if size < _NO_SPACE else Status.WARNING if size < _LITTLE_SPACE else Status.OK
-        advice = ": delete files, for example with `docker image prune`" if status is not Status.OK else ""
+        example = ", for example with `docker image prune`" if has_engine else ""
+        advice = f": delete files{example}" if status is not Status.OK else ""
         yield Finding("free space", status, f"{format_size(size)} in {folder}{advice}")
 
 

@@ -34,6 +34,7 @@ from pyswarm.tools.check.findings import (
     sync_finding,
     unwritable_finding,
 )
+from pyswarm.tools.check.native import native_findings
 from worker.network import probe
 from worker.network.firewalls import firewalls, published_ports
 from worker.network.tunnel.wireguard import encryption_problem
@@ -42,19 +43,24 @@ _SYNCS = 9
 _SYNCED_BYTES = 4096
 
 
-def quick_findings(engine: Mapping[str, Any], state_dir: Path, ports: Collection[Port]) -> Iterator[Finding]:
+def quick_findings(engine: Mapping[str, Any] | None, state_dir: Path, ports: Collection[Port]) -> Iterator[Finding]:
     """Judge all facts that can be read within milliseconds.
 
-    `engine` is the engine's response to GET /info, or empty if the engine does not answer. pyswarm needs `ports`, so no
-    other program may use them.
+    `engine` is the engine's response to GET /info, empty if the engine does not answer, and None for the native
+    executor. pyswarm needs `ports`, so no other program may use them.
     """
-    yield from engine_findings(engine)
+    has_engine = engine is not None
+    yield from native_findings() if engine is None else engine_findings(engine)
     yield from judged("apparmor", _apparmor_problems(), "AppArmor does not prevent containers from starting")
-    yield from judged("settings", probe.wrong_settings(), "the kernel forwards packets")
-    yield from _firewall_findings(ports)
+    if has_engine:
+        yield from judged("settings", probe.wrong_settings(), "the kernel forwards packets")
+    else:
+        wrong = [text for text in probe.wrong_settings() if "net.ipv4.ip_forward" not in text]
+        yield from judged("settings", wrong, "the daemon turns on the forwarding of packets")
+    yield from _firewall_findings(ports, has_engine)
     yield from port_findings(ports, _listeners())
-    folders = {_existing(Path(path)) for path in (state_dir, engine.get("DockerRootDir") or state_dir)}
-    yield from space_findings({str(folder): shutil.disk_usage(folder).free for folder in sorted(folders)})
+    folders = {_existing(Path(path)) for path in (state_dir, (engine or {}).get("DockerRootDir") or state_dir)}
+    yield from space_findings({str(folder): shutil.disk_usage(folder).free for folder in sorted(folders)}, has_engine)
 
 
 def slow_findings(state_dir: Path) -> Iterator[Finding]:
@@ -79,10 +85,10 @@ def encryption_findings(is_required: bool) -> Iterator[Finding]:
 
 def _apparmor_problems() -> Iterator[str]:
     if apparmor.lacks_parser():
-        yield "the engine cannot start containers without AppArmor's parser: run `apt install apparmor`"
+        yield "containers cannot start without AppArmor's parser: run `apt install apparmor`"
 
 
-def _firewall_findings(ports: Collection[Port]) -> Iterator[Finding]:
+def _firewall_findings(ports: Collection[Port], has_engine: bool) -> Iterator[Finding]:
     try:
         with closing(Nftables()) as nftables:
             rulesets, published = firewalls(nftables), published_ports(nftables)
@@ -95,7 +101,7 @@ def _firewall_findings(ports: Collection[Port]) -> Iterator[Finding]:
         )
         yield Finding("firewall", Status.ERROR, problem)
     else:
-        yield from firewall_findings(rulesets, ports, published)
+        yield from firewall_findings(rulesets, ports, published, has_engine)
 
 
 def _listeners() -> Iterator[Listener]:

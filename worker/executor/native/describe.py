@@ -4,7 +4,8 @@ import os
 
 import psutil
 
-from core.engine_needs import EXECUTOR_LABEL, NATIVE, NATIVE_LOG_OPTIONS
+from core.engine_needs import NATIVE_LOG_OPTIONS
+from core.executors import EXECUTOR_LABEL, NATIVE
 from core.model import GenericResource, NodeDescription, Platform, Plugin, Resources
 from worker.executor.native.runtime import find_runtime
 

@@ -98,7 +98,9 @@ def add(ctx: click.Context, /, hosts: tuple[str, ...], role: str, package: Path 
             click.echo(node.address.host)
 
 
-def _log_in(logins: ExitStack, addresses: list[SshAddress], package: Path | None, executor: str | None) -> list[NewNode]:
+def _log_in(
+    logins: ExitStack, addresses: list[SshAddress], package: Path | None, executor: str | None
+) -> list[NewNode]:
     """Log in to all hosts, so that prompts and failed logins come before any change."""
     content = None if package is None else read_package(package)
     nodes = []

@@ -11,7 +11,7 @@ PATH=$PATH:/usr/sbin:/sbin
 echo
 echo "system=$(uname -s)"
 echo "python=$(/usr/bin/python3 -V 2>/dev/null)"
-for name in apt-get dockerd pyswarm conmon crun runc podman tini; do command -v $name >/dev/null && echo has=$name; done
+for name in apt-get dockerd pyswarm conmon crun runc podman skopeo tini; do command -v $name >/dev/null && echo has=$name; done
 test -d /run/systemd/system && echo has=systemd
 test -e /var/lib/pyswarm/node.json && echo has=state
 test -e /var/lib/pyswarm/native/selected && echo has=native
@@ -32,7 +32,7 @@ _NEEDED = (
     "restic",
     "haproxy",
 )
-_NATIVE_PROGRAMS = ("conmon", "crun", "runc", "podman", "tini")
+_NATIVE_PROGRAMS = ("conmon", "crun", "runc", "podman", "skopeo", "tini")
 """Each is in the package of its name. runc is for the cgroups that crun refuses."""
 _BY_HAND = "install the Docker Engine and pyswarm by hand (see docs/installation.md), and run this command again"
 

@@ -14,6 +14,11 @@ from worker.executor.native.runtime import usable_runtimes
 _OLDEST_KERNEL = (5, 6)
 """The first with `openat2`, which keeps paths inside a container's root."""
 _LIMITS = {"memory": "memory", "cpu_quota": "CPU", "pids": "process"}
+_OPTIONAL = (
+    (INIT_PROGRAM, "tini", "services with --init"),
+    ("skopeo", "skopeo", "on a manager, lookups of images' digests"),
+)
+"""Programs, with their packages and the features that need them."""
 
 
 def native_findings() -> Iterator[Finding]:
@@ -31,9 +36,10 @@ def native_findings() -> Iterator[Finding]:
     if not _has_overlay():
         problems.append("the kernel module overlay is missing: run `modprobe overlay`, or install the kernel's modules")
     yield from judged("executor", problems, f"native, with {', '.join(programs)}")
-    if not shutil.which(INIT_PROGRAM):
-        problem = f"{INIT_PROGRAM} is missing; services with --init need it: run `apt install tini`"
-        yield Finding("executor", Status.WARNING, problem)
+    for name, package, users in _OPTIONAL:
+        if not shutil.which(name):
+            problem = f"{name} is missing; {users} need it: run `apt install {package}`"
+            yield Finding("executor", Status.WARNING, problem)
     missing = [name for feature, name in _LIMITS.items() if feature not in host.cgroup_features]
     yield from limit_findings(missing, "2" if host.has_cgroup2 else "1")
 

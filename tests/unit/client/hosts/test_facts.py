@@ -52,3 +52,10 @@ def test_only_an_installation_without_the_package_needs_venv():
 def test_unsuitable_host_is_refused(facts, reason):
     with pytest.raises(FailedPrecondition, match=reason):
         system_packages(facts, has_package=False)
+
+
+def test_native_host_gets_its_missing_programs_and_no_engine():
+    wanted = ["conmon", "crun", "podman", "skopeo", "tini", "apparmor"]
+    assert system_packages(debian("pyswarm", "runc", "apparmor"), False, "native") == wanted
+    assert system_packages(debian("pyswarm", "runc", "apparmor", "native"), False) == wanted
+    assert system_packages(debian("pyswarm", "native"), False, "docker") == ["docker.io"]

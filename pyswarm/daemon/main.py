@@ -17,6 +17,7 @@ from pyswarm.daemon.api.app import make_app, make_discovery_app
 from pyswarm.daemon.config import DaemonConfig
 from pyswarm.daemon.http.server import Server
 from pyswarm.daemon.metrics.server import MetricsServer
+from pyswarm.daemon.node.executor_choice import select_executor
 from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.task_sockets import SocketHolders
 from pyswarm.daemon.node_api import NotManager, SwarmLocked
@@ -98,6 +99,7 @@ async def load_remaining_modules(delay: float, executor: str = "docker") -> None
 
 async def _serve(config: DaemonConfig) -> None:
     state = open_state(config.state_dir)
+    await select_executor(state, config.executor)
     node = LocalNodeApi(config, state)
     server = Server(make_app(node), config.socket, _existing_group(config.socket_group))
     discovery = Server(make_discovery_app(node), config.discovery_socket)

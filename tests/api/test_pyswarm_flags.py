@@ -51,7 +51,8 @@ ONLY_PYSWARM_IN = {
     "service create": RUN_FLAGS | CANARY_FLAGS | {"--route"},
     "service update": RUN_FLAGS | CANARY_FLAGS | {"--no-canary", "--route-add", "--route-rm"},
     "node update": {"--move-volumes", "--detach"},
-    "swarm init": {"--ssh", "--package", "--context-name", "--encrypt-networks"},
+    "swarm init": {"--ssh", "--package", "--context-name", "--encrypt-networks", "--executor"},
+    "swarm join": {"--executor"},
 }
 
 

@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from pyswarm.tools.dev import Host
 from tests.support.lab import Cluster
+from worker.executor.native.images.names import full_name
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 BUILD = str(EXAMPLES / "images" / "build")
@@ -30,10 +32,22 @@ def build_images(*names: str) -> list[str]:
 def load_images(cluster: Cluster, images: Mapping[str, Sequence[str]]) -> None:
     """Import images, which `build_images` has built, on the hosts. The keys of `images` are names of hosts."""
     with ThreadPoolExecutor() as pool:
-        imports = [
-            pool.submit(cluster.host(host).run, BUILD, image, timeout=400)
-            for host, names in images.items()
-            for image in names
-        ]
+        imports = [pool.submit(_load, cluster.host(host), image) for host, names in images.items() for image in names]
         for one in imports:
             one.result()
+
+
+def _load(host: Host, image: str) -> None:
+    if not host.native:
+        host.run(BUILD, image, timeout=400)
+        return
+    podman, (archive,) = host.image_program(), build_images(image)
+    changes = [f"--change={line}" for line in _lines(image, "changes")]
+    host.run(*podman, "import", *changes, archive, full_name(image), timeout=400)
+    for name in _lines(image, "names"):
+        host.run(*podman, "tag", full_name(image), full_name(name))
+
+
+def _lines(image: str, name: str) -> list[str]:
+    file = EXAMPLES / "images" / image / name
+    return [line for line in file.read_text().splitlines() if line and line[0] != "#"] if file.exists() else []

@@ -9,7 +9,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
     "core": "acme backup_credentials defaults host_addresses image_cache images newer_values port_table proxy_protocol"
-    " canary engine_needs oci task_template"
+    " canary engine_needs executors oci task_template"
     " client_addresses engine_swarm routes run_options paths socket_mounts text timing volumes",
     "core/gotemplate": "*",
     "core/model": "secrets_and_configs",

@@ -11,7 +11,9 @@ PATH=$PATH:/usr/sbin:/sbin
 echo
 echo "system=$(uname -s)"
 echo "python=$(/usr/bin/python3 -V 2>/dev/null)"
-for name in apt-get dockerd pyswarm conmon crun runc podman skopeo tini; do command -v $name >/dev/null && echo has=$name; done
+for name in apt-get dockerd pyswarm conmon crun runc podman skopeo tini; do
+    command -v $name >/dev/null && echo has=$name
+done
 test -d /run/systemd/system && echo has=systemd
 test -e /var/lib/pyswarm/node.json && echo has=state
 test -e /var/lib/pyswarm/native/selected && echo has=native

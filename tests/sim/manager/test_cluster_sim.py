@@ -1,8 +1,8 @@
 """Whole clusters in simulated time. They must keep the rules in tests/support/cluster_sim during two minutes of random
 failures, and must settle afterwards.
 
-`CLUSTER_SEEDS=17,18` or `CLUSTER_SEEDS=0-999` selects the seeds, also of the runs with volumes, images, routes
-and encryption. A failure prints its seed.
+`CLUSTER_SEEDS=17,18` or `CLUSTER_SEEDS=0-999` selects the seeds, also of the runs with volumes, images, routes,
+encryption and native nodes. A failure prints its seed.
 """
 
 import os
@@ -13,6 +13,7 @@ import pytest
 from core.model import TransferStep
 from tests.support.cluster_sim.encryption_run import EncryptionSimulation
 from tests.support.cluster_sim.image_run import ImageSimulation
+from tests.support.cluster_sim.native_run import NativeSimulation
 from tests.support.cluster_sim.route_run import RouteSimulation
 from tests.support.cluster_sim.run import ACTS, run_seed
 from tests.support.cluster_sim.volume_run import VolumeSimulation
@@ -23,6 +24,7 @@ DEFAULT_VOLUME_SEEDS = "0-14"
 DEFAULT_IMAGE_SEEDS = "0-9"
 DEFAULT_ENCRYPTION_SEEDS = "0-5"
 DEFAULT_ROUTE_SEEDS = "0-2"
+DEFAULT_NATIVE_SEEDS = "0-2"
 SEEDS_FOR_ALL_ACTIONS = 50
 DONE: Counter[str] = Counter()
 OUTCOMES: Counter[str] = Counter()
@@ -68,6 +70,12 @@ def test_cluster_with_encryption_keeps_all_rules_and_settles(seed: int) -> None:
     OUTCOMES.update(run_seed(seed, kind=EncryptionSimulation).outcomes)
 
 
+@pytest.mark.parametrize("seed", seeds(DEFAULT_NATIVE_SEEDS))
+def test_cluster_with_native_nodes_keeps_all_rules_and_settles(seed: int) -> None:
+    print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__} -k native")
+    OUTCOMES.update(run_seed(seed, kind=NativeSimulation).outcomes)
+
+
 def test_seed_is_repeatable() -> None:
     assert run_seed(3) == run_seed(3)
     assert run_seed(3, 60, VolumeSimulation) == run_seed(3, 60, VolumeSimulation)
@@ -85,6 +93,9 @@ if len(seeds()) >= SEEDS_FOR_ALL_ACTIONS:
 
     def test_tasks_start_in_encrypted_networks_and_nodes_switch_their_keys() -> None:
         assert {"encrypted start", "switch"} <= OUTCOMES.keys()
+
+    def test_both_kinds_of_node_get_tasks() -> None:
+        assert {"native task", "task for an engine"} <= OUTCOMES.keys()
 
     def test_canaries_end_in_each_way() -> None:
         assert {"canary promoted", "canary with errors", "canary failed", "old task replaced"} <= OUTCOMES.keys()

@@ -4,7 +4,6 @@ This is the program of a guest in QEMU, because it changes the whole system. Its
 """
 
 import json
-import os
 import subprocess
 import sys
 import time
@@ -105,7 +104,8 @@ def check_service() -> None:
     expect("a task whose health check is confined runs", (found["State"], found.get("Err")), ("running", None))
     pid, expected = found["ContainerStatus"]["PID"], [str(32 * MIB), str(32 * MIB), "50000 100000", "40"]
     expect("its profile", Path(f"/proc/{pid}/attr/current").read_text(), "pyswarm-default (enforce)\n")
-    expect("its runtime", os.listdir(STATE / "native/runtime"), ["crun"])
+    records = STATE.glob("native/containers/*/container.json")
+    expect("its runtime", {json.loads(record.read_text())["runtime"] for record in records}, {"crun"})
     expect("its limits", limits_of(pid), expected)
     expect("its published port", wait_for("the port answers", page), b"hello\n")
     shell("systemctl daemon-reload; systemctl restart pyswarm")

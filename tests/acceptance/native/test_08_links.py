@@ -1,5 +1,6 @@
 """Symbolic links in an image point to a folder of the host. No task reads or changes that folder."""
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -50,7 +51,8 @@ def node(request: pytest.FixtureRequest) -> Iterator[Cluster]:
         cluster.form(*SLOW_HEARTBEAT)
         cluster.pyswarm("m1", "secret", "create", "word", "-", input=b"hidden\n")
         yield cluster
-        assert [path.name for path in host.path(CONTAINERS).with_name("runtime").iterdir()] == [request.param]
+        records = host.path(CONTAINERS).glob("*/container.json")
+        assert {json.loads(record.read_text())["runtime"] for record in records} == {request.param}
 
 
 def content(folder: Path) -> dict[str, str]:

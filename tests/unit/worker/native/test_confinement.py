@@ -88,6 +88,7 @@ def test_keys_of_a_seccomp_profile_have_any_case_as_in_docker():
         b"unconfined",
         b"[" * 5000,
         b'{"defaultAction": 1}',
+        b'{"defaultAction": "A", "defaultErrnoRet": "n/a"}',
         b'{"defaultAction": "A", "syscalls": [1]}',
         b'{"defaultAction": "A", "syscalls": [{"action": "A"}]}',
         b'{"defaultAction": "A", "syscalls": [{"names": [1], "action": "A"}]}',

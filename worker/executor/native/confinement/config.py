@@ -69,7 +69,7 @@ def oci_config(
     if security.protects_system_paths:
         linux |= {"maskedPaths": [*_MASKED_PATHS, *host.more_masked_paths], "readonlyPaths": list(_READ_ONLY_PATHS)}
     if security.seccomp != UNCONFINED:
-        profile = default_seccomp if security.seccomp == BUILTIN else security.seccomp
+        profile = default_seccomp if security.seccomp == BUILTIN else security.seccomp_profile
         linux["seccomp"] = seccomp_filter(profile, security.capabilities, host)
     if propagation := root_propagation(mounts):
         linux["rootfsPropagation"] = propagation

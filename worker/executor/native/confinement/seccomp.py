@@ -15,7 +15,14 @@ from worker.task_errors import TaskError
 
 _ARCHITECTURES = {"amd64": "X86_64", "arm64": "AARCH64"}
 """Names of libseccomp that differ from Docker's by more than the case."""
-_SETTINGS = ("defaultAction", "defaultErrnoRet", "architectures", "flags", "listenerPath", "listenerMetadata")
+_SETTINGS = {
+    "defaultAction": str,
+    "defaultErrnoRet": int,
+    "architectures": list,
+    "flags": list,
+    "listenerPath": str,
+    "listenerMetadata": str,
+}
 
 
 @functools.lru_cache(maxsize=16)
@@ -35,7 +42,9 @@ def _filter(profile: object, capabilities: frozenset[str], host: Host) -> dict[s
     if not _field(settings, "defaultAction", str):
         raise ValueError("it needs a defaultAction, such as SCMP_ACT_ERRNO")
     architecture = "x86" if re.fullmatch("i.86", host.machine) else architecture_name(host.machine)
-    result = {key: settings[key.lower()] for key in _SETTINGS if settings.get(key.lower()) is not None}
+    result = {
+        key: _field(settings, key, kind) for key, kind in _SETTINGS.items() if settings.get(key.lower()) is not None
+    }
     own = f"SCMP_ARCH_{_ARCHITECTURES.get(architecture, architecture.upper())}"
     for entry in _objects(settings, "archMap"):
         if settings.get("architectures"):

@@ -28,7 +28,8 @@ _DEFAULT_CAPABILITIES = frozenset(
 class Security(NamedTuple):
     capabilities: frozenset[str]
     seccomp: str
-    """UNCONFINED, BUILTIN, or a profile in JSON."""
+    """UNCONFINED, BUILTIN, or any other text for `seccomp_profile`."""
+    seccomp_profile: str
     apparmor: str
     """The profile's name; empty on a host without AppArmor."""
     no_new_privileges: bool
@@ -41,13 +42,14 @@ def security_of(spec: ContainerSpec, host: Host) -> Security:
     options, privileges = spec.run_options or RunOptions(), spec.privileges or Privileges()
     given = {key: value or "true" for key, _, value in (text.partition("=") for text in options.security_opt)}
     if privileges.seccomp == "custom":
-        seccomp = " " + privileges.seccomp_profile.decode(errors="replace")  # never equal to the name of a mode
+        seccomp = privileges.seccomp
     else:
         seccomp = UNCONFINED if options.privileged or privileges.seccomp == UNCONFINED else BUILTIN
     apparmor = UNCONFINED if options.privileged or privileges.apparmor == "disabled" else ""
     return Security(
         capabilities=host.capabilities if options.privileged else _capabilities(spec, host),
         seccomp=given.get("seccomp", seccomp),
+        seccomp_profile=given.get("seccomp", privileges.seccomp_profile.decode(errors="replace")),
         apparmor=_apparmor(given.get("apparmor", apparmor), host),
         no_new_privileges=given.get("no-new-privileges", "true" if privileges.no_new_privileges else "") == "true",
         protects_system_paths=not options.privileged and "systempaths" not in given,

@@ -42,6 +42,7 @@ _MOUNT = "mount -t tmpfs tmpfs /tmp"
 _OWN_STATE = "cat /proc/self/attr/current; grep -E '^(CapEff|Seccomp):' /proc/self/status"
 _CONFINED = "pyswarm-default (enforce) CapEff: 00000000a80425fb Seccomp: 2"
 api = Client(f"unix://{DEFAULT_SOCKET}")
+failures: list[str] = []
 
 
 def shell(script: str) -> None:
@@ -49,8 +50,10 @@ def shell(script: str) -> None:
 
 
 def expect(what: str, found: object, expected: object) -> None:
-    assert found == expected, f"{what}: {found!r} instead of {expected!r}"
-    print(f"[{time.monotonic():.0f} s] {what}: {found!r}", flush=True)
+    """Record a failure and continue, because each run takes long."""
+    print(f"{what}: {found!r}", flush=True)
+    if found != expected:
+        failures.append(f"{what}: {found!r} instead of {expected!r}")
 
 
 def create(name: str, script: str, container: Any = (), template: Any = (), service: Any = ()) -> None:
@@ -92,7 +95,7 @@ def start_node() -> None:
 def check_missing_parser(package: str) -> None:
     error = result("early", "true")
     expect("without apparmor_parser, a task fails", "install the package apparmor" in error or error, True)
-    shell(f"dpkg-deb --fsys-tarfile {package} | tar -x --keep-directory-symlink -C / ./etc ./sbin")
+    shell(f"dpkg-deb --fsys-tarfile {package} | tar -x --keep-directory-symlink -C /")
 
 
 def check_service() -> None:
@@ -150,3 +153,4 @@ if __name__ == "__main__":
     check_service()
     check_profiles()
     check_cgroups()
+    assert not failures, "\n".join(failures)

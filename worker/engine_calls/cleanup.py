@@ -65,20 +65,20 @@ class Cleanup:
             await asyncio.wait(tuple(self._ending))
 
     async def _end(self, exec_id: str, hurry: asyncio.Event) -> None:
-        leader = await self._find(exec_id, hurry)
-        if leader is None:
+        session = await self._find(exec_id, hurry)
+        if session is None:
             return
-        if leader:
+        if session:
             log.info("ending a command in a container, because its user is gone", id=exec_id)
-            await _end_session(leader, hurry)
+            await _end_session(session, hurry)
         self.ended(exec_id)
 
     async def _find(self, exec_id: str, hurry: asyncio.Event) -> int | None:
-        """Return the result of `_process` when the engine answers, or None if the daemon stops first."""
+        """Return the result of `_session` when the engine answers, or None if the daemon stops first."""
         is_logged = False
         while True:
             try:
-                return await self._process(exec_id)
+                return await self._session(exec_id)
             except Unavailable as error:
                 if not is_logged:
                     log.warning("a command in a container may still run", id=exec_id, reason=error.message)
@@ -87,8 +87,8 @@ class Cleanup:
             if hurry.is_set():
                 return None
 
-    async def _process(self, exec_id: str) -> int:
-        """Return the command's process id, or 0 if the process has ended or does not start within HANG_UP_SECONDS.
+    async def _session(self, exec_id: str) -> int:
+        """Return the command's session id, or 0 if the command has ended or does not start within HANG_UP_SECONDS.
 
         Raises Unavailable if the engine does not answer.
         """
@@ -97,7 +97,7 @@ class Cleanup:
             details = await self._inspect(exec_id)
             if details.get("Running") and details["Pid"]:
                 process = int(details["Pid"])
-                return process if is_in_container(process, details["ContainerID"]) else 0
+                return _session_of(process) if is_in_container(process, details["ContainerID"]) else 0
             if not details or details["ExitCode"] is not None or time.monotonic() > end:
                 return 0
             await asyncio.sleep(_CHECK_SECONDS)
@@ -116,14 +116,14 @@ class Cleanup:
             raise EngineGone(self._engine.url) from None
 
 
-async def _end_session(leader: int, hurry: asyncio.Event) -> None:
-    """End all processes of the session that `leader` leads. The engine starts each command in a new session."""
-    _signal(leader, signal.SIGHUP)
+async def _end_session(session: int, hurry: asyncio.Event) -> None:
+    """End all processes of the session. Each command gets a new one, but with crun it is not the session's leader."""
+    _signal(session, signal.SIGHUP)
     with suppress(TimeoutError):
         async with asyncio.timeout(HANG_UP_SECONDS):
-            while _members(leader) and not hurry.is_set():
+            while _members(session) and not hurry.is_set():
                 await _pause(hurry, _CHECK_SECONDS)
-    _signal(leader, signal.SIGKILL)
+    _signal(session, signal.SIGKILL)
 
 
 async def _pause(hurry: asyncio.Event, seconds: float) -> None:
@@ -133,14 +133,14 @@ async def _pause(hurry: asyncio.Event, seconds: float) -> None:
             await hurry.wait()
 
 
-def _signal(leader: int, number: signal.Signals) -> None:
-    for process in _members(leader):
+def _signal(session: int, number: signal.Signals) -> None:
+    for process in _members(session):
         with suppress(ProcessLookupError):
             os.kill(process, number)
 
 
-def _members(leader: int) -> list[int]:
-    return [process for process in psutil.pids() if _session_of(process) == leader]
+def _members(session: int) -> list[int]:
+    return [process for process in psutil.pids() if _session_of(process) == session]
 
 
 def _session_of(process: int) -> int:

@@ -7,8 +7,10 @@ import fcntl
 import json
 import os
 import pty
+import re
 import select
 import signal
+import socket
 import struct
 import subprocess
 import termios
@@ -18,9 +20,10 @@ from pathlib import Path
 
 import pytest
 
+from core.errors import PyswarmError
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.tools.dev.init import HYBRID_CGROUPS
-from tests.support.lab import PYSWARM, SLOW_HEARTBEAT, Cluster, end, ignoring_errors, new_hosts
+from tests.support.lab import PYSWARM, SERVE, SLOW_HEARTBEAT, Cluster, end, ignoring_errors, new_hosts
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
@@ -51,6 +54,7 @@ def create(cluster: Cluster, service: str, node: str, *flags: str, script: str) 
 
 
 def container_of(cluster: Cluster, service: str) -> str:
+    cluster.wait_running(service, 1, "m2")
     return str(cluster.wait_running(service, 1)[0]["Status"]["ContainerStatus"]["ContainerID"])
 
 
@@ -197,6 +201,43 @@ def test_pyswarm_stats_include_native_tasks(cluster: Cluster) -> None:
     assert "w2" in rows
 
 
+def test_metrics_and_port_forward_reach_native_tasks(cluster: Cluster) -> None:
+    create(cluster, "web", "w1", script=SERVE)
+    metrics = cluster.host("w1").run("curl", "--silent", "http://127.0.0.1:9377/metrics").stdout.decode()
+    assert re.search(r'^container_memory_usage_bytes\{.*service_name="web".*\} [1-9]', metrics, re.MULTILINE)
+    with subprocess.Popen(cluster.host("m1").command(PYSWARM, "port-forward", "web", "8099:80")) as forwarding:
+        try:
+            fetch = ("curl", "--silent", "http://127.0.0.1:8099")
+            name = wait_for("the task responds", lambda: cluster.host("m1").run(*fetch, check=False).stdout)
+        finally:
+            end(forwarding)
+    assert name == docker(cluster, "m1", "exec", container_of(cluster, "web"), "hostname").stdout
+    cluster.pyswarm("m1", "service", "rm", "web")
+
+
+def test_invalid_requests_get_an_error_that_names_the_problem(cluster: Cluster) -> None:
+    api, place = cluster.api("w1"), f"/containers/{container_of(cluster, 'w1')}"
+    for path, body, problem in [
+        (f"{place}/exec", {"Cmd": []}, "No exec command"),
+        (f"{place}/exec", {"Cmd": "ls"}, "Cmd"),
+        (f"{place}/exec", {"Cmd": ["ls"], "User": "nobody-here"}, "nobody-here"),
+        (f"{place}/exec", {"Cmd": ["ls"], "WorkingDir": "relative"}, "relative"),
+        (f"{place}/exec", {"Cmd": ["ls"], "ConsoleSize": [1]}, "ConsoleSize"),
+        (f"{place}/kill?signal=NOTHING", None, "invalid signal"),
+        (f"{place}/resize?h=-1&w=1", None, "invalid h"),
+        ("/containers/nothing/exec", {"Cmd": ["ls"]}, "No such container"),
+        (f"/exec/{'0' * 64}/start", {}, "No such exec"),
+        ("/volumes/create", {"Name": "../out"}, "invalid name"),
+        ("/volumes/create", {"Name": "a", "Driver": "nfs"}, "only the volume driver local"),
+    ]:
+        with pytest.raises(PyswarmError, match=problem):
+            api.post(path, body)
+    exec_id = api.post(f"{place}/exec", {"Cmd": ["true"]})["Id"]
+    api.post(f"/exec/{exec_id}/start", {"Detach": True})
+    with pytest.raises(PyswarmError, match="already been started"):
+        api.post(f"/exec/{exec_id}/start", {"Detach": True})
+
+
 def test_follow_loses_and_repeats_no_line_across_rotations(cluster: Cluster) -> None:
     lines = 60_000
     script = (
@@ -222,9 +263,24 @@ def test_follow_loses_and_repeats_no_line_across_rotations(cluster: Cluster) -> 
     cluster.pyswarm("m1", "service", "rm", "count")
 
 
+def test_driver_journald_also_writes_to_the_journal(cluster: Cluster) -> None:
+    folder = cluster.host("w1").path("/run/systemd/journal")
+    folder.mkdir(parents=True)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as journal:
+        journal.bind(str(folder / "socket"))
+        journal.settimeout(60)
+        create(cluster, "journal", "w1", "--log-driver", "journald", "--log-opt", "tag=mine", script="echo a; sleep 99")
+        while b"CONTAINER_TAG=mine" not in (entry := journal.recv(1 << 16)):
+            pass
+    assert entry.startswith(b"MESSAGE")
+    assert docker(cluster, "m1", "logs", container_of(cluster, "journal")).stdout == b"a\n"
+    cluster.pyswarm("m1", "service", "rm", "journal")
+
+
 def test_driver_none_keeps_no_log(cluster: Cluster) -> None:
     create(cluster, "silent", "w1", "--log-driver", "none", script="echo a; sleep 1000")
-    assert "does not support reading" in cluster.pyswarm("m1", "service", "logs", "silent", check=False)
+    done = cluster.host("m1").run("pyswarm", "service", "logs", "silent", check=False)
+    assert (done.stdout, b"does not support reading" in done.stderr) == (b"", True)
     cluster.pyswarm("m1", "service", "rm", "silent")
 
 
@@ -280,7 +336,7 @@ def test_command_of_a_remote_user_ends_without_its_client_or_daemon(cluster: Clu
             end(client)
         else:
             os.kill(cluster.daemon("w1"), signal.SIGKILL)
-            wait_for("the daemon has ended", lambda: not cluster.api("w1").is_up())
+            wait_for("the daemon has ended", ignoring_errors(lambda: not cluster.api("w1").is_up()))
             cluster.start_daemons("w1")
     has_ended = ignoring_errors(lambda: "sleep 100000" in (top := processes(cluster, "w1")) and "4321" not in top)
     wait_for("only the task's own processes run", has_ended)

@@ -81,7 +81,7 @@ class Exec:
             if not self.state().is_running:
                 return
             if pid := self.pid():
-                os.kill(-pid if os.getpgid(pid) == pid else pid, signal.SIGKILL)
+                os.killpg(os.getpgid(pid), signal.SIGKILL)
             else:
                 ProcessId(*self._required(MONITOR)).signal(signal.SIGKILL)  # the runtime ends with its parent
 

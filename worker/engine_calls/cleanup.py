@@ -6,7 +6,7 @@ import signal
 import time
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import aiohttp
 import psutil
@@ -24,6 +24,11 @@ _RETRY_SECONDS = 5.0
 """Seconds between attempts to reach an engine that does not answer."""
 
 log = logger("node.exec")
+
+
+class _Session(NamedTuple):
+    id: int = 0
+    container_id: str = ""
 
 
 class Cleanup:
@@ -68,12 +73,12 @@ class Cleanup:
         session = await self._find(exec_id, hurry)
         if session is None:
             return
-        if session:
+        if session.id:
             log.info("ending a command in a container, because its user is gone", id=exec_id)
             await _end_session(session, hurry)
         self.ended(exec_id)
 
-    async def _find(self, exec_id: str, hurry: asyncio.Event) -> int | None:
+    async def _find(self, exec_id: str, hurry: asyncio.Event) -> _Session | None:
         """Return the result of `_session` when the engine answers, or None if the daemon stops first."""
         is_logged = False
         while True:
@@ -87,8 +92,8 @@ class Cleanup:
             if hurry.is_set():
                 return None
 
-    async def _session(self, exec_id: str) -> int:
-        """Return the command's session id, or 0 if the command has ended or does not start within HANG_UP_SECONDS.
+    async def _session(self, exec_id: str) -> _Session:
+        """Return the command's session. Its id is 0 if the command has ended or does not start within HANG_UP_SECONDS.
 
         Raises Unavailable if the engine does not answer.
         """
@@ -96,10 +101,10 @@ class Cleanup:
         while True:
             details = await self._inspect(exec_id)
             if details.get("Running") and details["Pid"]:
-                process = int(details["Pid"])
-                return _session_of(process) if is_in_container(process, details["ContainerID"]) else 0
+                process, container = int(details["Pid"]), details["ContainerID"]
+                return _Session(_session_of(process), container) if is_in_container(process, container) else _Session()
             if not details or details["ExitCode"] is not None or time.monotonic() > end:
-                return 0
+                return _Session()
             await asyncio.sleep(_CHECK_SECONDS)
 
     async def _inspect(self, exec_id: str) -> dict[str, Any]:
@@ -116,7 +121,7 @@ class Cleanup:
             raise EngineGone(self._engine.url) from None
 
 
-async def _end_session(session: int, hurry: asyncio.Event) -> None:
+async def _end_session(session: _Session, hurry: asyncio.Event) -> None:
     """End all processes of the session. Each command gets a new one, but with crun it is not the session's leader."""
     _signal(session, signal.SIGHUP)
     with suppress(TimeoutError):
@@ -133,14 +138,15 @@ async def _pause(hurry: asyncio.Event, seconds: float) -> None:
             await hurry.wait()
 
 
-def _signal(session: int, number: signal.Signals) -> None:
+def _signal(session: _Session, number: signal.Signals) -> None:
     for process in _members(session):
         with suppress(ProcessLookupError):
             os.kill(process, number)
 
 
-def _members(session: int) -> list[int]:
-    return [process for process in psutil.pids() if _session_of(process) == session]
+def _members(session: _Session) -> list[int]:
+    found = (process for process in psutil.pids() if _session_of(process) == session.id)
+    return [process for process in found if is_in_container(process, session.container_id)]
 
 
 def _session_of(process: int) -> int:

@@ -24,6 +24,7 @@ _ROUTES: tuple[Route, ...] = (
     ("*", "/containers/{ref}/archive", containers.refuse_copy),
     ("GET", "/images/json", stores.list_images),
     ("GET", "/images/{ref:.+}/json", stores.inspect_image),
+    ("DELETE", "/images/{ref:.+}", stores.remove_image),
     ("GET", "/distribution/{ref:.+}/json", stores.distribution),
     ("GET", "/networks", networks.list_networks),
     ("GET", "/networks/{ref}", networks.inspect),

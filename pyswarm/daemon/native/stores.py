@@ -14,6 +14,7 @@ from pyswarm.daemon.wire.json_types import Json, show_time
 from worker.executor.native.images.registries import look_up
 from worker.executor.native.volumes.folders import Volume
 from worker.executor.native.volumes.options import device_mount
+from worker.images.local import LocalImage
 
 _DRIVER = "local"
 
@@ -41,10 +42,24 @@ async def list_images(request: web.Request) -> web.Response:
 
 
 async def inspect_image(request: web.Request) -> web.Response:
+    image = await _image(request)
+    return json_response({"Id": image.id, "Size": image.size, "Os": "linux", "Architecture": image.architecture})
+
+
+async def remove_image(request: web.Request) -> web.Response:
+    images, name = (await backend_of(request)).images, request.match_info["ref"]
+    await _image(request)
+    await asyncio.shield(images.remove(name))
+    if await images.find(name) is not None:
+        raise InvalidArgument("the native executor removes an image only by its names: use NAME:TAG")
+    return json_response([{"Untagged": name}])
+
+
+async def _image(request: web.Request) -> LocalImage:
     name = request.match_info["ref"]
     if (image := await (await backend_of(request)).images.find(name)) is None:
         raise NotFound(f"No such image: {name}")
-    return json_response({"Id": image.id, "Size": image.size, "Os": "linux", "Architecture": image.architecture})
+    return image
 
 
 async def distribution(request: web.Request) -> web.Response:

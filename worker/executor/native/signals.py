@@ -1,21 +1,20 @@
 """Parses the names of signals, as Docker does."""
 
-import re
 import signal
 
 from worker.task_errors import TaskError
 
-_ALIASES = {"CLD": "CHLD", "IOT": "ABRT", "POLL": "IO"}
+_REAL_TIME = range(1, 16)
+_NUMBERS = {
+    **{name.removeprefix("SIG"): int(number) for name, number in signal.Signals.__members__.items()},
+    **{f"RTMIN+{offset}": signal.SIGRTMIN + offset for offset in _REAL_TIME},
+    **{f"RTMAX-{offset}": signal.SIGRTMAX - offset for offset in _REAL_TIME},
+    **{str(number): number for number in range(1, signal.SIGRTMAX + 1)},
+}
 
 
 def parse_signal(text: str) -> int:
     """Return the number of a signal such as `15`, `term`, `SIGTERM` or `SIGRTMIN+3`. Raises TaskError."""
-    number = 0
-    if re.fullmatch(r"[0-9]{1,2}", text):
-        number = int(text)
-    elif found := re.fullmatch(r"(?:SIG)?(?:(RTMIN)(\+[0-9]{1,2})|(RTMAX)(-[0-9]{1,2})|([A-Z0-9]+))", text.upper()):
-        name = found[1] or found[3] or _ALIASES.get(found[5], found[5])
-        number = signal.Signals.__members__.get(f"SIG{name}", 0) + int(found[2] or found[4] or 0)
-    if not 0 < number <= signal.SIGRTMAX:
-        raise TaskError(f"invalid signal: {text}; use a name such as SIGTERM, or a number")
-    return number
+    if number := _NUMBERS.get(text.upper().removeprefix("SIG")):
+        return number
+    raise TaskError(f"invalid signal: {text}; use a name such as SIGTERM, or a number")

@@ -26,7 +26,7 @@ def leftovers(host: Host) -> list[str]:
     return [
         *monitors(host).values(),
         *(line for line in mounts if CONTAINERS in line),
-        *(link["ifname"] for link in links if link.get("ifname", "eth0") != "eth0"),
+        *(link["ifname"] for link in links if link.get("ifname", "eth0") not in ("eth0", "pyswarm-dns")),
         *(str(group) for group in groups if group.is_dir()),
         *map(str, host.path(CONTAINERS).parent.glob("runtime/*/[0-9a-f]*")),
     ]

@@ -8,14 +8,16 @@ import asyncio
 import os
 import socket
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from core.logs import logger
 from core.model import RunOptions
 from worker.executor.native import logs, monitor, mounts, process
+from worker.executor.native.compiled_filters import CompiledFilters
 from worker.executor.native.confinement.build import build_config
 from worker.executor.native.confinement.facts import Bind, Place
 from worker.executor.native.container import NativeContainer
@@ -43,6 +45,7 @@ class Lifecycle:
     def __init__(self, networks: TaskNetworks, volumes: TaskVolumes) -> None:
         self._networks = networks
         self._volumes = volumes
+        self._filters = CompiledFilters()
 
     async def set_up(self, container: NativeContainer, attachments: Sequence[Attachment]) -> None:
         """Create the container's first process, which waits for `release`, and record that the container runs.
@@ -55,9 +58,10 @@ class Lifecycle:
         monitor.clear(folder)
         folder.rootfs.mkdir()
         with closing(await self._networks.connect(container.task, attachments, folder.path, hostname)) as connection:
-            await self._write_bundle(container, connection, hostname)
+            config = await self._write_bundle(container, connection, hostname)
             options = logs.monitor_options(container.task, folder)
             created = await monitor.create(container, options, [held.fileno() for held in connection.sockets])
+        self._filters.keep(config, container.runtime.root / container.id)
         for pid, _ in created:
             with suppress(ProcessLookupError):
                 os.setpriority(os.PRIO_PROCESS, pid, 0)  # they have inherited the daemon's higher priority
@@ -121,16 +125,19 @@ class Lifecycle:
         except (OSError, TaskError) as error:
             raise TemporaryError(f"cannot remove the container: {error}") from error
 
-    async def _write_bundle(self, container: NativeContainer, connection: Connection, hostname: str) -> None:
+    async def _write_bundle(
+        self, container: NativeContainer, connection: Connection, hostname: str
+    ) -> Mapping[str, Any]:
+        """Mount the root and the volumes, and write and return the OCI configuration."""
         record, folder = container.record, container.folder
         await asyncio.to_thread(_mount_root, container)
         volumes = await self._volumes.mount(record.task, record.image_config, folder.path, folder.rootfs)
         files = [(Path(mount.source), mount.target, True) for mount in record.files]
         binds = [Bind(*bind) for bind in (*connection.binds, *files)]
         place = Place(folder.rootfs, record.cgroup, connection.namespace, hostname, binds, volumes)
-        await asyncio.to_thread(
-            lambda: write_json(folder.config, build_config(record.task, record.image_config, place))
-        )
+        config = self._filters.added_to(await asyncio.to_thread(build_config, record.task, record.image_config, place))
+        write_json(folder.config, config)
+        return config
 
 
 def _mount_root(container: NativeContainer) -> None:

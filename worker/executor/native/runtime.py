@@ -26,8 +26,7 @@ def find_runtime() -> str:
 class Runtime:
     name: str
     root: Path
-    """The folder for the runtime's own state. All containers share it, because crun keeps compiled seccomp filters
-    there."""
+    """The folder for the runtime's own state. All containers share it."""
 
     @property
     def program(self) -> str:

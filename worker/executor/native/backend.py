@@ -1,8 +1,11 @@
 """Puts together the parts that run tasks without an engine. Implements `worker.executor.backend.Backend`."""
 
 import asyncio
+import os
 
+from core.logs import logger
 from core.model import NodeDescription
+from worker import programs
 from worker.executor.backend import BackendSettings
 from worker.executor.native import execs, logs
 from worker.executor.native.containers import NativeContainers
@@ -13,6 +16,8 @@ from worker.executor.native.network.tasks import TaskNetworks
 from worker.executor.native.pauses import NativePauses
 from worker.executor.native.volume_engine import NativeVolumes
 from worker.executor.native.volumes.tasks import TaskVolumes
+
+log = logger("worker.native")
 
 
 class NativeBackend:
@@ -39,6 +44,9 @@ class NativeBackend:
     async def close(self) -> None:
         self._upkeep.cancel()
         await asyncio.wait([self._upkeep])
+        if self.containers.all() and await _is_host_stopping():
+            # Otherwise, systemd sends them SIGTERM after the network has gone, and waits 90 s for those that ignore it.
+            await self.containers.stop_all()
         await self.containers.close()
         await self.execs.close()
         await self.bridges.close()
@@ -46,6 +54,17 @@ class NativeBackend:
     async def _keep_up(self) -> None:
         """Run the background work, which must know the existing containers."""
         await self.containers.ready()
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self.images.keep_clean())
-            group.create_task(logs.rotate(self.containers.all))
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self.images.keep_clean())
+                group.create_task(logs.rotate(self.containers.all))
+        except Exception:
+            log.exception("logs are not rotated and images are not cleaned any more: restart the daemon")
+
+
+async def _is_host_stopping() -> bool:
+    """Return whether systemd stops this daemon because the host is shut down or restarted."""
+    if "INVOCATION_ID" not in os.environ:  # systemd has not started the daemon
+        return False
+    output, _ = await programs.run("systemctl", "is-system-running")
+    return output.strip() == "stopping"

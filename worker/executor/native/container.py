@@ -30,6 +30,8 @@ class NativeContainer(Container):
         self.health = Health()
         """It has a meaning only with a `check`."""
         self.pause_count = 0
+        self.changing = asyncio.Lock()
+        """Keeps a removal, for example for a volume's sake, from overlapping with the start."""
         self._listener = listener
 
     @property

@@ -7,9 +7,11 @@ import shutil
 import signal
 import time
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Collection, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Coroutine, Sequence
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
+from typing import Any
 
 from core.clock import SECOND
 from core.defaults import grace_period
@@ -75,7 +77,10 @@ class NativeContainers:
         self._run_check = run_check
         self._lifecycle = Lifecycle(networks, volumes)
         self._by_task: dict[str, NativeContainer] = {}
-        self._watchers: dict[str, asyncio.Task[None]] = {}
+        self._jobs: set[asyncio.Task[None]] = set()
+        """The starts in progress, and a watcher for each running container."""
+        self._best_runtime = cache(find_runtime)
+        self._runtime = cache(lambda name: Runtime(name, self._runtime_root))
         self._adopted = asyncio.Event()
 
     # For the other parts of this backend
@@ -93,16 +98,21 @@ class NativeContainers:
         found = found or [container for container in self.all() if reference and container.id.startswith(reference)]
         return found[0] if len(found) == 1 else None
 
+    async def stop_all(self) -> None:
+        """Stop the running containers, each with its own signal and grace period."""
+        running = [container for container in self.all() if container.started and container.is_running]
+        await asyncio.gather(*map(self.stop, running), return_exceptions=True)
+
     async def leave(self) -> None:
         """Remove the parent of the containers' cgroups, unless it is in use."""
         await asyncio.to_thread(Cgroup(self._cgroup_parent).remove_if_empty)
 
     async def close(self) -> None:
-        """Stop watching the containers. They keep running."""
-        watchers = list(self._watchers.values())
-        for watcher in watchers:
-            watcher.cancel()
-        await asyncio.gather(*watchers, return_exceptions=True)
+        """Stop watching the containers. They keep running, and the next backend repeats an unfinished start."""
+        while self._jobs:
+            for job in self._jobs:
+                job.cancel()
+            await asyncio.wait(self._jobs)
 
     # The methods of `Containers`
 
@@ -139,7 +149,7 @@ class NativeContainers:
         if await self.find(task.id) is not None:
             return
         check_native(task)
-        runtime, container_id = find_runtime(), os.urandom(32).hex()
+        runtime, container_id = self._best_runtime(), os.urandom(32).hex()
         image = await self._images.acquire(task.id, new.image, (spec.run_options or RunOptions()).platform)
         cgroup = f"{self._cgroup_parent}/{container_id}"
         record = Record(
@@ -165,13 +175,14 @@ class NativeContainers:
         container.emit("create")
 
     async def start(self, container: Container, task: Task, attachments: Sequence[Attachment]) -> Running:
-        own = self._by_task.get(task.id)
-        if own is None:
-            raise ContainerGone
-        if own.state.status is Status.CREATED:
-            await self._start(own, attachments)
-        elif own.is_running:  # an earlier daemon may have been killed just before this step
-            await self._lifecycle.release(own)
+        own = _own(container)
+        async with own.changing:
+            if self._by_task.get(task.id) is not own:
+                raise ContainerGone
+            if own.state.status is Status.CREATED:
+                await self._job(self._start(own, attachments))
+            elif own.is_running:  # an earlier daemon may have been killed just before this step
+                await self._lifecycle.release(own)
         return Running(own.state.pid, own.state.address, own.state.ports)
 
     async def stop(self, container: Container) -> None:
@@ -184,14 +195,15 @@ class NativeContainers:
     async def remove(self, task_id: str) -> None:
         if (container := await self.find(task_id)) is None:
             return
-        if container.started:
-            await _kill(container)
-        await self._lifecycle.tear_down(container)
-        await self._lifecycle.delete(container.folder)
-        self._images.release(task_id)
-        if self._by_task.pop(task_id, None) is not None:
-            container.end(None)
-            container.emit("destroy")
+        async with container.changing:
+            if container.started:
+                await _kill(container)
+            await self._lifecycle.tear_down(container)
+            await self._lifecycle.delete(container.folder)
+            self._images.release(task_id)
+            if self._by_task.pop(task_id, None) is not None:
+                container.end(None)
+                container.emit("destroy")
 
     async def user(self, container: Container) -> str:
         record = _own(container).record
@@ -213,7 +225,7 @@ class NativeContainers:
 
     def _container(self, record: Record) -> NativeContainer:
         folder = TaskFolder(self._folder / record.task.id)
-        return NativeContainer(record, folder, Runtime(record.runtime, self._runtime_root), self._emit)
+        return NativeContainer(record, folder, self._runtime(record.runtime), self._emit)
 
     def _emit(self, container: NativeContainer, action: str) -> None:
         self.recent.append((time.time_ns(), container, action))
@@ -249,8 +261,13 @@ class NativeContainers:
         container.started = True
         if container.check is None and container.is_running:
             container.record_health(True)
-        self._watchers[container.id] = asyncio.create_task(self._follow_to_end(container))
-        self._watchers[container.id].add_done_callback(lambda _: self._watchers.pop(container.id))
+        self._job(self._follow_to_end(container))
+
+    def _job(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+        job = asyncio.create_task(work)
+        self._jobs.add(job)
+        job.add_done_callback(self._jobs.discard)
+        return job
 
     async def _follow_to_end(self, container: NativeContainer) -> None:
         if (monitor := container.state.monitor) is not None:

@@ -2,6 +2,7 @@
 
 import shutil
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 
 from worker.executor.native.cgroups import Layout, layout
@@ -22,13 +23,13 @@ def find_runtime() -> str:
     return found
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Runtime:
     name: str
     root: Path
     """The folder for the runtime's own state. All containers share it."""
 
-    @property
+    @cached_property
     def program(self) -> str:
         return shutil.which(self.name) or self.name
 

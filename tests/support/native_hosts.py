@@ -4,6 +4,7 @@ import json
 from pathlib import Path
 from typing import Any
 
+from core.linux.dns_link import DNS_LINK
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
 from pyswarm.tools.dev.host import Host
 from tests.support.lab import Cluster
@@ -26,7 +27,7 @@ def leftovers(host: Host) -> list[str]:
     return [
         *monitors(host).values(),
         *(line for line in mounts if CONTAINERS in line),
-        *(link["ifname"] for link in links if link.get("ifname", "eth0") not in ("eth0", "pyswarm-dns")),
+        *(link["ifname"] for link in links if link.get("ifname", "eth0") not in ("eth0", DNS_LINK)),
         *(str(group) for group in groups if group.is_dir()),
         *map(str, host.path(CONTAINERS).parent.glob("runtime/*/[0-9a-f]*")),
     ]

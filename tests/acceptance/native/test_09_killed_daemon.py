@@ -45,7 +45,7 @@ def test_09_task_runs_once_and_leaves_nothing_whichever_step_the_kill_precedes(t
         if last_step.exists():
             steps.append(last_step.read_text())
             last_step.unlink()
-            wait_for("the daemon has died", lambda: not two.api("w1").is_up())
+            wait_for("the daemon has died", lambda: not any(" daemon" in text for text in host.processes().values()))
             two.start_daemons("w1")
         return condition
 

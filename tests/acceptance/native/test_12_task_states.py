@@ -88,6 +88,16 @@ def test_12_task_runs_only_once_it_is_healthy_and_fails_when_it_no_longer_is(mix
     assert outcomes(mixed, name) == [("failed", 137, UNHEALTHY + "ended with exit code 1")] * 2
 
 
+def test_12_each_task_gets_its_own_seccomp_filter_after_others_were_compiled(mixed: Cluster, name: str) -> None:
+    """The default filter allows `unshare` only with CAP_SYS_ADMIN."""
+    create(mixed, name, "unshare -U true", *ON_BOTH)
+    for number, change in enumerate(("--force", "--cap-add=SYS_ADMIN", "--force", "--cap-drop=SYS_ADMIN", ""), 1):
+        newest = sorted(ended(mixed, name, 2 * number), key=lambda task: task["CreatedAt"])[-2:]
+        assert [outcome(task)[1] for task in newest] == [0 if number in (3, 4) else 1] * 2
+        if change:
+            mixed.pyswarm("m1", "service", "update", "--detach", change, name)
+
+
 @pytest.mark.parametrize(("command", "code"), [("missing", 127), ("/missing", 127), ("/etc/hosts", 126)])
 def test_12_wrong_command_fails_the_start(mixed: Cluster, name: str, command: str, code: int) -> None:
     mixed.pyswarm("m1", "service", "create", "--detach", f"--name={name}", *ON_BOTH, "busybox", command)

@@ -17,7 +17,7 @@ from core.clock import SECOND
 from core.defaults import grace_period
 from core.files import make_private_folder
 from core.logs import logger
-from core.model import LogOptions, RunOptions, Task
+from core.model import LogOptions, MountType, RunOptions, Task
 from worker.executor.containers import (
     OUT_OF_MEMORY,
     Container,
@@ -35,6 +35,7 @@ from worker.executor.native.container import Listener, NativeContainer
 from worker.executor.native.folder import TaskFolder
 from worker.executor.native.images.store import NativeImages
 from worker.executor.native.lifecycle import Lifecycle
+from worker.executor.native.mounts import require_source
 from worker.executor.native.network.tasks import TaskNetworks
 from worker.executor.native.records import DAMAGED, Record, Status, current_boot, read_record, read_state, write_record
 from worker.executor.native.runtime import Runtime, find_runtime
@@ -238,6 +239,9 @@ class NativeContainers:
         parse_signal(container.stop_signal)
         logs.monitor_options(record.task, folder)
         try:
+            for mount in record.task.spec.container.mounts:
+                if mount.type == MountType.BIND:
+                    await asyncio.to_thread(require_source, mount)
             folder.path.mkdir(mode=0o700, exist_ok=True)
             await self._volumes.create(record.task)
             write_record(folder.record, record)

@@ -8,6 +8,9 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
+from core.model import Mount
+from worker.task_errors import TaskError
+
 BIND = 4096
 _DETACH = 2
 _NO_FOLLOW = 8
@@ -45,6 +48,12 @@ def mount_overlay(layers: Sequence[Path], target: Path) -> None:
         # Without `volatile`, each unmount syncs the whole disk. No task runs again after a crash of its host.
         folders = f"lowerdir={':'.join(map(short, layers))},upperdir={short(upper)},workdir={short(work)}"
         mount("overlay", target, "overlay", options=f"index=off,volatile,{folders}")
+
+
+def require_source(bind: Mount) -> None:
+    """Raise TaskError if the source of a bind mount is missing, unless the mount asks for its creation."""
+    if not (bind.bind and bind.bind.create_mountpoint) and not Path(bind.source).exists():
+        raise TaskError(f'invalid mount config for type "bind": bind source path does not exist: {bind.source}')
 
 
 def _error(path: Path) -> OSError:

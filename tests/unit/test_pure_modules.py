@@ -69,6 +69,7 @@ PURE_MODULES = {
     "worker/engine_calls": "allowed network_names terminal_size",
     "worker/executor": "labels pull_policy",
     "worker/executor/docker": "config describe health logs run_options",
+    "worker/executor/native": "health",
     "worker/executor/native/images": "cleaning names",
     "worker/executor/native/confinement": "config devices facts limits mounts process seccomp security users",
     "worker/executor/native/logs": "settings",

@@ -31,7 +31,10 @@ class Bridges(Protocol):
         ...
 
     async def remove_others(self, kept: Collection[str]) -> set[str]:
-        """Remove the bridges of the networks whose ids are not in `kept`. Return the ids that containers still use."""
+        """Remove the bridges of the networks whose ids are not in `kept`.
+
+        Return the ids of those that containers still use. They may be shortened by `plan.short`.
+        """
         ...
 
 

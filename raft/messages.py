@@ -113,6 +113,8 @@ class ReadRequest(Message):
 
     round: int
     """Increases with each request of a member."""
+    accepts_commit: bool = True
+    """Whether the member uses `ReadReply.commit_index`. Versions up to 0.2.0 do not."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,3 +123,5 @@ class ReadReply(Message):
 
     round: int
     index: int
+    commit_index: int = 0
+    """The leader's commit index, which saves an Append and its response before the read."""

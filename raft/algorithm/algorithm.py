@@ -265,7 +265,7 @@ class Algorithm:
         request = self._reads.request(term, leader, now)
         if self._peers.is_leader:
             if request is not None:
-                self._asked_to_read(self._own_id, request.round)
+                self._asked_to_read(self._own_id, request.round, informed=True)
             proven = self._reads.proven(term, self._guard.led_at(now)) if self._reads.are_asked else []
             for member, reply in proven:
                 if member == self._own_id:
@@ -278,11 +278,12 @@ class Algorithm:
                 self._queue(leader, request)
         self._confirm_reads()
 
-    def _asked_to_read(self, member: str, round_: int) -> None:
+    def _asked_to_read(self, member: str, round_: int, informed: bool) -> None:
+        """Record a request for a read index. `informed` is true if the member needs no Append for the commit index."""
         now, committed = self._now(), self._peers.committed
         # The commit index may be too low until this leader's first entry is committed. `ready_at` is the entry's index.
         self._reads.asked(member, round_, max(committed, self._proposing.ready_at), now)
-        informed = member == self._own_id or self._sent_commits.get(member, 0) >= committed
+        informed = informed or self._sent_commits.get(member, 0) >= committed
         if not informed or self._guard.led_at(now) < now:
             self._append_due = True
 
@@ -355,8 +356,8 @@ class Algorithm:
                         self._elections.granted(self._clock())
                 case Campaign():
                     self._elections.campaign = True
-                case Read(round_):
-                    self._asked_to_read(sender, round_)
+                case Read(round_, reply_commits):
+                    self._asked_to_read(sender, round_, informed=reply_commits)
                 case Readable(round_, index):
                     self._reads.answered(round_, index)
                 case Adopt(term):

@@ -36,6 +36,8 @@ class Read:
     """Answer the sender's request for a read index."""
 
     round: int
+    reply_commits: bool = False
+    """Whether the response alone lets the sender commit all committed entries."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -71,6 +71,8 @@ class Guard:
                 limited = message.success and self._ack_limit is not None and self._ack_limit < message.next_index
                 next_index = self._ack_limit if limited and self._ack_limit else message.next_index
                 return replace(message, next_index=next_index, sent=self._ack_sent)
+            case ReadReply():
+                return ReadReply(message.term, message.round, message.index, self._view.committed)
             case VoteRequest():
                 return replace(message, transfer=message.term == self._transfer_term)
             case TimeoutNow():
@@ -244,12 +246,16 @@ class Guard:
             return self._drop("S1")
         if sender not in view.voters and sender not in view.learners:
             return self._drop("S11")
-        return [Read(message.round)]
+        return [Read(message.round, message.accepts_commit and self.matched(sender) >= view.committed)]
 
     def _read_reply(self, sender: str, message: ReadReply) -> list[Action]:
         if message.term != self._view.term or sender != self._view.leader:
             return self._drop("S1")
-        return [Readable(message.round, message.index)]
+        readable, commit = Readable(message.round, message.index), message.commit_index
+        # S3: only this leader writes entries of its term. So both logs match up to such an entry.
+        if commit > self._view.committed and self._view.term_at(commit) == message.term:
+            return [Deliver(Heartbeat(message.term, commit)), readable]
+        return [readable]
 
     # -- leases and elections
 

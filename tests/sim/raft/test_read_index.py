@@ -58,6 +58,22 @@ def test_follower_read_does_not_wait_for_a_heartbeat(tmp_path: Path) -> None:
         assert world.faults["read"] == 1
 
 
+def test_follower_read_after_a_write_needs_one_message_each_way(tmp_path: Path) -> None:
+    with simulated(1, tmp_path, 3) as world:
+        leader = world.await_leader()
+        follower = next(member for member in world.members.values() if member is not leader)
+        world.delay = 0.001
+        world.run(1)
+        leader.propose(1)
+        world.run(0.02)
+        assert (world.acked, follower.values) == ([1], [])
+        world.sent.clear()
+        read(world, follower)
+        world.run(0.01)
+        assert world.faults["read"] == 1
+        assert world.sent == {(follower.id, leader.id): 1, (leader.id, follower.id): 1}
+
+
 def test_leader_with_slow_event_loop_returns_no_stale_read(tmp_path: Path) -> None:
     with simulated(3, tmp_path, 3) as world:
         leader = world.await_leader()

@@ -331,6 +331,24 @@ def test_read_index_is_accepted_only_from_the_current_leader() -> None:
     assert bench.receive(B, ReadReply(5, 7, 2)) == []
 
 
+def test_read_reply_commits_only_up_to_an_entry_of_the_leader() -> None:
+    bench = Bench(FakeView([0, 1, 4, 5]))
+    assert bench.receive(A, ReadReply(5, 7, 4, commit_index=4)) == [Deliver(Heartbeat(5, 4)), Readable(7, 4)]
+    for unverified in (3, 5):  # an entry of an earlier leader, and a missing entry
+        assert bench.receive(A, ReadReply(5, 7, unverified, commit_index=unverified)) == [Readable(7, unverified)]
+    assert bench.receive(B, ReadReply(5, 7, 4, commit_index=4)) == []
+
+
+def test_read_reply_replaces_an_append_only_for_a_new_version_with_all_entries() -> None:
+    bench = Bench(FakeView([0, 5, 5], is_leader=True, leader=OWN, committed=3))
+    bench.receive(A, AppendReply(5, 4, True, False))
+    bench.receive(B, AppendReply(5, 3, True, False))
+    assert bench.receive(A, ReadRequest(5, 7)) == [Read(7, reply_commits=True)]
+    assert bench.receive(A, ReadRequest(5, 7, accepts_commit=False)) == [Read(7, reply_commits=False)]
+    assert bench.receive(B, ReadRequest(5, 7)) == [Read(7, reply_commits=False)]
+    assert bench.guard.send(A, ReadReply(5, 7, 3), now=0) == ReadReply(5, 7, 3, commit_index=3)
+
+
 def test_single_voter_needs_no_pre_vote() -> None:
     assert Bench(FakeView([0], voters=frozenset({OWN}))).guard.pre_vote() is None
 

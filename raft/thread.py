@@ -74,8 +74,16 @@ class Mailbox:
 
     def _drain(self) -> None:
         self._scheduled = False  # before reading the queues, so that later items schedule a new call
+        if not self._messages:
+            self._take_outputs()
+            return
         while self._messages and self._send is not None:
             self._send(*self._messages.popleft())
+        if self._outputs:
+            # The transport's tasks write the messages first, so that an acknowledgement does not wait for the store.
+            self._loop.call_soon(self._take_outputs)
+
+    def _take_outputs(self) -> None:
         until = monotonic() + _SLICE
         while self._outputs and self._take is not None and not self._held:
             self._take(self._outputs.popleft())

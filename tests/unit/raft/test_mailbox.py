@@ -6,6 +6,8 @@ from collections.abc import Callable
 from typing import Any
 
 from core.clock import MILLISECOND
+from raft.algorithm.events import AppliedTo, Output
+from raft.messages import AppendReply
 from raft.thread import Mailbox
 from tests.support.waiting import TIMEOUT
 
@@ -89,3 +91,26 @@ async def test_blocked_asyncio_loop_is_reported_from_another_thread() -> None:
     thread.join()  # blocks the loop
     async with asyncio.timeout(TIMEOUT):
         await noticed.wait()
+
+
+async def test_messages_are_written_before_outputs_are_taken() -> None:
+    order: list[str] = []
+    queued, taken = asyncio.Event(), asyncio.Event()
+
+    async def write() -> None:
+        await queued.wait()
+        order.append("written")
+
+    def take(output: Output) -> None:
+        order.append("taken")
+        taken.set()
+
+    writer = asyncio.create_task(write())
+    await asyncio.sleep(0)
+    mailbox = Mailbox(asyncio.get_running_loop())
+    mailbox.open(lambda receiver, message: queued.set(), take)
+    mailbox.give([AppliedTo(2)])
+    mailbox.send([("leader", AppendReply(1, 4, True, False))])
+    async with asyncio.timeout(TIMEOUT):
+        await asyncio.gather(writer, taken.wait())
+    assert order == ["written", "taken"]

@@ -44,3 +44,15 @@ async def test_mount_of_a_project_keeps_the_subpath_that_older_clients_drop(sess
     async with session.post(f"http://host/services/web/update?version={service.meta.version}", json=body()) as response:
         assert response.status == 200
     assert (mounts(cluster)["/a"].project_path, mounts(cluster)["/a"].volume.subpath) == ("./data/sub", "sub")
+
+
+async def test_update_needs_a_read_barrier_only_if_this_manager_lacks_its_version(session, cluster: MemoryCluster):
+    body = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "web"}}}
+    async with session.post("http://host/services/create", json=body) as response:
+        assert response.status == 201
+    (service,) = cluster.store.services()
+    for status, barriers in ((200, 0), (500, 1)):  # the second update has an outdated version
+        before = cluster.read_barriers
+        path = f"http://host/services/{service.id}/update?version={service.meta.version}"
+        async with session.post(path, json=body) as response:
+            assert (response.status, cluster.read_barriers - before) == (status, barriers)

@@ -27,6 +27,8 @@ def with_own_fields(spec: ServiceSpec, current: ServiceSpec, network_names: Mapp
         return item
 
     def merged(new: Any, old: Any) -> Any:
+        if new == old:
+            return new
         if isinstance(old, tuple):
             known = {identity(item): item for item in old if isinstance(item, Mount | NetworkReference)}
             return tuple(merged(item, known.get(identity(item))) for item in new) if known else new
@@ -39,11 +41,13 @@ def with_own_fields(spec: ServiceSpec, current: ServiceSpec, network_names: Mapp
         values = {}
         for field in fields(old):
             value, former = getattr(base, field.name), getattr(old, field.name)
-            values[field.name] = (value or former) if field.metadata.get("pyswarm_only") else merged(value, former)
-        result = replace(base, **values)
-        return new if result == base else result
+            kept = (value or former) if field.metadata.get("pyswarm_only") else merged(value, former)
+            if kept != value:
+                values[field.name] = kept
+        return replace(base, **values) if values else new
 
-    return replace(spec, task=merged(spec.task, current.task))
+    task = merged(spec.task, current.task)
+    return spec if task is spec.task else replace(spec, task=task)
 
 
 def with_no_new_privileges(spec: ServiceSpec, current: ServiceSpec) -> ServiceSpec:

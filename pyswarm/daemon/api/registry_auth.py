@@ -32,6 +32,8 @@ def with_credentials(spec: ServiceSpec, request: web.Request, current: Service |
             raise FailedPrecondition("service does not have a previous spec")
         if registry_of(former.task.container.image) == registry_of(spec.task.container.image):
             credentials = former.task.container.registry_auth
+    if credentials == spec.task.container.registry_auth:
+        return spec
     container = replace(spec.task.container, registry_auth=credentials)
     return replace(spec, task=replace(spec.task, container=container))
 

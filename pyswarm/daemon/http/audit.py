@@ -6,7 +6,6 @@ import re
 import socket
 import struct
 from contextlib import suppress
-from pathlib import Path
 
 from aiohttp import web
 
@@ -16,6 +15,7 @@ from worker.engine_calls.allowed import Call
 
 _CREDENTIALS = struct.Struct("3i")
 """The process id, user id and group id of the process at the other end of a unix socket."""
+_CALLER: web.RequestKey[tuple[int, str]] = web.RequestKey("caller")
 _PROGRAM = re.compile(r"[\w.+-]+", re.ASCII)
 """Only program names that match this pattern are shown, because a process can set its name to any bytes."""
 _TEXTS = {
@@ -55,23 +55,31 @@ def sender(request: web.Request, node: str) -> str:
     """
     if request.transport is None:
         return ""
-    process, user = _caller(request.transport.get_extra_info("socket").fileno())
+    process, user = _caller(request)
     program = ""
-    with suppress(OSError):  # the process has ended, or runs in another PID namespace
-        program = Path(f"/proc/{process}/comm").read_text(errors="replace").strip()
+    # The process may have ended, or run in another PID namespace.
+    with suppress(OSError), open(f"/proc/{process}/comm", "rb", buffering=0) as file:
+        program = file.read().decode(errors="replace").strip()
     return f"{user} on {node}" + (f" with {program}" if _PROGRAM.fullmatch(program) else "")
 
 
 def _log(request: web.Request, text: str, **fields: str | int) -> None:
     if request.transport is not None:
-        process, user = _caller(request.transport.get_extra_info("socket").fileno())
+        process, user = _caller(request)
         log.info(text, user=user, process=process, **fields)
 
 
-def _caller(descriptor: int) -> tuple[int, str]:
-    with socket.socket(fileno=os.dup(descriptor)) as connection:
-        data = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    process, user, _ = _CREDENTIALS.unpack(data)
+def _caller(request: web.Request) -> tuple[int, str]:
+    """Return the client's process id and user name. The connection must be open."""
+    if _CALLER not in request:
+        with socket.socket(fileno=os.dup(request.get_extra_info("socket").fileno())) as connection:
+            data = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+        process, user, _ = _CREDENTIALS.unpack(data)
+        request[_CALLER] = process, _user_name(user)
+    return request[_CALLER]
+
+
+def _user_name(user: int) -> str:
     with suppress(KeyError):
-        return process, pwd.getpwuid(user).pw_name
-    return process, str(user)
+        return pwd.getpwuid(user).pw_name
+    return str(user)

@@ -42,6 +42,7 @@ class Server:
             handler_cancellation=True,
             shutdown_timeout=_GRACE,
             auto_decompress=False,
+            tcp_keepalive=False,  # it has no effect on a Unix socket
             max_line_size=MAX_HEAD,
             max_field_size=MAX_HEAD,
         )

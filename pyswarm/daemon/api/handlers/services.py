@@ -90,7 +90,7 @@ async def update(request: web.Request) -> web.Response:
         body = await read_body(request)
         spec = read_service_spec(body)
         # If the service changes after this read, the leader refuses the update.
-        current = await rpc(cluster.get_service(ref))
+        current = _stored_at(request, ref, wanted) or await rpc(cluster.get_service(ref))
         if COMPLETE_SPEC_HEADER not in request.headers:
             spec = _with_omitted_fields(request, spec, body, current.spec)
         spec = with_credentials(spec, request, current)
@@ -101,13 +101,23 @@ async def update(request: web.Request) -> web.Response:
     return json_response({"Warnings": warnings or None})
 
 
+def _stored_at(request: web.Request, service_id: str, wanted: int) -> Service | None:
+    """Return the service if this manager has the version `wanted`.
+
+    A version has the same spec on all managers, so this needs no read barrier, which costs a follower a round trip.
+    """
+    view = request.app[NODE].view()
+    service = view.service(service_id) if view is not None else None
+    return service if service is not None and service.meta.version == wanted else None
+
+
 def _is_with_stack(request: web.Request) -> bool:
     return WITH_STACK_HEADER in request.headers
 
 
 def _with_omitted_fields(request: web.Request, spec: ServiceSpec, body: object, current: ServiceSpec) -> ServiceSpec:
     """Return `spec` with the current values of the fields that Docker's clients do not know and so omit."""
-    if not has_dependencies(body):
+    if current.depends_on and not has_dependencies(body):
         spec = replace(spec, depends_on=current.depends_on)
     if omits_no_new_privileges(body):
         spec = with_no_new_privileges(spec, current)

@@ -78,6 +78,8 @@ def routes_of(labels: Mapping[str, str], unchecked: Collection[str] = ()) -> tup
 
 def valid_routes(labels: Mapping[str, str]) -> tuple[Route, ...]:
     """Return the well-formed routes in the labels of a stored service. Earlier versions have stored any label."""
+    if not route_fields(labels):  # most services have none, and each write asks many times
+        return ()
     return tuple(route for _, _, route in _valid(labels))
 
 
@@ -88,7 +90,7 @@ def route_fields(labels: Mapping[str, str]) -> dict[str, dict[str, str]]:
         if label.startswith(PREFIX):
             name, _, key = label.removeprefix(PREFIX).partition(".")
             groups.setdefault(name, {})[key] = value
-    return {name: groups[name] for name in sorted(groups, key=lambda name: (len(name), name))}
+    return groups and {name: groups[name] for name in sorted(groups, key=lambda name: (len(name), name))}
 
 
 def route_labels(routes: Iterable[Route], taken: Collection[str] = ()) -> dict[str, str]:

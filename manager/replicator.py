@@ -62,14 +62,14 @@ class Replicator:
         undone. To get the new version numbers of objects, read the objects from the store afterwards. Raises the errors
         of `Consensus.propose`.
 
-        If `last` is true, `decide` runs once, after all other requests of its entry.
+        If `last` is true, `decide` runs once, after all other requests of its entry. The writes are also made if the
+        caller is cancelled.
         """
         request = _Request(decide, asyncio.get_running_loop().create_future(), last)
-        request.done.add_done_callback(_mark_retrieved)
         self._waiting.append(request)
         if self._writing is None:
             self._writing = asyncio.create_task(self._write())
-        result: T = await asyncio.shield(request.done)
+        result: T = await request.done
         return result
 
     async def _write(self) -> None:
@@ -162,7 +162,7 @@ class Replicator:
                     transaction.rollback(mark)
                     _fail((request,), error)
                     continue
-                if load.take(transaction.events_since(mark), force=request.last):
+                if len(requests) == 1 or load.take(transaction.events_since(mark), force=request.last):
                     decided.append((request, result))
                 else:
                     transaction.rollback(mark)
@@ -206,12 +206,6 @@ def _size(item: StoreObject) -> int:
         return 256 + sum(len(text.encode()) for text in texts) + 32 * len(ports) + 8 * len(texts)
     # An entry with a service and its tasks can contain the task spec twice.
     return 2 * len(dump(item))
-
-
-def _mark_retrieved(done: "asyncio.Future[Any]") -> None:
-    """Read the error. Otherwise, asyncio would log an unread error if the caller was cancelled."""
-    if not done.cancelled():
-        done.exception()
 
 
 def _fail(requests: Iterable[_Request], error: Exception) -> None:

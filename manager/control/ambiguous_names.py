@@ -32,6 +32,8 @@ def of_service(view: View, service: Service) -> list[str]:
 
 def of_specs(view: View, specs: Sequence[ServiceSpec]) -> list[str]:
     """Return the warnings for the state in which the services have these specs. Their networks need not exist yet."""
+    if not any(spec.task.networks for spec in specs):
+        return []
 
     @cache
     def names_in(network: str) -> _Owners:

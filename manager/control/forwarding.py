@@ -3,7 +3,7 @@
 from collections.abc import Callable, Coroutine
 from enum import Enum
 from functools import cached_property
-from inspect import signature
+from inspect import Signature, signature
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, get_type_hints
 
 from google.protobuf.message import Message
@@ -86,7 +86,7 @@ class LeaderCall(Call[P, T]):
         self._constants = constants
 
     def request(self, *args: P.args, **kwargs: P.kwargs) -> Message:
-        bound = signature(self.method).bind(None, *args, **kwargs)
+        bound = self._signature.bind(None, *args, **kwargs)
         arguments = {name: value for name, value in bound.arguments.items() if name != "self"}
         if "of" in self._converters:
             arguments["of"] = (arguments.pop("kind"), arguments.pop("ref"))
@@ -116,6 +116,10 @@ class LeaderCall(Call[P, T]):
     def result(self, response: Message) -> T:
         result: T = self._result.unpack(response)
         return result
+
+    @cached_property
+    def _signature(self) -> Signature:
+        return signature(self.method)
 
     @cached_property
     def _converters(self) -> dict[str, Converter]:

@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Sequence
 from contextlib import aclosing, contextmanager
 from operator import attrgetter
-from types import SimpleNamespace
 from typing import Any
 
 import grpc
@@ -22,7 +21,7 @@ from manager.control.forwarding import Call, LeaderCall, NotConnected, P, Retry,
 from manager.version_skew import check_known
 from proto import control_pb2 as pb
 from proto import dispatcher_pb2
-from proto.control_pb2_grpc import ControlStub, add_ControlServicer_to_server
+from proto.control_pb2_grpc import ControlStub
 
 _TRY_AGAIN = "; try again in a moment"
 _INTERRUPTED = (
@@ -129,8 +128,19 @@ def add_control_to_server(control: LeaderApi, server: grpc.aio.Server) -> None:
                 for lines in [batch] if request.accepts_batches else ([line] for line in batch):
                     yield _encode_lines(lines)
 
-    handlers: Any = SimpleNamespace(**{call.rpc: _handler(control, call.rpc) for call in LEADER_CALLS}, Logs=logs)
-    add_ControlServicer_to_server(handlers, server)
+    handlers: dict[str, Any] = {
+        call.rpc: grpc.unary_unary_rpc_method_handler(
+            _handler(control, call.rpc), call.request_type.FromString, call.response_type.SerializeToString
+        )
+        for call in LEADER_CALLS
+    }
+    handlers["Logs"] = grpc.unary_stream_rpc_method_handler(
+        logs, pb.LogsRequest.FromString, dispatcher_pb2.LogLine.SerializeToString
+    )
+    # The generated function would also register each method. For each call of any service, gRPC then waits anew for
+    # one task per registered method.
+    service = pb.DESCRIPTOR.services_by_name["Control"].full_name
+    server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service, handlers),))
 
 
 def _encode_lines(lines: Sequence[LogLine]) -> dispatcher_pb2.LogLine:

@@ -27,6 +27,8 @@ def with_route_ports(spec: ServiceSpec, former: ServiceSpec | None = None) -> Se
 
     Labels that `former` has too are not checked, because earlier versions have stored any label.
     """
+    if not route_fields(spec.labels):
+        return spec
     ports = spec.endpoint.ports if spec.endpoint else ()
     labels = with_routes(spec.labels, (), [port.target_port for port in ports if port.protocol is Protocol.TCP])
     stored = route_fields(former.labels) if former is not None else {}

@@ -17,8 +17,10 @@ def owner_of(spec: ServiceSpec) -> str:
 
 def new_routes(spec: ServiceSpec, former: ServiceSpec | None) -> list[Route]:
     """Return the routes of `spec` that its owner did not have in `former`, with the same settings."""
+    if not (routes := valid_routes(spec.labels)):
+        return []
     known = valid_routes(former.labels) if former is not None and owner_of(former) == owner_of(spec) else ()
-    return list(Counter(valid_routes(spec.labels)) - Counter(known))
+    return list(Counter(routes) - Counter(known))
 
 
 def route_conflict(view: View, spec: ServiceSpec, former: ServiceSpec | None, with_stack: bool = False) -> str:

@@ -1,6 +1,6 @@
 """Changes of the store, as watchers receive them."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import NamedTuple
 
@@ -33,3 +33,5 @@ class Commit:
     restored: bool = False
     at: int = 0
     """The time at which the leader proposed the entry (ns, from the leader's clock); 0 for a snapshot."""
+    size: int = field(default=0, compare=False)
+    """The size of the entry in bytes; 0 if it is unknown."""

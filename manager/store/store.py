@@ -68,7 +68,7 @@ class Store(View):
         changes, proposed_at = expected if expected is not None else decode_entry(command, self.spec)
         events = tuple(self._apply(change, index, proposed_at) for change in changes)
         self.index = index
-        self._notify(Commit(index, events, at=proposed_at))
+        self._notify(Commit(index, events, at=proposed_at, size=len(command)))
 
     def freeze(self) -> Callable[[], Iterator[bytes]]:
         return Frozen(self._tables).chunks

@@ -74,7 +74,10 @@ class History:
             self._begins_at = commit.at
         for position, event in enumerate(commit.events):
             if (watched := _watched(event)) is not None:
-                self._rings[type(event.object)].add((commit.index, position), commit.at, watched)
+                # If the entry consists of this object, its size saves the encoding of the object.
+                is_entry = len(commit.events) == 1 and watched is event and event.kind is not EventKind.DELETE
+                size = commit.size if is_entry else 0
+                self._rings[type(event.object)].add((commit.index, position), commit.at, watched, size)
 
     def after(self, version: int, kinds: Iterable[Kind]) -> list[Changes]:
         """Raises VersionLost if some of the changes are no longer kept."""
@@ -109,8 +112,9 @@ class _Ring:
         self._spec: TaskSpec | None = None
         """The last spec whose size was added. The tasks of a service share one spec, so its size is added only once."""
 
-    def add(self, order: tuple[int, int], at: int, event: Event) -> None:
-        kept = _Kept(order, at, event, self._size_of(event))
+    def add(self, order: tuple[int, int], at: int, event: Event, size: int) -> None:
+        """Keep a change. `size` is the size of its serialized object; 0 if it is unknown."""
+        kept = _Kept(order, at, event, self._size_of(event, size))
         self._size += kept.size
         while self.changes and (len(self.changes) >= self._max_count or self._size > self._max_size):
             dropped = self.changes.popleft()
@@ -122,11 +126,11 @@ class _Ring:
     def after(self, version: int) -> list[_Kept]:
         return list(takewhile(lambda kept: kept.order[0] > version, reversed(self.changes)))[::-1]
 
-    def _size_of(self, event: Event) -> int:
+    def _size_of(self, event: Event, known: int) -> int:
         """Return how many bytes the event adds. The size of `event.old` was added with an earlier change."""
         item = event.object
         if not isinstance(item, Task):
-            return int(encode(item).ByteSize())
+            return known or int(encode(item).ByteSize())
         size = _TASK_SIZE + len(item.status.message) + len(item.status.err)
         has_new_spec = not isinstance(event.old, Task) or event.old.spec is not item.spec
         if has_new_spec and item.spec is not self._spec:

@@ -37,6 +37,7 @@ RUNS = {
     "cluster": "cluster",
     "takeover_10000": "takeover --agents 10000 --processes 2",
     "rolling": "rolling --only rolling_update --only crash",
+    "writes": "writes",
     "fleet": "fleet --only one_replica --only many_replicas --only published_replicas",
     "lists": "lists --rounds 1 --only 'docker node ls' --only 'docker service ls' --only 'service ps large'",
     "scheduler": "scheduler --rounds 3 --only '1k nodes, 100k services of one task'"

@@ -4,14 +4,13 @@
 """
 
 import time
-from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from benchmarks.report import summary
-from benchmarks.sides import Bound, Measure, compare
+from benchmarks.sides import Measure, compare, run_together
 from benchmarks.target import Target, engine_of
 from core.clock import SECOND
 from pyswarm.client.connection import Client
@@ -57,41 +56,10 @@ def _bare_engines(hosts: Sequence[Host], count: int) -> float:
             started.append((api, container))
 
     per_thread = max(1, count // len(hosts) // 2)
-    seconds = _run_together([partial(work, engine_of(host), per_thread) for host in hosts for _ in range(2)])
+    seconds = run_together([partial(work, engine_of(host), per_thread) for host in hosts for _ in range(2)])
     for api, container in started:
         api.delete(f"/containers/{container}", {"force": True})
     return seconds
-
-
-def label_updates(target: Target) -> dict[str, Any]:
-    """Each update is a GET and a POST."""
-    api = target.api(target.leader())
-    service = target.create(api, "labelled", 0)
-    milliseconds = []
-    for number in range(200):
-        begin = time.monotonic()
-        current = api.get(f"/services/{service}")
-        current["Spec"]["Labels"] = {"n": str(number)}
-        api.post(f"/services/{service}/update", current["Spec"], {"version": current["Version"]["Index"]})
-        milliseconds.append((time.monotonic() - begin) * 1000)
-    target.remove(api, service)
-    return {"ms": summary(milliseconds), "per_s": round(1000 * len(milliseconds) / sum(milliseconds), 1)}
-
-
-def eight_creating(target: Target) -> dict[str, Any]:
-    leader = target.leader()
-    created: list[str] = []
-
-    def work(client: int) -> None:
-        api = target.api(leader)
-        for number in range(50):
-            created.append(target.create(api, f"empty-{client}-{number}", 0))
-
-    seconds = _run_together([partial(work, client) for client in range(8)])
-    api = target.api(leader)
-    for service in created:
-        api.delete(f"/services/{service}")
-    return {"per_s": round(len(created) / seconds, 1)}
 
 
 def worker_lost(target: Target) -> dict[str, Any]:
@@ -189,30 +157,14 @@ def _pss_mb(pid: int) -> float:
     return 0.0
 
 
-def _run_together(calls: Sequence[Callable[[], None]]) -> float:
-    """Run each call in a thread, and return the seconds until all have ended. Raises the error of a failed call."""
-    begin = time.monotonic()
-    with ThreadPoolExecutor(len(calls)) as pool:
-        for running in [pool.submit(call) for call in calls]:
-            running.result()
-    return time.monotonic() - begin
-
-
 MEASURES: dict[str, Measure] = {
     "footprint": footprint,
     "one_replica": one_replica,
     "fifty_replicas": fifty_replicas,
-    "label_updates": label_updates,
-    "eight_creating": eight_creating,
     "worker_lost": worker_lost,
     "worker_lost_same_heartbeat": worker_lost_same_heartbeat,
     "leader_killed": leader_killed,
 }
-BOUNDS = (
-    Bound("label_updates", "ms.median", limit=4),
-    Bound("label_updates", "per_s", limit=250, at_least=True),
-    Bound("eight_creating", "per_s", limit=334, at_least=True),
-)
 
 if __name__ == "__main__":
-    compare("cluster", __doc__, MEASURES, BOUNDS)
+    compare("cluster", __doc__, MEASURES)

@@ -4,6 +4,7 @@ import argparse
 import json
 import time
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from ipaddress import IPv4Network
 from pathlib import Path
@@ -75,6 +76,15 @@ def compare(benchmark: str, about: str | None, measures: Mapping[str, Measure], 
             lab.down()
     asked = [bound for bound in bounds if bound.measure in results]
     publish(benchmark, results | ({"verdicts": [bound.judge(results) for bound in asked]} if asked else {}))
+
+
+def run_together(calls: Sequence[Callable[[], None]]) -> float:
+    """Run each call in a thread, and return the seconds until all have ended. Raises the error of a failed call."""
+    begin = time.monotonic()
+    with ThreadPoolExecutor(len(calls)) as pool:
+        for running in [pool.submit(call) for call in calls]:
+            running.result()
+    return time.monotonic() - begin
 
 
 def _run(target: Target, name: str, measure: Measure) -> dict[str, Any]:

@@ -148,6 +148,7 @@ def test_capability_that_the_daemon_lacks_fails_the_task():
         ({"gpus": ("all",)}, "does not support the option gpus: run the service on nodes with a Docker Engine"),
         ({"cap_drop": ("CAP_FLY",)}, "unknown capability CAP_FLY"),
         ({"ulimits": (Ulimit("files"),)}, "unknown ulimit"),
+        ({"hostname": "box", "uts": "host"}, "conflicts with the host's UTS"),
         ({"dir": "here"}, "absolute path"),
         ({"env": ("=1",)}, "has no name"),
         ({"args": ("a\0b",)}, "null byte"),

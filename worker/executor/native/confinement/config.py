@@ -58,6 +58,8 @@ def oci_config(
     spec = task.spec.container
     options, security = spec.run_options or RunOptions(), security_of(spec, host)
     namespaces = _namespaces(options, host, place)
+    if spec.hostname and "uts" not in namespaces:
+        raise TaskError("a hostname conflicts with the host's UTS namespace: give only one of them")
     mounts = mounts_of(spec, security, host, place, found)
     linux: dict[str, Any] = {
         "namespaces": [{"type": kind} | ({"path": path} if path else {}) for kind, path in namespaces.items()],

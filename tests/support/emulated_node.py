@@ -21,8 +21,9 @@ ADDRESS = "192.0.2.1"
 STATE = Path("/var/lib/pyswarm")
 MIB = 2**20
 _PREPARE = f"""
-mkdir -p {STATE} /run/systemd/system/pyswarm.service.d
+mkdir -p {STATE} /var/lib/containers /run/systemd/system/pyswarm.service.d
 mount -t tmpfs -o mode=700 tmpfs {STATE}
+mount -t tmpfs tmpfs /var/lib/containers  # the machine may change podman's cache there while the guest reads it
 rm -f /sbin/apparmor_parser
 ip link add eth0 up type bridge
 ip address add {ADDRESS}/24 dev eth0

@@ -1,7 +1,7 @@
 """A service runs on a node with an engine and on a native one. Its processes have the same rights on both."""
 
 from tests.support.lab import SLOW_HEARTBEAT, new_hosts
-from tests.support.native_hosts import create
+from tests.support.native_hosts import create, ended
 from tests.support.waiting import wait_for
 
 PROBE = r"""
@@ -26,6 +26,8 @@ def test_05_main_process_hook_health_check_and_exec_are_confined_as_with_docker(
         for host in cluster.hosts:
             host.path("/srv/host").chmod(0o777)
             host.path("/srv/host/probe").write_text(f"({PROBE}) > /data/$1.part 2>&1; mv /data/$1.part /data/$1")
+        create(cluster, "first", "true", "--mode=global", "--restart-condition=none")
+        ended(cluster, "first", 2)  # later tasks reuse its compiled seccomp filter
         probes = ("--health-cmd=sh /data/probe check", "--health-interval=1s", "--post-start=sh /data/probe hook")
         create(cluster, "web", "sh /data/probe main; exec sleep 1000", *FLAGS, *probes)
 

@@ -15,6 +15,7 @@ from worker.executor.native.confinement.host import device_nodes, disk_numbers, 
 from worker.executor.native.confinement.limits import unsupported_tuning
 from worker.executor.native.confinement.process import further_process, has_init
 from worker.executor.native.confinement.root import make_folders, prepare_root, provide_behind_links, user_in
+from worker.executor.native.mounts import require_source
 from worker.task_errors import TaskError
 
 INIT_PROGRAM = "tini-static"
@@ -76,10 +77,9 @@ def exec_process(
 
 def _source(mount: Mount) -> Source:
     """Create the source of a bind mount if the mount asks for that, and describe it."""
+    require_source(mount)
     source = Path(mount.source)
     if not source.exists():
-        if not (mount.bind and mount.bind.create_mountpoint):
-            raise TaskError(f'invalid mount config for type "bind": bind source path does not exist: {source}')
         make_folders(source)
     return Source(source.is_dir(), propagation_of(mount.source))
 

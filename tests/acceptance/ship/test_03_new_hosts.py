@@ -1,96 +1,23 @@
 """`init --ssh` and `node add` on Debian machines with systemd, whose apt and pip use local folders."""
 
-import hashlib
-import shutil
-import subprocess
-import sys
 import threading
 from contextlib import contextmanager, suppress
-from pathlib import Path
 
 import psutil
-import pytest
 
 from pyswarm.tools.dev.image import built_from_busybox
-from pyswarm.tools.dev.network import Switch
-from tests.support.debian_machine import DebianMachine, build_package
-from tests.support.lab import CONFIG, PYSWARM, SERVE, SLOW_HEARTBEAT, fetch
+from tests.support.debian_machine import build_package
+from tests.support.lab import PYSWARM, SERVE, SLOW_HEARTBEAT, fetch
+from tests.support.new_machines import laptop as laptop
+from tests.support.new_machines import machines as machines
 from tests.support.pyswarm_cli import on_a_terminal
-from tests.support.ssh import PASSWORD, Laptop, new_key
+from tests.support.ssh import PASSWORD
 from tests.support.waiting import wait_for
 
-LOCK = Path(__file__).parents[3] / "requirements.lock"
 _TRACES = (
     "systemctl show -p MainPID -p ActiveEnterTimestamp pyswarm docker; getent group pyswarm; "
     "stat -c '%n %y' /var/lib/dpkg/status /opt/pyswarm/bin/pyswarm /var/lib/pyswarm/node.json"
 )
-
-
-class Machines:
-    """New machines on one network. The laptop may log in as root and as `vagrant`, who has sudo."""
-
-    def __init__(self, folder: Path, laptop: Laptop) -> None:
-        self.switch = Switch(CONFIG.name, CONFIG.subnet)
-        self.all: dict[str, DebianMachine] = {}
-        self.addresses: dict[str, str] = {}
-        self._folder = folder
-        self._laptop = laptop
-
-    def new(self, name: str, has_engine: bool = True) -> DebianMachine:
-        address = self.addresses[name] = str(CONFIG.subnet[11 + len(self.all)])
-        machine = self.all[name] = DebianMachine(self._folder / name, name)
-        machine.install_system()
-        (machine.disk / "etc/hostname").write_text(name)
-        for home in ("root", "home/vagrant"):
-            (machine.disk / home / ".ssh").mkdir(exist_ok=True)
-            (machine.disk / home / ".ssh/authorized_keys").write_text(self._laptop.public_key)
-        self._laptop.trust(name, address, new_key(machine.disk / "etc/ssh/ssh_host_ed25519_key"))
-        machine.boot(self.switch.attach(name, address))
-        if not has_engine:
-            machine.run("apt-get", "purge", "-y", "docker.io", "containerd")
-        self._provide_packages(machine.disk)
-        return machine
-
-    def _provide_packages(self, disk: Path) -> None:
-        """Give the machine's apt and pip folders with the packages that it may need."""
-        debs, wheels = disk / "srv/debs", self._folder / "wheels"
-        (debs / "partial").mkdir(parents=True)
-        options = (f"-oDir::State::status={disk}/var/lib/dpkg/status", f"-oDir::Cache::archives={debs}")
-        download = ("-oDir::Cache::pkgcache=", "-oDebug::NoLocking=1", "-qqyd", "--no-install-recommends")
-        packages = ("docker.io", "apparmor", "python3-venv", "restic", "haproxy")
-        subprocess.run(["apt-get", "install", *options, *download, *packages], check=True)
-        (debs / "Packages").write_text("\n".join(map(_index_entry, debs.glob("*.deb"))))
-        shutil.rmtree(disk / "etc/apt/sources.list.d")
-        (disk / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/debs ./\n")
-        if not wheels.exists():
-            pip = (sys.executable, "-m", "pip", "download", "-q", "-d", wheels)
-            subprocess.run([*pip, "-r", LOCK, "setuptools", "wheel"], check=True)
-        shutil.copytree(wheels, disk / "srv/wheels")
-        (disk / "etc/pip.conf").write_text("[global]\nno-index = true\nfind-links = /srv/wheels\n")
-
-
-def _index_entry(package: Path) -> str:
-    fields = subprocess.run(["dpkg-deb", "-f", package], capture_output=True, text=True, check=True).stdout
-    data = package.read_bytes()
-    name = package.rename(package.with_name(package.name.replace("%", "-"))).name
-    return f"{fields}Filename: ./{name}\nSize: {len(data)}\nSHA256: {hashlib.sha256(data).hexdigest()}\n"
-
-
-@pytest.fixture
-def laptop(tmp_path):
-    return Laptop(tmp_path)
-
-
-@pytest.fixture
-def machines(tmp_path, laptop):
-    machines = Machines(tmp_path, laptop)
-    machines.switch.up()
-    yield machines
-    for name, machine in machines.all.items():
-        machine.poweroff()
-        machines.switch.detach(name)
-        shutil.rmtree(machine.disk)
-    machines.switch.down()
 
 
 @contextmanager

@@ -1,6 +1,7 @@
 """Where tasks go in a cluster with nodes that have no Docker Engine, and what users are told about it."""
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -51,6 +52,19 @@ async def test_dry_run_names_the_features_without_advice_about_an_engine(pyswarm
     text = " ".join((await pyswarm.run(*CREATE, *flags, "nginx")).stdout.split())
     assert "needs for the option runtime, the volume driver s3" in text
     assert "its engine" not in text
+
+
+async def test_plan_warns_unless_a_constraint_excludes_native_nodes(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, native: set[str], tmp_path: Path
+):
+    await cluster.add_node("engine")
+    file = tmp_path / "compose.yml"
+    logged = "image: nginx, logging: {driver: fluentd}"
+    placed = "deploy: {placement: {constraints: [engine.labels.pyswarm.executor!=native]}}"
+    file.write_text(f"services: {{a: {{{logged}}}, b: {{{logged}, {placed}}}, c: {{image: nginx}}}}")
+    done = await pyswarm.run("stack", "plan", "--resolve-image=never", "-c", str(file), "s")
+    (warning,) = (line for line in done.stderr.splitlines() if "Docker Engine" in line)
+    assert "s_a needs a Docker Engine for the log driver fluentd, so it cannot run on 1 of 2 nodes" in warning
 
 
 async def test_default_log_driver_of_the_cluster_counts(pyswarm: PyswarmCli, cluster: MemoryCluster, native: set[str]):

@@ -3,13 +3,13 @@
 import shutil
 
 from tests.support.debian_machine import build_package
-from tests.support.engine import engine as engine
+from tests.support.engine import engine
 from tests.support.images import EXAMPLES
 from tests.support.lab import SLOW_HEARTBEAT, fetch
-from tests.support.new_machines import laptop as laptop
-from tests.support.new_machines import machines as machines
+from tests.support.new_machines import laptop, machines
 from tests.support.waiting import wait_for
 
+__all__ = ["engine", "laptop", "machines"]
 PROGRAMS = ("conmon", "crun", "runc", "podman", "skopeo", "tini")
 
 

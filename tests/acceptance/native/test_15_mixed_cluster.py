@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pyswarm.tools.dev.init import ENGINE_SOCKET
-from tests.support.lab import PYSWARM, SLOW_HEARTBEAT, Cluster, new_hosts
+from tests.support.lab import PYSWARM, SERVE, SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.native_hosts import create, ended, outcome
 from tests.support.versions import LAST_RELEASE, unpack
 from tests.support.waiting import wait_for
@@ -74,9 +74,9 @@ def test_15_only_a_drained_node_changes_its_executor_and_no_task_starts_without_
         engine = {"DOCKER_HOST": f"unix://{w1.path(ENGINE_SOCKET)}"}  # the new executor lacks the old one's images
         push = (PYSWARM, "--host", cluster.api("m1").host, "image", "push", "busybox")
         subprocess.run(push, env=os.environ | engine, check=True)
-        cluster.serve("web", 1, 8080, "m1", ON_W1)
-        create(cluster, "db", COUNTING, ON_W1, QUICK, "--mount=src=v,dst=/v")
-        cluster.wait_running("db", 1)
+        for name, flag, script in (("web", "--publish=8080:80", SERVE), ("db", "--mount=src=v,dst=/v", COUNTING)):
+            flags = (f"--name={name}", flag, ON_W1, QUICK)
+            cluster.pyswarm("m1", "service", "create", *flags, "pyswarm.invalid/busybox", "sh", "-c", script)
         cluster.stop_daemon("w1")
         refused = w1.run("pyswarm", "daemon", "--executor=native", check=False)
         assert b"2 unfinished tasks of the executor docker" in refused.stderr + refused.stdout

@@ -8,12 +8,12 @@ import psutil
 from pyswarm.tools.dev.image import built_from_busybox
 from tests.support.debian_machine import build_package
 from tests.support.lab import PYSWARM, SERVE, SLOW_HEARTBEAT, fetch
-from tests.support.new_machines import laptop as laptop
-from tests.support.new_machines import machines as machines
+from tests.support.new_machines import laptop, machines
 from tests.support.pyswarm_cli import on_a_terminal
 from tests.support.ssh import PASSWORD
 from tests.support.waiting import wait_for
 
+__all__ = ["laptop", "machines"]
 _TRACES = (
     "systemctl show -p MainPID -p ActiveEnterTimestamp pyswarm docker; getent group pyswarm; "
     "stat -c '%n %y' /var/lib/dpkg/status /opt/pyswarm/bin/pyswarm /var/lib/pyswarm/node.json"

@@ -11,12 +11,13 @@ from worker.executor.native.confinement.build import INIT_PROGRAM
 from worker.executor.native.confinement.host import this_host
 from worker.executor.native.runtime import usable_runtimes
 
-_OLDEST_KERNEL = (5, 6)
-"""The first with `openat2`, which keeps paths inside a container's root."""
+_OLDEST_KERNEL = (5, 10)
+"""The first with overlayfs's option `volatile`."""
 _LIMITS = {"memory": "memory", "cpu_quota": "CPU", "pids": "process"}
 _OPTIONAL = (
     (INIT_PROGRAM, "tini", "services with --init"),
     ("skopeo", "skopeo", "on a manager, lookups of images' digests"),
+    ("ps", "procps", "calls of `docker top`"),
 )
 """Programs, with their packages and the features that need them."""
 

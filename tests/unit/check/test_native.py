@@ -20,12 +20,12 @@ def test_each_missing_program_is_named(monkeypatch, tmp_path, cgroups, runtime):
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(native, "layout", lambda: cgroups)
     assert advice(Status.ERROR) == [f"run `apt install {name}`" for name in ("conmon", runtime, "podman")]
-    assert advice(Status.WARNING) == ["run `apt install tini`", "run `apt install skopeo`"]
-    for name in ("conmon", "runc", "podman", "tini-static", "skopeo"):
+    assert advice(Status.WARNING) == [f"run `apt install {name}`" for name in ("tini", "skopeo", "procps")]
+    for name in ("conmon", "runc", "podman", "tini-static", "skopeo", "ps"):
         (tmp_path / name).touch(0o755)
     assert advice(Status.ERROR) == advice(Status.WARNING) == []
 
 
 def test_old_kernel_is_an_error(monkeypatch):
     monkeypatch.setattr(native, "this_host", lambda: replace(this_host(), kernel=(5, 4)))
-    assert "install 5.6 or later" in advice(Status.ERROR)
+    assert "install 5.10 or later" in advice(Status.ERROR)

@@ -13,6 +13,7 @@ from core.socket_mounts import service_notes
 from manager.control import TaskCounts, ambiguous_names
 from manager.control.address_warnings import address_warnings, bypass_warnings
 from manager.control.canaries import check_canary
+from manager.control.engine_warnings import engine_warnings
 from manager.control.fixed_addresses import check_fixed_addresses
 from manager.control.validation import validate_service_spec
 from manager.scheduler.unknown_keys import warnings_on
@@ -131,7 +132,12 @@ def _warnings(request: web.Request, spec: ServiceSpec) -> list[str]:
     """Return the warnings about a stored spec. There is no read barrier, whose failure would hide the success."""
     view = request.app[NODE].view()
     of_cluster = (
-        (*problems.of_spec(view, spec), *address_warnings(view, spec), *ambiguous_names.of_specs(view, [spec]))
+        (
+            *problems.of_spec(view, spec),
+            *address_warnings(view, spec),
+            *ambiguous_names.of_specs(view, [spec]),
+            *engine_warnings(view, [spec]),
+        )
         if view is not None
         else ()
     )
@@ -169,7 +175,7 @@ async def promote(request: web.Request) -> web.Response:
 
 
 async def check(request: web.Request) -> web.Response:
-    """Check the specs of several services without creating the services, and return `Warnings` about their names.
+    """Check the specs of several services without creating the services, and return `Warnings`.
 
     The body is a list of specs. An invalid spec gets the status 400.
     """
@@ -187,7 +193,7 @@ async def check(request: web.Request) -> web.Response:
     for spec in specs:
         check_fixed_addresses(view, spec)
         check_canary(view, spec, view.service_by_name(spec.name))
-    return json_response({"Warnings": ambiguous_names.of_specs(view, specs)})
+    return json_response({"Warnings": [*ambiguous_names.of_specs(view, specs), *engine_warnings(view, specs)]})
 
 
 async def dry_run(request: web.Request) -> web.Response:

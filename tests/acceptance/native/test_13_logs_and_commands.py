@@ -332,6 +332,7 @@ def test_task_that_mounts_dockers_socket_gets_the_clusters_api(cluster: Cluster)
 
 @pytest.mark.parametrize("victim", ["client", "daemon"])
 def test_command_of_a_remote_user_ends_without_its_client_or_daemon(cluster: Cluster, victim: str) -> None:
+    container = container_of(cluster, "w1")
     command = cluster.host("m1").command(PYSWARM, "exec", "w1", "sh", "-c", "echo begun; sleep 4321; true")
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as client:
         assert client.stdout.readline() == b"begun\n"
@@ -344,3 +345,4 @@ def test_command_of_a_remote_user_ends_without_its_client_or_daemon(cluster: Clu
             cluster.start_daemons("w1")
     has_ended = ignoring_errors(lambda: "sleep 100000" in (top := processes(cluster, "w1")) and "4321" not in top)
     wait_for("only the task's own processes run", has_ended)
+    assert container_of(cluster, "w1") == container

@@ -84,7 +84,7 @@ def cluster() -> Iterator[Cluster]:
             for service, count in (("server", 3), ("plain", 2)):
                 for task in task_containers(cluster, service, count):
                     in_container(task, partial(serve, task.host.name, OWN_PORT))
-            assert not cluster.containers("w2", all=True)
+            assert not cluster.host("w2").run("docker", "ps", "--all", "--quiet").stdout
             yield cluster
 
 

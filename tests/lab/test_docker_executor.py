@@ -1,4 +1,4 @@
-"""Tasks that run as containers of a real engine.
+"""Tasks that run as containers of a real engine. test_executor_contract.py has what holds for every executor.
 
 The ids in the test names refer to docs/swarm-behaviour.md.
 """
@@ -16,8 +16,6 @@ from core.model import (
     LogOptions,
     Mount,
     MountType,
-    PortConfig,
-    PublishMode,
     Resources,
     TaskState,
     TmpfsOptions,
@@ -53,43 +51,6 @@ async def test_task_runs_with_an_address_and_stops(engine, node):
     await eventually("the container is removed", lambda: not engine.containers(label=[f"io.pyswarm.task={task.id}"]))
 
 
-@pytest.mark.parametrize(("code", "state"), [(0, TaskState.COMPLETE), (3, TaskState.FAILED)])
-async def test_exit_code_is_reported(node, code, state):
-    task = make_task("sh", "-c", f"exit {code}")
-    await node.run(task)
-    status = await node.until(task, TaskState.COMPLETE)
-    assert (status.state, status.container.exit_code) == (state, code)
-    assert status.err == ("task: non-zero exit (3)" if code else "")
-
-
-async def test_error_names_an_exceeded_memory_limit(node):
-    eat = "x=a; while :; do x=$x$x; done"
-    task = make_task("sh", "-c", eat, resources=Resources(memory_bytes=16 * 2**20))
-    await node.run(task)
-    status = await node.until(task, TaskState.FAILED)
-    assert status.err == "task: non-zero exit (137): it used more memory than its limit (OOM)"
-
-
-async def test_task_with_an_unknown_image_is_rejected(node):
-    task = make_task(*SLEEP, image="registry.invalid/nothing:1")
-    status = await node.run(task)
-    assert status.state == TaskState.REJECTED
-    assert status.err.startswith("image registry.invalid/nothing:1 is not on this node and cannot be pulled:")
-
-
-async def test_task_with_an_unknown_command_fails(node):
-    status = await node.run(make_task("nonsense"))
-    assert status.state == TaskState.FAILED
-    assert "nonsense" in status.err
-
-
-async def test_task_with_a_missing_bind_source_is_rejected(node):
-    mount = Mount(type=MountType.BIND, source="/nowhere", target="/data")
-    status = await node.run(make_task(*SLEEP, mounts=(mount,)))
-    assert status.state == TaskState.REJECTED
-    assert "/nowhere" in status.err
-
-
 async def test_options_of_the_service_apply_to_the_container(engine, node, tmp_path):
     show = "echo $COLOUR $(hostname) $(pwd) $(id -u) $(cat /in/file) $(stat -c %a /scratch) $(mount | grep -c ' /vol ')"
     (tmp_path / "file").write_text("bound")
@@ -122,46 +83,6 @@ async def test_options_of_the_service_apply_to_the_container(engine, node, tmp_p
     assert (details["HostConfig"]["NanoCpus"], details["HostConfig"]["Memory"]) == (500_000_000, 64 * 2**20)
 
 
-async def test_host_ports_are_published_and_reported(node):
-    fixed = PortConfig(target_port=80, published_port=8080, publish_mode=PublishMode.HOST)
-    chosen = PortConfig(target_port=81, publish_mode=PublishMode.HOST)
-    ingress = PortConfig(target_port=82, published_port=8082, publish_mode=PublishMode.INGRESS)
-    status = await node.run(make_task(*SLEEP, ports=(fixed, chosen, ingress)))
-    assert status.ports[0] == fixed
-    assert status.ports[1] == dataclasses.replace(chosen, published_port=status.ports[1].published_port)
-    assert status.ports[1].published_port > 0
-    assert len(status.ports) == 2
-    taken = await node.run(make_task(*SLEEP, ports=(fixed,)))
-    assert taken.state == TaskState.FAILED
-    assert "8080" in taken.err
-
-
-async def test_task_is_stopped_with_its_signal_and_grace_period(node):
-    script = "trap 'echo bye; exit 0' USR1; echo up; while :; do sleep 0.1; done"
-    task = make_task("sh", "-c", script, stop_signal="SIGUSR1", stop_grace_period=60 * SECOND)
-    await node.run(task)
-    lines = node.worker.tasks[task.id].controller.logs(LogOptions(follow=True))
-    assert [line.data for line in await anext(lines)] == [b"up\n"]
-    node.want(task, TaskState.SHUTDOWN)
-    status = await node.until(task, TaskState.SHUTDOWN)
-    assert (status.state, status.container.exit_code) == (TaskState.SHUTDOWN, 0)
-    assert await node.log(task) == [b"up\n", b"bye\n"]
-
-
-async def test_log_options_select_lines(node):
-    task = make_task("sh", "-c", "for i in 1 2 3; do echo out $i; done; sleep 0.2; echo err >&2")
-    await node.run(task)
-    await node.until(task, TaskState.COMPLETE)
-    assert await node.log(task, stderr=False) == [b"out 1\n", b"out 2\n", b"out 3\n"]
-    assert await node.log(task, stdout=False) == [b"err\n"]
-    assert await node.log(task, tail=2) == [b"out 3\n", b"err\n"]
-    controller = node.worker.tasks[task.id].controller
-    lines = [line async for batch in controller.logs(LogOptions()) for line in batch]
-    assert [line.stderr for line in lines] == [False, False, False, True]
-    assert [line.timestamp for line in lines] == sorted(line.timestamp for line in lines)
-    assert await node.log(task, since=lines[-1].timestamp) == [b"err\n"]
-
-
 async def test_log_lines_include_the_details_of_the_log_driver_on_request(node):
     driver = LogDriver("json-file", {"labels": "tier", "env": "STAGE"})
     task = make_task("echo", "hello", env=("STAGE=one two",), labels={"tier": "front"})
@@ -173,25 +94,6 @@ async def test_log_lines_include_the_details_of_the_log_driver_on_request(node):
     assert (line.details, line.data) == ("STAGE=one+two,tier=front", b"hello\n")
     (plain,) = [line async for batch in controller.logs(LogOptions()) for line in batch]
     assert (plain.details, plain.data) == ("", b"hello\n")
-
-
-@pytest.mark.parametrize("tty", [False, True])
-async def test_long_line_is_one_line_of_the_log(node, tty):
-    task = make_task("sh", "-c", "head -c 40000 /dev/zero | tr '\\0' x; echo; echo next", tty=tty)
-    await node.run(task)
-    await node.until(task, TaskState.COMPLETE)
-    end = b"\r\n" if tty else b"\n"
-    assert await node.log(task) == [b"x" * 40000 + end, b"next" + end]
-
-
-async def test_log_can_be_followed_before_the_container_starts(node):
-    task = make_task("sh", "-c", "echo one; sleep 0.3; echo two")
-    node.worker.update([dataclasses.replace(task, desired_state=TaskState.READY)], [])
-    following = asyncio.create_task(node.log(task, follow=True))
-    await node.until(task, TaskState.READY)
-    assert await node.log(task) == []
-    node.want(task, TaskState.RUNNING)
-    assert await following == [b"one\n", b"two\n"]
 
 
 async def test_AGT_06_restarted_daemon_continues_its_tasks(engine):
@@ -333,12 +235,3 @@ async def test_task_ends_if_a_restart_of_the_engine_stops_its_container(engine, 
     engine.stop(signal.SIGTERM)
     engine.start()
     assert (await node.until(task, TaskState.COMPLETE)).state in (TaskState.FAILED, TaskState.COMPLETE)
-
-
-async def test_node_description_has_platform_resources_and_plugins(node):
-    description = await node.executor.describe()
-    assert description.platform.os == "linux"
-    assert description.resources.nano_cpus >= 10**9
-    assert description.resources.memory_bytes > 2**20
-    assert description.engine_version
-    assert any((plugin.type, plugin.name) == ("Volume", "local") for plugin in description.plugins)

@@ -41,6 +41,15 @@ OTHER_ENGINE = "PYSWARM_TEST_ENGINE"
 """If this environment variable names a folder with an unpacked engine, tests use that engine."""
 
 
+def remove_cgroups(name: str) -> None:
+    """Remove the cgroup `/name` from all hierarchies, with the groups inside it."""
+    # Search only the top of each hierarchy: deeper cgroups of other tests may vanish meanwhile.
+    for place in ("", "*/"):
+        for parent in Path("/sys/fs/cgroup").glob(f"{place}{name}"):
+            for folder, _, _ in os.walk(parent, topdown=False):
+                remove_group(Path(folder))
+
+
 class PrivateEngine(EngineApi):
     """An engine that has the busybox image. Tests can stop, kill and freeze the engine."""
 
@@ -101,11 +110,7 @@ class PrivateEngine(EngineApi):
         for child in psutil.Process(self._process.pid).children():
             child.kill()
         self._process.wait()
-        # Search only the top of each hierarchy: deeper cgroups of other tests may vanish meanwhile.
-        for place in ("", "*/"):
-            for parent in Path("/sys/fs/cgroup").glob(f"{place}{self.directory.name}"):
-                for folder, _, _ in os.walk(parent, topdown=False):
-                    remove_group(Path(folder))
+        remove_cgroups(self.directory.name)
         shutil.rmtree(self.directory)
 
     def _daemon(self) -> psutil.Process:

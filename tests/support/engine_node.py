@@ -3,7 +3,7 @@
 import asyncio
 import dataclasses
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +16,7 @@ from tests.support.engine import PrivateEngine, engine
 from tests.support.waiting import eventually
 from worker.database import Database, MemoryDatabase
 from worker.executor import VolumeGuard
-from worker.executor.backend import BackendSettings
+from worker.executor.backend import Backend, BackendSettings
 from worker.executor.container_executor import ContainerExecutor
 from worker.executor.docker.backend import DockerBackend
 from worker.executor.files import TaskFiles
@@ -60,20 +60,19 @@ def docker_backend(url: str, cluster_id: str = "cluster-1", pause_records: Path 
 
 
 class Node:
-    """A worker with an executor for the engine at `url`."""
+    """A worker with an executor on `backend`."""
 
     def __init__(
         self,
-        url: str,
+        backend: Backend,
         database: Database,
-        cluster_id: str = "cluster-1",
         files: TaskFiles | None = None,
         networks: Networks | None = None,
         volume_guard: VolumeGuard | None = None,
         hook_records: Path | None = None,
     ) -> None:
         files = files or TaskFiles(Path("/nowhere"), SecretsAndConfigs())
-        self.backend = docker_backend(url, cluster_id)
+        self.backend = backend
         self.executor = ContainerExecutor(
             self.backend, "node-1", files, networks=networks, volume_guard=volume_guard, hook_records=hook_records
         )
@@ -100,10 +99,16 @@ class Node:
         ]
 
 
+def node_on(
+    engine: PrivateEngine, database: Database | None = None, cluster_id: str = "cluster-1", **options
+) -> AbstractAsyncContextManager[Node]:
+    backend = docker_backend(engine.url, cluster_id)
+    return running(Node(backend, database or MemoryDatabase(), hook_records=engine.directory / "hooks", **options))
+
+
 @asynccontextmanager
-async def node_on(engine: PrivateEngine, database: Database | None = None, **options) -> AsyncIterator[Node]:
+async def running(node: Node) -> AsyncIterator[Node]:
     """Run a node during the block. The containers keep running afterwards, as after a stop of the daemon."""
-    node = Node(engine.url, database or MemoryDatabase(), hook_records=engine.directory / "hooks", **options)
     following = asyncio.create_task(node.executor.run())
     node.worker.resume()
     yield node
@@ -116,7 +121,7 @@ async def node_on(engine: PrivateEngine, database: Database | None = None, **opt
 
 @pytest.fixture
 async def node(engine: PrivateEngine) -> AsyncIterator[Node]:
-    async with node_on(engine) as running:
-        yield running
+    async with node_on(engine) as found:
+        yield found
         engine.start()
-        await running.worker.remove_everything()
+        await found.worker.remove_everything()

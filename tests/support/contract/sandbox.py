@@ -1,0 +1,98 @@
+"""Runs the cases on a backend in new namespaces, because a backend changes its host's network and mounts.
+
+In there, this module is the program: `python -m tests.support.contract.sandbox KIND FOLDER CGROUP`.
+"""
+
+import asyncio
+import json
+import subprocess
+import sys
+import tempfile
+import traceback
+from collections.abc import Awaitable
+from contextlib import AbstractAsyncContextManager, closing
+from pathlib import Path
+
+import pytest
+
+from core.event_loop import run_on_event_loop
+from pyswarm.tools.dev.image import FULL_NAME, built_from_busybox
+from tests.support.contract import cases
+from tests.support.engine import PrivateEngine, remove_cgroups
+from tests.support.engine_node import Node, running
+from worker.database import MemoryDatabase
+from worker.executor.backend import BackendSettings
+from worker.executor.factory import open_backend
+from worker.executor.files import TaskFiles
+from worker.executor.native.images.podman import podman_command
+from worker.secrets_and_configs import SecretsAndConfigs
+
+_RESTART = cases.restarted_daemon_finds_containers_exit_codes_and_output
+NAMES = [case.__name__ for case in (*cases.CASES, _RESTART)]
+PURE_CGROUPS = "v2=/sys/fs/cgroup/unified; if mountpoint -q $v2; then umount $v2; mount -t tmpfs tmpfs $v2; fi"
+"""Turns hybrid cgroups, which crun may refuse, into those of v1. crun still writes files into this folder."""
+_UNSHARE = ("unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child")
+_INIT = """
+ip link set lo up
+mount -t tmpfs tmpfs /run
+{setup}
+mount --make-rshared /
+"$@" & wait $!
+"""
+"""The mounts are private at first, so they are shared only with an engine's. The shell reaps orphans."""
+_RESULTS = "results.json"
+_CASE_SECONDS = 150
+SECONDS = 3 * _CASE_SECONDS
+"""A timeout for a test that calls `failures`."""
+
+
+def failures(kind: str, setup: str = "") -> dict[str, str]:
+    """Return the traceback of each case by name; empty if it has passed. `setup` are shell commands for the host."""
+    with tempfile.TemporaryDirectory(prefix="pyswarm-contract-") as folder:
+        cgroup = Path(folder).name
+        command = (sys.executable, "-m", __name__, kind, folder, f"/{cgroup}")
+        try:
+            shell = ("sh", "-ec", _INIT.format(setup=setup), "sh")
+            subprocess.run([*_UNSHARE, *shell, *command], cwd=Path(__file__).parents[3], check=True)
+        finally:
+            remove_cgroups(cgroup)
+        return json.loads(Path(folder, _RESULTS).read_text())
+
+
+async def _failure(case: Awaitable[None]) -> str:
+    try:
+        async with asyncio.timeout(_CASE_SECONDS):
+            await case
+    except (Exception, pytest.fail.Exception) as error:
+        found = traceback.TracebackException.from_exception(error, capture_locals=True)
+        return "".join(found.format())
+    return ""
+
+
+async def _run_cases(kind: str, folder: Path, cgroup: str, url: str) -> None:
+    settings = BackendSettings("cluster-1", "node-1", url, folder / "native", folder / "paused", cgroup_parent=cgroup)
+    database, secrets = MemoryDatabase(), SecretsAndConfigs()
+    secrets.replace([cases.SECRET])
+
+    def start() -> AbstractAsyncContextManager[Node]:
+        files = TaskFiles(folder / "mounts", secrets)
+        return running(Node(open_backend(kind, settings), database, files, hook_records=folder / "hooks"))
+
+    async with start() as node:
+        found = await asyncio.gather(*(_failure(case(node)) for case in cases.CASES))
+    found.append(await _failure(_RESTART(start)))
+    (folder / _RESULTS).write_text(json.dumps(dict(zip(NAMES, found, strict=True))))
+
+
+def _main(kind: str, folder: Path, cgroup: str) -> None:
+    if kind == "docker":
+        with closing(PrivateEngine()) as engine:
+            run_on_event_loop(_run_cases(kind, folder, cgroup, engine.url))
+    else:
+        command = [*podman_command(folder / "native" / "images"), "import", "--quiet", "-", FULL_NAME]
+        subprocess.run(command, input=built_from_busybox(), check=True)
+        run_on_event_loop(_run_cases(kind, folder, cgroup, f"unix://{folder}/native.sock"))
+
+
+if __name__ == "__main__":
+    _main(sys.argv[1], Path(sys.argv[2]), sys.argv[3])

@@ -74,7 +74,7 @@ def test_15_only_a_drained_node_changes_its_executor_and_no_task_starts_without_
         engine = {"DOCKER_HOST": f"unix://{w1.path(ENGINE_SOCKET)}"}  # the new executor lacks the old one's images
         push = (PYSWARM, "--host", cluster.api("m1").host, "image", "push", "busybox")
         subprocess.run(push, env=os.environ | engine, check=True)
-        for name, flag, script in (("web", "--publish=8080:80", SERVE), ("db", "--mount=src=v,dst=/v", COUNTING)):
+        for name, flag, script in (("web", "--publish=8080:80", SERVE), ("db", "--mount=src=data,dst=/v", COUNTING)):
             flags = (f"--name={name}", flag, ON_W1, QUICK)
             cluster.pyswarm("m1", "service", "create", *flags, "pyswarm.invalid/busybox", "sh", "-c", script)
         cluster.stop_daemon("w1")
@@ -93,7 +93,7 @@ def test_15_only_a_drained_node_changes_its_executor_and_no_task_starts_without_
             assert cluster.answers(cluster.host("m1"), 8080, 1)
 
         change("native")
-        print(explanation(cluster, "db"))
+        wait_for("explain names the volume", lambda: "volume data is missing on w1" in explanation(cluster, "db"))
         assert cluster.running("db") == []
         change("docker")
         (task,) = cluster.wait_running("db", 1)

@@ -11,7 +11,6 @@ from pathlib import Path
 from core.model import Mount
 from worker.task_errors import TaskError
 
-BIND = 4096
 _DETACH = 2
 _NO_FOLLOW = 8
 _libc = ctypes.CDLL(None, use_errno=True)

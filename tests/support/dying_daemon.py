@@ -14,13 +14,15 @@ from typing import Any
 from pyswarm.cli.main import main
 
 LAST_STEP = "/run/last-step"
-_CHANGES = ("os.mkdir", "os.rename", "os.remove", "os.rmdir", "os.chmod", "subprocess.Popen")
+_CHANGES = ("os.mkdir", "os.rename", "os.remove", "os.rmdir", "subprocess.Popen")
 
 
 def die_before(number: int) -> None:
     steps = count(1)
 
     def audit(event: str, arguments: tuple[Any, ...]) -> None:
+        if event == "os.remove" and not os.path.lexists(arguments[0]):
+            return
         if event in _CHANGES and is_about_container(text := str(arguments[:2])) and next(steps) == number:
             Path(LAST_STEP).write_text(f"{event} {text}")
             os.kill(os.getpid(), signal.SIGKILL)

@@ -10,7 +10,7 @@ import pytest
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.support import dying_daemon
-from tests.support.lab import SLOW_HEARTBEAT, Cluster, fetch, new_hosts
+from tests.support.lab import SLOW_HEARTBEAT, Cluster, fetch, ignoring_errors, new_hosts
 from tests.support.native_hosts import CONTAINERS, create, ended, leftovers, monitors, outcome
 from tests.support.waiting import wait_for
 
@@ -45,7 +45,7 @@ def test_09_task_runs_once_and_leaves_nothing_whichever_step_the_kill_precedes(t
         if last_step.exists():
             steps.append(last_step.read_text())
             last_step.unlink()
-            wait_for("the daemon has died", lambda: not any(" daemon" in text for text in host.processes().values()))
+            wait_for("the daemon has died", ignoring_errors(lambda: not two.api("w1").is_up()))
             two.start_daemons("w1")
         return condition
 

@@ -5,6 +5,7 @@ import signal
 import sys
 from collections.abc import Iterator
 from itertools import count
+from pathlib import Path
 
 import pytest
 
@@ -110,5 +111,5 @@ def test_09_leave_removes_the_containers_and_keeps_the_volumes(two: Cluster) -> 
     two.pyswarm("w1", "leave")
     assert (leftovers(host), list(host.path(CONTAINERS).glob("*"))) == ([], [])
     assert host.run("ip", "link", "show", "type", "bridge").stdout == b""
-    assert not list(host.path("/sys/fs/cgroup").glob(f"*{host.cgroup.engine_parent}"))
+    assert not list(Path("/sys/fs/cgroup").glob(f"*{host.cgroup.engine_parent}"))
     assert (host.path(CONTAINERS).parent / "volumes/kept/_data/file").read_text() == "data\n"

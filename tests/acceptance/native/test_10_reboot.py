@@ -65,6 +65,7 @@ def test_10_task_fails_with_the_reason_after_a_power_loss(one: Cluster, lost: st
     for path in host.path(CONTAINERS).glob(f"*/{lost}") if lost else ():
         path.write_bytes(b"")
     host.poweroff()
+    host.cgroup.remove()  # unlike those of a real host, they outlive the power
     host.poweron()
     one.wait_ready(1)
     error = "task: non-zero exit (255): its host lost power or was restarted"

@@ -11,7 +11,7 @@ import pytest
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from tests.support import dying_daemon
-from tests.support.lab import SLOW_HEARTBEAT, Cluster, fetch, ignoring_errors, new_hosts
+from tests.support.lab import Cluster, fetch, ignoring_errors, new_hosts
 from tests.support.native_hosts import CONTAINERS, create, ended, leftovers, monitors, outcome
 from tests.support.waiting import wait_for
 
@@ -28,7 +28,7 @@ with open("/var/log/pyswarm.log", "ab") as log:
 @pytest.fixture(scope="module")
 def two() -> Iterator[Cluster]:
     with new_hosts(1, 1, native=("m1", "w1")) as cluster:
-        cluster.form(*SLOW_HEARTBEAT)
+        cluster.form("--dispatcher-heartbeat", "1m")  # no restart of the daemon must count as a failure of its node
         yield cluster
 
 
@@ -36,6 +36,10 @@ def remove(cluster: Cluster, service: str) -> None:
     cluster.pyswarm("m1", "service", "rm", service)
     wait_for("the containers are removed", lambda: not any(cluster.host("w1").path(CONTAINERS).iterdir()))
     assert leftovers(cluster.host("w1")) == []
+
+
+def has_failed(cluster: Cluster, service: str) -> bool:
+    return any(task["Status"]["State"] == "failed" for task in cluster.tasks(service))
 
 
 def test_09_task_runs_once_and_leaves_nothing_whichever_step_the_kill_precedes(two: Cluster) -> None:
@@ -57,9 +61,11 @@ def test_09_task_runs_once_and_leaves_nothing_whichever_step_the_kill_precedes(t
         wait_for("the daemon answers", two.api("w1").is_up)
         script = f"echo ran >> /shared/{name}; echo output; exit 7"
         create(two, name, script, *ON_WORKER, SHARED, "--publish=mode=host,target=80,published=8080")
-        wait_for(
-            "the task has ended", lambda name=name: after_restarts("Failed" in two.pyswarm("m1", "service", "ps", name))
-        )
+        try:
+            wait_for("the task has failed", lambda name=name: after_restarts(has_failed(two, name)))
+        except AssertionError as error:
+            error.add_note(f"{steps}\n{two.tasks(name)}\n{host.path('/var/log/pyswarm.log').read_text()[-3000:]}")
+            raise
         assert [outcome(task) for task in two.tasks(name)] == [("failed", 7, "task: non-zero exit (7)")], steps[-1:]
         assert host.path(f"/srv/host/{name}").read_text() == "ran\n", steps[-1:]
         assert two.pyswarm("m1", "service", "logs", "--raw", name) == "output\n", steps[-1:]

@@ -5,6 +5,7 @@ import pytest
 
 from tests.support.lab import SLOW_HEARTBEAT, new_hosts
 from tests.support.native_hosts import create, monitors
+from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 TASKS = 50
@@ -18,7 +19,7 @@ def test_03_idle_tasks_need_small_monitors_and_no_threads_of_the_daemon() -> Non
         for name in ("w1", "w2"):
             flags = (f"--replicas={TASKS}", f"--constraint=node.hostname=={name}", "--network=back")
             create(cluster, name, "exec sleep 10000", *flags)
-            cluster.wait_running(name, TASKS)
+            wait_for("all tasks run", lambda name=name: len(cluster.running(name)) == TASKS, timeout=280)
         sizes = [psutil.Process(pid).memory_full_info().pss for pid in monitors(cluster.host("w1"))]
         native, docker = (psutil.Process(cluster.daemon(name)) for name in ("w1", "w2"))
         more = native.memory_full_info().pss - docker.memory_full_info().pss

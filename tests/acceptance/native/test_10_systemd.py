@@ -1,5 +1,8 @@
 """A native node under systemd: a restart of the unit keeps the containers, and a shutdown of the host stops them."""
 
+import os
+import re
+import shutil
 import subprocess
 import sysconfig
 from collections.abc import Iterator
@@ -23,6 +26,16 @@ subprocess.run([*podman, "import", "-", "{FULL_NAME}"], check=True)
 """
 
 
+def copy_programs(disk: Path, *programs: str) -> None:
+    """Copy this machine's programs with their libraries, because the other machine has no network."""
+    libraries = re.findall(r"=> (/\S+)", subprocess.check_output(["ldd", *programs], text=True))
+    for source in map(Path, (*programs, *libraries, "/etc/containers/policy.json")):
+        target = disk / source.parent.resolve().relative_to("/") / source.name
+        if not os.path.lexists(target):
+            target.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(source, target)
+
+
 @pytest.fixture
 def machine(tmp_path: Path) -> Iterator[DebianMachine]:
     """Yield a machine with this tree's code and unit. Building the Debian package would take much longer."""
@@ -31,6 +44,7 @@ def machine(tmp_path: Path) -> Iterator[DebianMachine]:
     (machine.disk / LIBRARIES).mkdir(parents=True)
     sources = (f"{sysconfig.get_path('purelib')}/.", *(PROJECT / name for name in PACKAGES))
     subprocess.run(["cp", "-a", *sources, machine.disk / LIBRARIES], check=True)
+    copy_programs(machine.disk, "/usr/bin/conmon", "/usr/bin/crun", "/usr/bin/podman")
     command = machine.disk / "usr/local/bin/pyswarm"
     command.write_text(f'#!/bin/sh\nPYTHONPATH=/{LIBRARIES} PYSWARM_EXECUTOR=native exec python3 -m pyswarm "$@"\n')
     command.chmod(0o755)
@@ -50,8 +64,6 @@ def test_10_containers_outlive_the_unit_and_get_their_stop_signal_at_a_shutdown(
     def tasks() -> str:
         return pyswarm("service", "ps", "--no-trunc", "--format={{.CurrentState}} {{.Error}}", "db")
 
-    machine.run("apt-get", "update")
-    machine.run("apt-get", "install", "-y", "--no-install-recommends", "conmon", "crun", "podman")
     machine.run("groupadd", "pyswarm")
     machine.run("env", f"PYTHONPATH=/{LIBRARIES}", "python3", "-c", IMPORT, input=built_from_busybox())
     machine.run("systemctl", "enable", "--now", "pyswarm")

@@ -3,6 +3,7 @@
 The first test compares the OCI configurations field by field. The second one compares what the tasks see.
 """
 
+import errno
 import json
 import os
 from collections.abc import Iterator
@@ -77,6 +78,8 @@ cat memory.max memory.swap.max cpu.max pids.max
 sort devices/devices.list
 unshare -U true; chroot / true; sync
 """
+CALLS = r'for (56, 155, 165, 248, 425, 435, 452, 457, 462, 600) { syscall($_, 1 << 28, 0, 0, 0, 0); print "$_ $!\n" }'
+"""clone with a user namespace, pivot_root, mount, add_key, io_uring_setup, clone3, fchmodat2, and newer calls."""
 DISK = next(path for path in sorted(Path("/dev").iterdir()) if path.is_block_device())
 
 
@@ -110,6 +113,11 @@ CASES = {
     "no capabilities": case(cap_drop=("ALL",), cap_add=("CAP_CHOWN",)),
     "all capabilities": case(cap_add=("ALL",), cap_drop=("CAP_SYS_PTRACE",)),
     "capabilities of a user": case(user="app", cap_add=("CAP_NET_ADMIN",)),
+    "denied and newer system calls": case(
+        args=("sh", "-c", f"{PROBE}\nperl -e '{CALLS}'"),
+        mounts=tuple(Mount(MountType.BIND, path, path, True) for path in ("/usr", "/lib", "/lib64")),
+        env=("PATH=/bin:/usr/bin",),
+    ),
     "privileged": case(privileged=True),
     "no new privileges": case(privileges=Privileges(no_new_privileges=True, seccomp="unconfined")),
     "custom seccomp": case(privileges=Privileges(seccomp="custom", seccomp_profile=json.dumps(PROFILE).encode())),
@@ -222,6 +230,10 @@ def meaning(config: dict[str, Any]) -> dict[str, Any]:
     linux["devices"] = {
         device["path"]: device | {"fileMode": device["fileMode"] & 0o7777} for device in linux.get("devices", ())
     }
+    if (seccomp := linux.get("seccomp", {})).get("defaultAction") == "SCMP_ACT_ERRNO":
+        # Our filter names the calls that fail with EPERM, so that newer ones fail with ENOSYS, as they do with runc.
+        del seccomp["defaultErrnoRet"]
+        seccomp["syscalls"] = [rule for rule in seccomp["syscalls"] if rule.get("errnoRet") != errno.EPERM]
     linux["devices"].pop("/dev/ptmx", None)  # the runtime replaces it by a link
     linux["resources"]["devices"] = effective_rules(linux["resources"]["devices"])
     config["mounts"] = {mount.pop("destination"): mount for mount in config["mounts"]}

@@ -1,5 +1,6 @@
 """The decisions about a task's confinement. tests/acceptance/native compares them with a real engine's."""
 
+import errno
 import json
 from dataclasses import replace
 from typing import Any
@@ -67,6 +68,15 @@ def test_seccomp_rules_depend_on_capabilities_architecture_and_kernel():
     arm = replace(HOST, machine="aarch64")
     assert allowed_calls() - allowed_calls(arm) == {"arch_prctl", "modify_ldt"}
     assert config_of(task_with(), arm)["linux"]["seccomp"]["architectures"] == ["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"]
+
+
+def test_only_system_calls_that_are_newer_than_the_profile_fail_as_not_implemented():
+    seccomp = config_of(task_with())["linux"]["seccomp"]
+    rules = [rule for rule in seccomp["syscalls"] if rule.get("errnoRet") == errno.EPERM]
+    assert seccomp["defaultErrnoRet"] == errno.ENOSYS
+    assert {"mount", "keyctl"} <= set(rules[0]["names"])
+    assert not allowed_calls() & set(rules[0]["names"])
+    assert {rule["names"][0] for rule in rules[1:]} == {"socket", "clone"}
 
 
 def test_keys_of_a_seccomp_profile_have_any_case_as_in_docker():

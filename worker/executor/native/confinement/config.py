@@ -11,7 +11,7 @@ from worker.executor.native.confinement.facts import Found, Host, Place
 from worker.executor.native.confinement.limits import limits_of
 from worker.executor.native.confinement.mounts import mounts_of, root_propagation
 from worker.executor.native.confinement.process import main_process
-from worker.executor.native.confinement.seccomp import seccomp_filter
+from worker.executor.native.confinement.seccomp import default_filter, seccomp_filter
 from worker.executor.native.confinement.security import BUILTIN, UNCONFINED, security_of
 from worker.task_errors import TaskError
 
@@ -70,9 +70,10 @@ def oci_config(
     }
     if security.protects_system_paths:
         linux |= {"maskedPaths": [*_MASKED_PATHS, *host.more_masked_paths], "readonlyPaths": list(_READ_ONLY_PATHS)}
-    if security.seccomp != UNCONFINED:
-        profile = default_seccomp if security.seccomp == BUILTIN else security.seccomp_profile
-        linux["seccomp"] = seccomp_filter(profile, security.capabilities, host)
+    if security.seccomp == BUILTIN:
+        linux["seccomp"] = default_filter(default_seccomp, security.capabilities, host)
+    elif security.seccomp != UNCONFINED:
+        linux["seccomp"] = seccomp_filter(security.seccomp_profile, security.capabilities, host)
     if propagation := root_propagation(mounts):
         linux["rootfsPropagation"] = propagation
     return {

@@ -3,6 +3,7 @@
 Docker's format adds conditions on capabilities, the architecture and the kernel to each rule.
 """
 
+import errno
 import functools
 import json
 import re
@@ -23,6 +24,42 @@ _SETTINGS = {
     "listenerPath": str,
     "listenerMetadata": str,
 }
+_NEVER_ALLOWED = (
+    "_sysctl add_key create_module get_kernel_syms io_uring_enter io_uring_register io_uring_setup kexec_file_load "
+    "kexec_load keyctl migrate_pages move_pages nfsservctl pivot_root query_module request_key swapoff swapon sysfs "
+    "uselib userfaultfd ustat vm86 vm86old"
+)
+"""System calls that are older than the default profile, and that it does not name."""
+_DENIED = {"action": "SCMP_ACT_ERRNO", "errnoRet": errno.EPERM}
+
+
+@functools.lru_cache(maxsize=16)
+def default_filter(profile: str, capabilities: frozenset[str], host: Host) -> dict[str, Any]:
+    """Return the filter for the default profile, in which calls that are newer than the profile fail with ENOSYS.
+
+    Only then do programs fall back to older calls. runc arranges this by itself, but crun does not. The same calls are
+    allowed as by `seccomp_filter`.
+    """
+    result = seccomp_filter(profile, capabilities, host)
+    rules = result["syscalls"]
+    known = {*_NEVER_ALLOWED.split(), *(name for rule in json.loads(profile)["syscalls"] for name in rule["names"])}
+    denied = known - {name for rule in rules for name in rule["names"]}
+    opposites = [
+        {"names": rule["names"], **_DENIED, "args": [opposite]}
+        for rule in rules
+        for argument in rule.get("args", ())
+        for opposite in _opposites(argument)
+    ]
+    added = [{"names": sorted(denied), **_DENIED}, *opposites]
+    return result | {"defaultErrnoRet": errno.ENOSYS, "syscalls": [*rules, *added]}
+
+
+def _opposites(argument: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return conditions of which one is true if `argument` is false; none for the allowed values of personality(2)."""
+    if argument["op"] == "SCMP_CMP_MASKED_EQ":  # flags that must not be set
+        flags = (1 << bit for bit in range(64) if argument["value"] >> bit & 1)
+        return [argument | {"value": flag, "valueTwo": flag} for flag in flags]
+    return [argument | {"op": "SCMP_CMP_EQ"}] if argument["op"] == "SCMP_CMP_NE" else []
 
 
 @functools.lru_cache(maxsize=16)

@@ -89,7 +89,7 @@ ELSEWHERE = {
     ResourceRequirements: {"worker/executor/native/confinement": "limits", "manager/scheduler": "reservations"},
     Resources: {"manager/scheduler": "generic"},
     Mount: {"worker/executor/native": "bind volume tmpfs", "worker/project_files": "project_path files"},
-    BindOptions: {"worker/executor/native/confinement": "create_mountpoint"},
+    BindOptions: {"worker/executor/native": "create_mountpoint"},
     VolumeOptions: {"worker/executor/native": "no_copy labels driver_options subpath"},
     NetworkReference: {"manager": "network_id aliases address"},
     TaskSpec: {

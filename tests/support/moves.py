@@ -31,11 +31,15 @@ def wait_for_end(cluster: Cluster, name: str, manager: str = "m1", timeout: floa
 
 
 def data_folder(host: Host, name: str) -> Path:
-    return host.disk / "docker/volumes" / name / "_data"
+    return _store(host) / "volumes" / name / "_data"
 
 
 def copy_folder(host: Host, name: str, copy_id: str) -> Path:
-    return host.disk / "docker" / COPIES / name / copy_id
+    return _store(host) / COPIES / name / copy_id
+
+
+def _store(host: Host) -> Path:
+    return host.disk / ("pyswarm/native" if host.native else "docker")
 
 
 def receives(host: Host) -> bool:

@@ -1,5 +1,6 @@
 """Volumes on nodes without an engine: the first copy, moves to and from an engine, backups, and their removal."""
 
+import json
 import os
 import signal
 import tarfile
@@ -35,7 +36,7 @@ def cluster() -> Iterator[Cluster]:
 def remove(cluster: Cluster, name: str) -> None:
     """Remove the service and the volume with this name, and check that no node has the volume."""
     cluster.pyswarm("m1", "service", "rm", name)
-    cluster.pyswarm("m1", "volume", "rm", "--force", name)
+    cluster.pyswarm("m1", "volume", "rm", name)
     wait_for("the data is deleted", lambda: not any(data_folder(host, name).exists() for host in cluster.hosts))
 
 
@@ -70,7 +71,7 @@ def test_14_options_and_subpaths_leave_no_mount(cluster: Cluster) -> None:
     host = cluster.host("w1")
     host.path("/srv/host/bound/part").mkdir(parents=True)
     options = "volume-opt=type=none,volume-opt=o=bind,volume-opt=device=/srv/host/bound"
-    mounts = (f"--mount=source=bound,target=/{name},{options}{more}" for name, more in PARTS.items())
+    mounts = [f"--mount=source=bound,{options},target={rest}" for rest in ("/all", "/part,volume-subpath=part")]
     create(cluster, "bound", "touch /part/file && test -e /all/part/file", *mounts, ON_W1, "--restart-condition=none")
     assert outcome(ended(cluster, "bound")[0]) == ("complete", 0, "")
     assert "volume-mounts" not in Path(f"/proc/{host.pid}/mountinfo").read_text()
@@ -78,7 +79,21 @@ def test_14_options_and_subpaths_leave_no_mount(cluster: Cluster) -> None:
     assert host.path("/srv/host/bound/part/file").exists()
 
 
-PARTS = {"all": "", "part": ",volume-subpath=part"}
+def test_14_files_of_a_project_are_copied_and_fill_a_volume(cluster: Cluster, tmp_path: Path) -> None:
+    for name in ("html", "data"):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "file").write_text(f"{name}\n")
+    service = {
+        "image": "busybox",
+        "command": "sh -c 'touch /data/new && cat /html/file /data/file; sleep 999'",
+        "volumes": ["./html:/html:ro", "./data:/data"],
+        "stop_grace_period": "0s",
+        "deploy": {"placement": {"constraints": ["node.hostname==w1"]}},
+    }
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": {"web": service}}))
+    cluster.pyswarm("m1", "stack", "deploy", "--resolve-image=never", "-c", str(tmp_path / "compose.yml"), "site")
+    wait_for("the output", lambda: cluster.pyswarm("m1", "service", "logs", "--raw", "site_web") == "html\ndata\n")
+    cluster.pyswarm("m1", "stack", "rm", "site")
 
 
 def test_14_volume_moves_between_both_kinds_of_node(cluster: Cluster) -> None:
@@ -117,6 +132,6 @@ def test_14_backup_pauses_the_task_which_also_resumes_if_the_daemon_is_killed(cl
 
     (data_folder(host, "saved") / "later").touch()
     with replacing_task(cluster, "saved"):
-        cluster.pyswarm("m1", "volume", "restore", "saved", "--force")
+        cluster.pyswarm("m1", "volume", "restore", "saved")
     assert not (data_folder(host, "saved") / "later").exists()
     assert volumes(cluster)["saved"]["Hostname"] == "w1"

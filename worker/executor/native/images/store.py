@@ -18,6 +18,8 @@ from worker.executor.native.images.names import full_name, has_platform
 from worker.executor.native.images.podman import Podman
 from worker.images.local import LocalImage
 from worker.task_errors import TaskError
+from worker.volumes.interfaces import VolumeError
+from worker.volumes.trees import sync_filesystem
 
 CLEANING_SECONDS = 300.0
 
@@ -40,6 +42,7 @@ class NativeImages:
         self._deleting = asyncio.Lock()
         """A pull relies on the layers that it has found, so pulls and deletions never overlap."""
         self._may_have_garbage = asyncio.Event()
+        self._is_synced = True
 
     # For containers
 
@@ -64,13 +67,16 @@ class NativeImages:
         return await self._catalog.entries()
 
     async def keep_clean(self) -> None:
-        """Delete images until cancelled. Call `hold` for all existing containers first."""
+        """Sync pulled images and delete unused ones, until cancelled. Call `hold` for all existing containers first."""
         while True:
             self._may_have_garbage.clear()
             try:
+                if not self._is_synced:  # podman does not sync layers, so a power cut could leave empty files
+                    self._is_synced = True
+                    await sync_filesystem(self._podman.root)
                 await self.clean()
-            except TaskError as error:
-                log.warning("cannot delete unused images", error=str(error))
+            except (TaskError, VolumeError) as error:
+                log.warning("cannot maintain the store of images", error=str(error))
             with suppress(TimeoutError):
                 async with asyncio.timeout(CLEANING_SECONDS):
                     await self._may_have_garbage.wait()
@@ -112,6 +118,7 @@ class NativeImages:
             with tools.tool_errors():
                 make_private_folder(self._pulled)
                 (self._pulled / image_id).touch()
+            self._is_synced = False
             found = await self._catalog.image(image_id)
         finally:
             self._pulls -= 1

@@ -33,13 +33,6 @@ def cluster() -> Iterator[Cluster]:
         yield found
 
 
-def remove(cluster: Cluster, name: str) -> None:
-    """Remove the service and the volume with this name, and check that no node has the volume."""
-    cluster.pyswarm("m1", "service", "rm", name)
-    cluster.pyswarm("m1", "volume", "rm", name)
-    wait_for("the data is deleted", lambda: not any(data_folder(host, name).exists() for host in cluster.hosts))
-
-
 def is_paused(host: Host) -> bool:
     groups = Path(f"/sys/fs/cgroup/freezer{host.cgroup.engine_parent}")
     return any(path.read_text() == "FROZEN\n" for path in groups.glob("*/freezer.state"))
@@ -52,9 +45,7 @@ def test_14_ten_tasks_on_one_empty_volume_each_see_the_complete_copy(cluster: Cl
     flags = ("--name=shared", "--mode=replicated-job", "--replicas=10", "--mount=source=shared,target=/data", ON_W1)
     cluster.pyswarm("m1", "service", "create", *flags, *HOST_NETWORK, image, "sh", "-c", script)
     assert cluster.pyswarm("m1", "service", "logs", "--raw", "shared").splitlines() == ["500 7:8:4640 1 7:9:750"] * 10
-    wait_for("the size is known", lambda: inspect(cluster, "shared").get("Size"), timeout=120)
-    assert "shared" in cluster.pyswarm("m1", "volume", "ls")
-    remove(cluster, "shared")
+    cluster.pyswarm("m1", "service", "rm", "shared")
 
 
 def test_14_unnamed_volumes_end_with_their_task(cluster: Cluster) -> None:
@@ -85,14 +76,15 @@ def test_14_files_of_a_project_are_copied_and_fill_a_volume(cluster: Cluster, tm
         (tmp_path / name / "file").write_text(f"{name}\n")
     service = {
         "image": "busybox",
-        "command": "sh -c 'touch /data/new && cat /html/file /data/file; sleep 999'",
+        "command": "sh -c '(touch /data/new && cat /html/file /data/file) 2>&1 | xargs; sleep 999'",
         "volumes": ["./html:/html:ro", "./data:/data"],
         "stop_grace_period": "0s",
         "deploy": {"placement": {"constraints": ["node.hostname==w1"]}},
     }
     (tmp_path / "compose.yml").write_text(json.dumps({"services": {"web": service}}))
     cluster.pyswarm("m1", "stack", "deploy", "--resolve-image=never", "-c", str(tmp_path / "compose.yml"), "site")
-    wait_for("the output", lambda: cluster.pyswarm("m1", "service", "logs", "--raw", "site_web") == "html\ndata\n")
+    logs = wait_for("the output", lambda: cluster.pyswarm("m1", "service", "logs", "--raw", "site_web"))
+    assert logs.split() == ["html", "data"]
     cluster.pyswarm("m1", "stack", "rm", "site")
 
 
@@ -106,7 +98,13 @@ def test_14_volume_moves_between_both_kinds_of_node(cluster: Cluster) -> None:
             cluster.pyswarm("m1", "volume", "move", "moving", "--to", target)
         assert node_of(cluster, "moving") == target
         assert describe(data_folder(cluster.host(target), "moving")) == files
-    remove(cluster, "moving")
+    wait_for("the size is known", lambda: inspect(cluster, "moving").get("Size"), timeout=120)
+    assert "moving" in cluster.pyswarm("m1", "volume", "ls")
+    cluster.pyswarm("m1", "service", "rm", "moving")
+    wait_for(
+        "the task has ended", lambda: "stopping" not in cluster.pyswarm("m1", "volume", "rm", "moving", check=False)
+    )
+    wait_for("the data is deleted", lambda: not any(data_folder(host, "moving").exists() for host in cluster.hosts))
 
 
 def test_14_backup_pauses_the_task_which_also_resumes_if_the_daemon_is_killed(cluster: Cluster, tmp_path: Path) -> None:

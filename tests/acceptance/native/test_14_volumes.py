@@ -83,6 +83,7 @@ def test_14_files_of_a_project_are_copied_and_fill_a_volume(cluster: Cluster, tm
     }
     (tmp_path / "compose.yml").write_text(json.dumps({"services": {"web": service}}))
     cluster.pyswarm("m1", "stack", "deploy", "--resolve-image=never", "-c", str(tmp_path / "compose.yml"), "site")
+    cluster.wait_running("site_web", 1)
     logs = wait_for("the output", lambda: cluster.pyswarm("m1", "service", "logs", "--raw", "site_web"))
     assert logs.split() == ["html", "data"]
     cluster.pyswarm("m1", "stack", "rm", "site")

@@ -82,6 +82,7 @@ def test_10_containers_outlive_the_unit_and_get_their_stop_signal_at_a_shutdown(
     wait_for("the container has stopped", lambda: log.read_text() == "start\nstop\n")
     wait_for("the machine is off", lambda: machine.run("true", check=False).returncode)
     machine.poweroff()
+    (machine.disk / "old").rmdir()  # each boot creates it
     machine.boot()
     wait_for("the task is replaced", lambda: log.read_text() == "start\nstop\nstart\n")
     assert "task: non-zero exit (5): its host lost power or was restarted" in tasks()

@@ -50,8 +50,7 @@ _MISSING_IMAGE = "cannot be pulled"
 _NO_CONNECTION = ("dial tcp", "Client.Timeout exceeded", "TLS handshake timeout")
 """Parts of the engine's error messages if it cannot connect to an image's registry."""
 _REACH_THE_REGISTRY = (
-    "check the registry's name, and let {host} connect to the registry; without a registry, load the image on {host} "
-    "with `docker load`"
+    "check the registry's name, and let {host} connect to the registry; without a registry, use `pyswarm image push`"
 )
 _REACH_THE_HOLDERS = (
     "`pyswarm image ls` shows the image's copies: let {host} reach their nodes on TCP port 7947, and check its free "

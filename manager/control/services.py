@@ -21,6 +21,7 @@ from core.model import (
 )
 from core.routes import is_router
 from manager.control.canaries import check_canary
+from manager.control.engine_checks import check_engine_needs
 from manager.control.fixed_addresses import check_fixed_addresses
 from manager.control.lookup import find_service
 from manager.control.networks import with_network_ids
@@ -60,6 +61,7 @@ def create_service(
     check_references(tx, spec)
     check_limit(tx, spec)
     check_canary(tx, spec, None)
+    check_engine_needs(tx, spec, None)
     job = JobStatus(last_execution=now) if spec.mode.is_job else None
     reason = wait_reason(tx, spec)
     tx.create(Service(service_id, spec=_with_labels_for_tasks(spec), job_status=job, wait_reason=reason, changed_by=by))
@@ -88,6 +90,7 @@ def update_service(
     check_references(tx, spec)
     check_limit(tx, spec)
     check_canary(tx, spec, service)
+    check_engine_needs(tx, spec, service)
     if spec.mode.is_job:
         tx.update(_run_again(with_spec(service, _with_labels_for_tasks(spec), None, by), now))
     elif spec != service.spec:

@@ -42,7 +42,10 @@ def on_obstacle(view: View, volume: Volume, obstacle: str) -> str:
             f"`pyswarm volume move {name}`"
         )
     if obstacle == LOST:
-        return f"volume {name} is missing on {host}. To continue, {_recovery(view, volume, '', 0)}"
+        return (
+            f"volume {name} is missing on {host}. If you have changed that node's executor or its engine's folder, "
+            f"change it back. Otherwise, {_recovery(view, volume, '', 0)}"
+        )
     if obstacle == REMOVED:
         return f"{is_there}. Let {host} join again. If it is lost for good, {_recovery(view, volume, '', 0)}"
     if obstacle == DOWN and home is not None:

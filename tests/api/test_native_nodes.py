@@ -5,21 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from core.model import LogDriver, Node
+from core.model import LogDriver
 from manager.store import Transaction
-from tests.support.memory_cluster import MemoryCluster
+from tests.support.memory_cluster import MemoryCluster, make_native
 from tests.support.pyswarm_cli import PyswarmCli
 
 CREATE = ("service", "create", "--detach", "--no-resolve-image")
-
-
-async def make_native(cluster: MemoryCluster, nodes: list[Node]) -> None:
-    def describe(tx: Transaction) -> None:
-        for node in (tx.node(node.id) for node in nodes):
-            labels = {"pyswarm.executor": "native"}
-            tx.update(replace(node, description=replace(node.description, engine_labels=labels, plugins=())))
-
-    await cluster.write(describe)
 
 
 async def explanation(pyswarm: PyswarmCli, service: str) -> str:

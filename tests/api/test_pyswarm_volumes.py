@@ -12,7 +12,7 @@ from core.errors import Unavailable
 from core.model import CopyKind, LocalVolume, NodeState, Volume, VolumeCopy
 from core.volumes import MOVE_ON_DRAIN, PLACEMENT, STANDBY
 from tests.support.docker_cli import Result
-from tests.support.memory_cluster import START, MemoryCluster
+from tests.support.memory_cluster import START, MemoryCluster, make_native
 from tests.support.pyswarm_cli import PyswarmCli
 from tests.support.volume_agents import MIB, VolumeAgents
 from tests.support.waiting import eventually
@@ -317,3 +317,17 @@ async def test_template_in_a_name_gives_each_slot_a_volume(pyswarm, nodes):
     await stack(pyswarm, "deploy", volume='name: "data-{{.Task.Slot}}"')
     await pyswarm("service", "scale", "-d", "shop_db=2")
     assert (await pyswarm("volume", "ls", "-q", "--filter", "service=shop_db")).lines == ["data-1", "data-2"]
+
+
+async def test_update_that_needs_an_engine_is_refused_while_the_volume_is_on_a_native_node(
+    nodes: Nodes, cluster: MemoryCluster, pyswarm: PyswarmCli
+):
+    await make_native(cluster, [cluster.nodes[nodes.volume.node_id]])
+    (before,) = cluster.store.services()
+    refused = await pyswarm.run("service", "update", "--detach", "--log-driver=fluentd", "shop_db")
+    assert "the log driver fluentd, but its volume shop_data is on w1" in refused.stderr
+    file = (SHOP % "").replace("    volumes:", "    logging: {driver: fluentd}\n    volumes:")
+    planned = await pyswarm.run("stack", "plan", "-c", "-", "shop", stdin=file)
+    assert (planned.exit, "its volume shop_data is on w1" in planned.stderr) == (1, True)
+    assert [service.spec for service in cluster.store.services()] == [before.spec]
+    await pyswarm("service", "update", "--detach", "--log-driver=local", "shop_db")

@@ -30,3 +30,4 @@ def test_docker_command_reaches_a_task_of_the_native_executor() -> None:
         wait_for("the log has the line", lambda: docker("logs", container) == (0, "begun\n"))
         assert "sleep 1000" in docker("top", container)[1]
         assert "--executor docker" in docker("run", "busybox")[1]
+        assert docker("image", "inspect", "--format={{.Config.Cmd}}", "busybox") == (0, "[sh]\n")

@@ -255,6 +255,15 @@ class InstantAgents:
         tx.update(replace(task, status=status))
 
 
+async def make_native(cluster: MemoryCluster, nodes: list[Node]) -> None:
+    def describe(tx: Transaction) -> None:
+        for node in (tx.node(node.id) for node in nodes):
+            labels = {"pyswarm.executor": "native"}
+            tx.update(replace(node, description=replace(node.description, engine_labels=labels, plugins=())))
+
+    await cluster.write(describe)
+
+
 def _certified(tx: Transaction, node: Node) -> Node:
     """Return `node` with the current trusted roots, and with a new certificate if the node needs one."""
     if tx.cluster is None or node.description is None:

@@ -43,7 +43,9 @@ async def list_images(request: web.Request) -> web.Response:
 
 async def inspect_image(request: web.Request) -> web.Response:
     image = await _image(request)
-    return json_response({"Id": image.id, "Size": image.size, "Os": "linux", "Architecture": image.architecture})
+    config = await (await backend_of(request)).images.config(image.id)
+    described = {"Id": image.id, "Size": image.size, "Os": "linux", "Architecture": image.architecture}
+    return json_response({**described, "Config": config})
 
 
 async def remove_image(request: web.Request) -> web.Response:

@@ -13,7 +13,7 @@ from core.socket_mounts import service_notes
 from manager.control import TaskCounts, ambiguous_names
 from manager.control.address_warnings import address_warnings, bypass_warnings
 from manager.control.canaries import check_canary
-from manager.control.engine_warnings import engine_warnings
+from manager.control.engine_checks import check_engine_needs, engine_warnings
 from manager.control.fixed_addresses import check_fixed_addresses
 from manager.control.validation import validate_service_spec
 from manager.scheduler.unknown_keys import warnings_on
@@ -192,7 +192,9 @@ async def check(request: web.Request) -> web.Response:
     view, _ = await cluster.read_state()
     for spec in specs:
         check_fixed_addresses(view, spec)
-        check_canary(view, spec, view.service_by_name(spec.name))
+        current = view.service_by_name(spec.name)
+        check_canary(view, spec, current)
+        check_engine_needs(view, spec, current)
     return json_response({"Warnings": [*ambiguous_names.of_specs(view, specs), *engine_warnings(view, specs)]})
 
 

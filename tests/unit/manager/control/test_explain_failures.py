@@ -96,8 +96,8 @@ def failures(explanation: Explanation) -> dict[str, str]:
         (
             'image app is not on this node and cannot be pulled: Get "https://registry/v2/": dial tcp: network is down',
             TaskState.REJECTED,
-            "check the registry's name, and let vm connect to the registry; without a registry, load the image on vm "
-            "with `docker load`",
+            "check the registry's name, and let vm connect to the registry; without a registry, use "
+            "`pyswarm image push`",
         ),
         (
             "this node cannot set up network back: Pool overlaps with other one on this address space",

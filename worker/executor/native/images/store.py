@@ -4,9 +4,10 @@ import asyncio
 import os
 import shutil
 import time
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 from core.files import make_private_folder
 from core.logs import logger
@@ -100,6 +101,11 @@ class NativeImages:
         if entry is None or found is None:
             return None
         return LocalImage(found.id, entry.size, found.platform.partition("/")[2].partition("/")[0])
+
+    async def config(self, image: str) -> Mapping[str, Any]:
+        """Return the object `config` of the image's configuration; empty if the node lacks the image."""
+        found = await self._catalog.image(image)
+        return found.config if found else {}
 
     async def names(self) -> Collection[str]:
         return [name for entry in await self._catalog.entries() for name in entry.names if "@" not in name]

@@ -98,10 +98,12 @@ def ports_of(spec: Json) -> list[Json]:
 
 def moved_host_ports(before: ClusterState, after: ClusterState, name: str) -> str:
     """Return a warning if machines no longer have the service's ports in mode host; else an empty string."""
+    if not (name in before.services and name in after.services and has_host_ports(before.services[name]["Spec"])):
+        return ""
     old, new = (
         {hostnames(item).get(task["NodeID"], "") for task in running_tasks(item, name)} for item in (before, after)
     )
-    if not (new and old - new and has_host_ports(before.services[name]["Spec"])):
+    if not (new and old - new):
         return ""
     return (
         f"the ports of {name} in mode host are now on {', '.join(sorted(new))}, and no longer on "

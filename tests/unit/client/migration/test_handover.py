@@ -355,6 +355,8 @@ def test_ports_in_mode_host_on_other_machines_are_reported(mode: str, hosts: str
     world = World().add("web", "ab", EndpointSpec={"Ports": [{"PublishMode": mode}]})
     world.run(world.state.own, "web", hosts)
     assert ("are now on b, c, and no longer on a" in moved_host_ports(*world.state, "web")) is warns
+    del world.state.own.services["web"]  # as in `back` after `stack rm`
+    assert not moved_host_ports(*reversed(world.state), "web")
 
 
 def test_status_shows_two_writers() -> None:

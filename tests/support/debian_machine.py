@@ -7,6 +7,7 @@ from pathlib import Path
 
 from pyswarm.tools.dev.cgroups import HostCgroup
 from tests.support.cgroups import occupy_controllers
+from tests.support.debian_13 import debian_13_system
 from tests.support.images import build_images
 from tests.support.lab import CONFIG
 from tests.support.waiting import wait_for
@@ -45,6 +46,7 @@ else
         mount -t cgroup -o "$group" cgroup "sys/fs/cgroup/${{group#none,name=}}"
     done
     {occupy_controllers("sys/fs/cgroup")}
+    [ -z "$2" ] || {{ mkdir sys/fs/cgroup/unified && mount -t tmpfs tmpfs sys/fs/cgroup/unified; }}
 fi
 pivot_root . old
 umount -l /old
@@ -67,14 +69,22 @@ class DebianMachine:
         self._cgroup = HostCgroup(CONFIG.name, name)
         self._outer: subprocess.Popen[bytes] | None = None
 
-    def install_system(self) -> None:
-        """Build and unpack the system. Skip the test if apt cannot reach a mirror."""
-        (archive,) = build_images(str(RECIPE))
+    def install_system(self, debian_13: bool = False) -> None:
+        """Build and unpack this machine's release, or Debian 13. Skip the test if apt cannot reach a mirror."""
+        if debian_13:
+            archive = str(
+                debian_13_system([*(RECIPE / "packages").read_text().split(), "docker-cli"], RECIPE / "setup")
+            )
+        else:
+            (archive,) = build_images(str(RECIPE))
         self.disk.mkdir()
         subprocess.run(["tar", "-C", self.disk, "-xf", archive], check=True)
 
-    def boot(self, network: str = "") -> None:
-        """`network` names a network namespace that has an eth0. Without it, the machine is isolated."""
+    def boot(self, network: str = "", for_crun: bool = False) -> None:
+        """`network` names a network namespace that has an eth0. Without it, the machine is isolated.
+
+        `for_crun` prevents hybrid cgroups, which crun refuses.
+        """
         self._cgroup.create()
         enter = 'for file in $0; do echo 0 > "$file"; done; exec "$@"'
         namespaces = ("--cgroup", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child")
@@ -82,7 +92,7 @@ class DebianMachine:
         self._outer = subprocess.Popen(
             [
                 *("sh", "-c", enter, " ".join(map(str, self._cgroup.members()))),
-                *(*unshare, *namespaces, "sh", "-c", _BOOT, "boot", str(self.disk)),
+                *(*unshare, *namespaces, "sh", "-c", _BOOT, "boot", str(self.disk), "yes" if for_crun else ""),
             ],
             stdin=subprocess.DEVNULL,
             stdout=sys.stderr,
@@ -100,7 +110,13 @@ class DebianMachine:
         """Run `command` as root on the machine. If `check` is set, a failure of the command fails the test."""
         assert self._outer is not None
         pid = Path(f"/proc/{self._outer.pid}/task/{self._outer.pid}/children").read_text().strip()
-        environment = ("env", "-i", "PATH=/usr/sbin:/usr/bin", "HOME=/root", "DEBIAN_FRONTEND=noninteractive")
+        environment = (
+            "env",
+            "-i",
+            "PATH=/usr/local/bin:/usr/sbin:/usr/bin",
+            "HOME=/root",
+            "DEBIAN_FRONTEND=noninteractive",
+        )
         done = subprocess.run(["nsenter", "-t", pid, "-a", *environment, *command], input=input, capture_output=True)
         output, errors = done.stdout.decode(), done.stderr.decode()
         assert not check or done.returncode == 0, f"{' '.join(command)}: {output}{errors}"

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from pyswarm.tools.dev.network import Switch
+from tests.support.debian_13 import debian_13_apt
 from tests.support.debian_machine import DebianMachine
 from tests.support.lab import CONFIG
 from tests.support.ssh import Laptop, new_key
@@ -27,36 +28,46 @@ class Machines:
         self._folder = folder
         self._laptop = laptop
 
-    def new(self, name: str, has_engine: bool = True, offers: Sequence[str] = ("docker.io",)) -> DebianMachine:
+    def new(
+        self, name: str, has_engine: bool = True, offers: Sequence[str] = ("docker.io",), debian_13: bool = False
+    ) -> DebianMachine:
         """Boot a machine. Its apt `offers` these packages, and those that every node needs."""
         address = self.addresses[name] = str(CONFIG.subnet[11 + len(self.all)])
         machine = self.all[name] = DebianMachine(self._folder / name, name)
-        machine.install_system()
+        machine.install_system(debian_13)
         (machine.disk / "etc/hostname").write_text(name)
         for home in ("root", "home/vagrant"):
             (machine.disk / home / ".ssh").mkdir(exist_ok=True)
             (machine.disk / home / ".ssh/authorized_keys").write_text(self._laptop.public_key)
         self._laptop.trust(name, address, new_key(machine.disk / "etc/ssh/ssh_host_ed25519_key"))
-        machine.boot(self.switch.attach(name, address))
+        machine.boot(self.switch.attach(name, address), for_crun=debian_13)
         if not has_engine:
             machine.run("apt-get", "purge", "-y", "docker.io", "containerd")
-        self._provide_packages(machine.disk, offers)
+        apt = debian_13_apt(self._folder / f"{name}-apt") if debian_13 else ["apt-get"]
+        self._provide_packages(machine.disk, apt, offers)
+        self._provide_wheels(machine.disk)
         return machine
 
-    def _provide_packages(self, disk: Path, offers: Sequence[str]) -> None:
-        """Give the machine's apt and pip folders with the packages that it may need."""
-        debs, wheels = disk / "srv/debs", self._folder / "wheels"
+    def _provide_packages(self, disk: Path, apt: Sequence[str], offers: Sequence[str]) -> None:
+        """Give the machine's apt a folder with the packages that it may need."""
+        debs = disk / "srv/debs"
         (debs / "partial").mkdir(parents=True)
         options = (f"-oDir::State::status={disk}/var/lib/dpkg/status", f"-oDir::Cache::archives={debs}")
         download = ("-oDir::Cache::pkgcache=", "-oDebug::NoLocking=1", "-qqyd", "--no-install-recommends")
         packages = (*offers, "apparmor", "python3-venv", "restic", "haproxy")
-        subprocess.run(["apt-get", "install", *options, *download, *packages], check=True)
+        subprocess.run([*apt, "install", *options, *download, *packages], check=True)
         (debs / "Packages").write_text("\n".join(map(_index_entry, debs.glob("*.deb"))))
         shutil.rmtree(disk / "etc/apt/sources.list.d")
         (disk / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/debs ./\n")
+
+    def _provide_wheels(self, disk: Path) -> None:
+        """Give the machine's pip a folder with the packages that it may need."""
+        python = (disk / "usr/bin/python3").readlink().name.removeprefix("python")
+        wheels = self._folder / f"wheels-{python}"
         if not wheels.exists():
             pip = (sys.executable, "-m", "pip", "download", "-q", "-d", wheels)
-            subprocess.run([*pip, "-r", LOCK, "setuptools", "wheel"], check=True)
+            subprocess.run([*pip, f"--python-version={python}", "--no-deps", "-r", LOCK], check=True)
+            subprocess.run([*pip, "setuptools", "wheel"], check=True)
         shutil.copytree(wheels, disk / "srv/wheels")
         (disk / "etc/pip.conf").write_text("[global]\nno-index = true\nfind-links = /srv/wheels\n")
 

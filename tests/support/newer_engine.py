@@ -8,9 +8,9 @@ from pathlib import Path
 from unittest.mock import patch
 
 from pyswarm.tools.dev.host import OTHER_ENGINE, Host
+from tests.support.debian_13 import CACHE, debian_13_apt
 
-_FOLDER = Path("/var/cache/pyswarm-images/engine-debian-13")
-_SOURCE = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {mirror} trixie main\n"
+_FOLDER = CACHE / "engine-debian-13"
 
 
 def use_containerd_store(host: Host) -> None:
@@ -29,18 +29,7 @@ def debian_13_engine() -> Path:
     if not _FOLDER.exists():
         _FOLDER.parent.mkdir(exist_ok=True)
         with tempfile.TemporaryDirectory(dir=_FOLDER.parent) as work:
-            listing = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian"]
-            mirror = subprocess.check_output(listing, text=True).split()[0]
-            Path(work, "sources.list").write_text(_SOURCE.format(mirror=mirror))
-            Path(work, "lists/partial").mkdir(parents=True)
-            folders = {
-                "Etc::sourcelist": f"{work}/sources.list",
-                "Etc::sourceparts": "-",
-                "State::lists": f"{work}/lists",
-            }
-            apt = ["apt-get", "-qq", f"-oDir::Cache={work}", *(f"-oDir::{key}={path}" for key, path in folders.items())]
-            for arguments in (["update"], ["download", "docker.io", "containerd"]):
-                subprocess.run([*apt, *arguments], cwd=work, check=True)
+            subprocess.run([*debian_13_apt(Path(work)), "download", "docker.io", "containerd"], cwd=work, check=True)
             for package in Path(work).glob("*.deb"):
                 subprocess.run(["dpkg-deb", "-x", package, f"{work}/engine"], check=True)
             Path(work, "engine").rename(_FOLDER)

@@ -1,0 +1,43 @@
+"""Debian 13's packages, from the mirror that apt uses on this machine."""
+
+import hashlib
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+
+CACHE = Path("/var/cache/pyswarm-images")
+_SOURCE = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {mirror} trixie main\n"
+
+
+def debian_13_apt(folder: Path) -> list[str]:
+    """Download the lists of packages into `folder`, and return the `apt-get` command that uses them."""
+    (folder / "lists/partial").mkdir(parents=True)
+    (folder / "sources.list").write_text(_source())
+    paths = {
+        "Cache": folder,
+        "Etc::sourcelist": folder / "sources.list",
+        "Etc::sourceparts": "-",
+        "State::lists": folder / "lists",
+    }
+    apt = ["apt-get", "-qq", *(f"-oDir::{key}={path}" for key, path in paths.items())]
+    subprocess.run([*apt, "update"], check=True)
+    return apt
+
+
+def debian_13_system(packages: Sequence[str], setup: Path) -> Path:
+    """Return the archive of a system in which the script `setup` has run. Build it, unless an earlier run did."""
+    digest = hashlib.sha256(" ".join(packages).encode() + setup.read_bytes()).hexdigest()
+    archive = CACHE / f"debian-13.{digest[:16]}.tar"
+    if not archive.exists():
+        CACHE.mkdir(exist_ok=True)
+        new = archive.with_suffix(".new")
+        flags = ("--format=tar", "--variant=essential", "--dpkgopt=force-unsafe-io", f"--include={','.join(packages)}")
+        hooks = (f"--customize-hook=upload {setup} /tmp/setup", '--customize-hook=chroot "$1" sh -eu /tmp/setup')
+        subprocess.run(["mmdebstrap", *flags, *hooks, "trixie", new, "-"], input=_source(), text=True, check=True)
+        new.rename(archive)
+    return archive
+
+
+def _source() -> str:
+    listing = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian"]
+    return _SOURCE.format(mirror=subprocess.check_output(listing, text=True).split()[0])

@@ -6,16 +6,18 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from itertools import pairwise
+from itertools import count, pairwise
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Any, NamedTuple
 
+from tests.support.databases import DATA, IMAGE, PASSWORD, Database
 from tests.support.lab import ENGINE_SOCKET, Cluster, end
 from tests.support.swarm import Swarm
 from worker.executor.labels import TASK_LABEL
 
 KILLED = 137
+_PORTS = count(5432)
 _KILLING = """
 import os, sys
 from pyswarm.client.connection import Client
@@ -40,9 +42,32 @@ def migrate(cluster: Cluster, *arguments: str, check: bool = True) -> str:
     """Run the command on m1, and return its output. Without `check`, the command must fail."""
     done = cluster.host("m1").run("pyswarm", "migrate", *arguments, check=False, timeout=900)
     output = (done.stdout + done.stderr).decode()
-    print(f"$ pyswarm migrate {' '.join(arguments)}\n{output}")
+    print(f"$ pyswarm migrate {' '.join(arguments)}\n{output}", file=sys.stderr)
     assert (done.returncode == 0) is check, output
     return output
+
+
+def deploy_database(swarm: Swarm, stack: str, **others: Any) -> Database:
+    """Start a database without a constraint on w1, and copy it. m1 has an empty volume of the same name."""
+    port = next(_PORTS)
+    db = {
+        "image": IMAGE,
+        "environment": {"POSTGRES_PASSWORD": PASSWORD},
+        "volumes": [f"data:{DATA}"],
+        "ports": [{"target": 5432, "published": port, "mode": "host"}],
+        "stop_signal": "SIGINT",
+        "deploy": {"endpoint_mode": "dnsrr", "restart_policy": {"delay": "1s"}},
+    }
+    swarm.docker("m1", "volume", "create", f"{stack}_data")
+    swarm.docker("m1", "node", "update", "--availability", "pause", "m1")
+    swarm.deploy(stack, {"version": "3.8", "services": {"db": db, **others}, "volumes": {"data": {}}})
+    for name in ("db", *others):
+        swarm.wait_running(f"{stack}_{name}", 1)
+    swarm.docker("m1", "node", "update", "--availability", "active", "m1")
+    database = Database(swarm.cluster, port)
+    database.create_table()
+    migrate(swarm.cluster, "copy")
+    return database
 
 
 def migrate_until(cluster: Cluster, changes: int, *arguments: str) -> bool:

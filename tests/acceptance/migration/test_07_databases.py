@@ -2,17 +2,14 @@
 
 from collections.abc import Iterator
 from itertools import count
-from typing import Any
 
 import pytest
 
-from tests.support.databases import DATA, IMAGE, PASSWORD, Database, load_postgres
-from tests.support.handovers import migrate, migrate_until, recording_runs
+from tests.support.databases import load_postgres
+from tests.support.handovers import deploy_database, migrate, migrate_until, recording_runs
 from tests.support.lab import Cluster
 from tests.support.swarm import Swarm, both_clusters, web_service
 from tests.support.waiting import wait_for
-
-_PORTS = count(5432)
 
 
 @pytest.fixture(scope="module")
@@ -28,55 +25,16 @@ def cluster(swarm: Swarm) -> Cluster:
     return swarm.cluster
 
 
-def deploy(swarm: Swarm, stack: str, **others: Any) -> Database:
-    """Start a database without a constraint on w1, and copy it. m1 has an empty volume of the same name."""
-    port = next(_PORTS)
-    db = {
-        "image": IMAGE,
-        "environment": {"POSTGRES_PASSWORD": PASSWORD},
-        "volumes": [f"data:{DATA}"],
-        "ports": [{"target": 5432, "published": port, "mode": "host"}],
-        "stop_signal": "SIGINT",
-        "deploy": {"endpoint_mode": "dnsrr", "restart_policy": {"delay": "1s"}},
-    }
-    swarm.docker("m1", "volume", "create", f"{stack}_data")
-    swarm.docker("m1", "node", "update", "--availability", "pause", "m1")
-    swarm.deploy(stack, {"version": "3.8", "services": {"db": db, **others}, "volumes": {"data": {}}})
-    for name in ("db", *others):
-        swarm.wait_running(f"{stack}_{name}", 1)
-    swarm.docker("m1", "node", "update", "--availability", "active", "m1")
-    database = Database(swarm.cluster, port)
-    database.create_table()
-    migrate(swarm.cluster, "copy")
-    return database
-
-
-def outage_of_restart(swarm: Swarm) -> float:
-    """Return the seconds for which the database is away during `docker restart`, without any cluster."""
-    port = next(_PORTS)
-    flags = ("--stop-signal", "SIGINT", "--env", f"POSTGRES_PASSWORD={PASSWORD}", "--publish", f"{port}:5432")
-    swarm.docker("w1", "run", "--detach", "--name", "plain", "--volume", f"plain:{DATA}", *flags, IMAGE)
-    database = Database(swarm.cluster, port)
-    database.create_table()
-    with database.writing() as writer:
-        swarm.docker("w1", "restart", "plain")
-        writer.check()
-    swarm.docker("w1", "rm", "--force", "plain")
-    return writer.longest_outage()
-
-
 def test_07_database_keeps_its_node_and_rows_when_moved_moved_back_and_moved_again(
     swarm: Swarm, cluster: Cluster
 ) -> None:
-    database = deploy(swarm, "shop", web=web_service())
+    database = deploy_database(swarm, "shop", web=web_service())
     with recording_runs(swarm, "shop_db") as runs:
         for command in ("move", "back", "move"):
             with database.writing() as writer:
                 migrate(cluster, command, "shop")
                 writer.check()
-                print(f"{command}: the database was away for {writer.longest_outage():.2f} s")
     assert [run[:2] for run in runs] == [("w1", name) for name in ("Swarm", "pyswarm", "Swarm", "pyswarm")]
-    print("between two containers:", [f"{runs[i + 1].start - runs[i].end:.2f} s" for i in range(3)])
     volume = cluster.api("m1").get("/pyswarm/volumes/shop_data")
     assert (volume["Hostname"], volume["Placement"]) == ("w1", "pin")
     assert not cluster.api("m1").get("/services/shop_db")["Spec"]["TaskTemplate"]["Placement"].get("Constraints")
@@ -84,11 +42,10 @@ def test_07_database_keeps_its_node_and_rows_when_moved_moved_back_and_moved_aga
 
     swarm.docker("m1", "service", "rollback", "--detach", "shop_db")
     assert swarm.api().get("/services/shop_db")["Spec"]["Mode"] == {"Replicated": {"Replicas": 0}}
-    print(f"a restart of a plain container: {outage_of_restart(swarm):.2f} s")
 
 
 def test_08_back_follows_a_volume_that_has_moved_in_pyswarm(swarm: Swarm, cluster: Cluster) -> None:
-    database = deploy(swarm, "moved")
+    database = deploy_database(swarm, "moved")
     with database.writing() as writer, recording_runs(swarm, "moved_db") as runs:
         migrate(cluster, "move", "moved")
         cluster.pyswarm("m1", "volume", "move", "moved_data", "--to", "m1")
@@ -100,7 +57,7 @@ def test_08_back_follows_a_volume_that_has_moved_in_pyswarm(swarm: Swarm, cluste
 
 
 def test_08_killed_command_continues_when_it_is_repeated(swarm: Swarm, cluster: Cluster) -> None:
-    database = deploy(swarm, "again", web=web_service())
+    database = deploy_database(swarm, "again", web=web_service())
     with database.writing(pause=0.3) as writer, recording_runs(swarm, "again_db") as runs:
         for command in ("move", "back"):
             assert next(number for number in count(1) if not migrate_until(cluster, number, command, "again")) > 3
@@ -113,7 +70,7 @@ def test_08_command_that_is_killed_after_any_change_can_be_reversed(
     command: str, other: str, swarm: Swarm, cluster: Cluster
 ) -> None:
     stack = f"killed-{command}"
-    database = deploy(swarm, stack, web=web_service())
+    database = deploy_database(swarm, stack, web=web_service())
     with database.writing(pause=0.3) as writer, recording_runs(swarm, f"{stack}_db") as runs:
         migrate(cluster, other, stack)
         for changes in count(1):
@@ -145,7 +102,7 @@ def test_08_nothing_starts_until_a_slow_container_has_ended(swarm: Swarm, cluste
 
 
 def test_07_move_that_fails_returns_the_database_to_swarm(swarm: Swarm, cluster: Cluster) -> None:
-    database = deploy(swarm, "broken", web=web_service())
+    database = deploy_database(swarm, "broken", web=web_service())
     cluster.pyswarm("m1", "service", "update", "--detach", "--entrypoint", "false", "broken_db")
     with database.writing() as writer, recording_runs(swarm, "broken_db") as runs:
         output = migrate(cluster, "move", "broken", check=False)
@@ -157,7 +114,7 @@ def test_07_move_that_fails_returns_the_database_to_swarm(swarm: Swarm, cluster:
 
 
 def test_07_service_that_finds_no_node_stops_the_move_before_the_database_stops(swarm: Swarm, cluster: Cluster) -> None:
-    deploy(swarm, "early", web=web_service())
+    deploy_database(swarm, "early", web=web_service())
     cluster.pyswarm("m1", "service", "update", "--detach", "--constraint-add", "node.labels.a==b", "early_web")
     with recording_runs(swarm, "early_db") as runs:
         assert "no suitable node" in migrate(cluster, "move", "early", check=False)

@@ -21,6 +21,7 @@ RESULTS = PROJECT / ".benchmarks"
 TEMPLATE = PROJECT / "benchmarks/performance.md.in"
 PAGE = PROJECT / "docs/performance.md"
 PROGRAMS = {
+    "crun": "crun",
     "docker": "docker.io",
     "docker-registry": "docker-registry",
     "etcd": "etcd-server",
@@ -28,6 +29,7 @@ PROGRAMS = {
     "nginx": "nginx-light",
     "pebble": "pebble",
     "pgbench": "postgresql",
+    "podman": "podman",
     "sshd": "openssh-server",
     "wrk": "wrk",
 }
@@ -38,6 +40,7 @@ RUNS = {
     "takeover_10000": "takeover --agents 10000 --processes 2",
     "rolling": "rolling --only rolling_update --only crash",
     "writes": "writes",
+    "executors": "executors",
     "fleet": "fleet --only one_replica --only many_replicas --only published_replicas",
     "lists": "lists --rounds 1 --only 'docker node ls' --only 'docker service ls' --only 'service ps large'",
     "scheduler": "scheduler --rounds 3 --only '1k nodes, 100k services of one task'"
@@ -51,6 +54,7 @@ RUNS = {
     "stacks": "stacks",
     "images": "images --rounds 3",
     "routes": "routes",
+    "migration": "migration",
     "execs": "execs",
     "logs": "logs --rounds 3 --lines 200000",
 }

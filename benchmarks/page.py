@@ -42,11 +42,11 @@ def with_section(page: str, template: str, title: str, reports: Mapping[str, Any
 
 
 def with_headlines(readme: str, page: str) -> str:
-    """Return the README with the table that is marked in the page."""
-    table = _HEADLINES.search(page)
-    if table is None or not _HEADLINES.search(readme):
-        raise FigureError("the README and the template need `<!-- figures: begin -->` and `<!-- figures: end -->`")
-    return _HEADLINES.sub(lambda _: table[0], readme)
+    """Return the README with the tables that are marked in the page, in their order."""
+    tables = _HEADLINES.findall(page)
+    if not tables or len(tables) != len(_HEADLINES.findall(readme)):
+        raise FigureError("the README and the template need the same `<!-- figures: begin -->` and `end` marks")
+    return _HEADLINES.sub(lambda _: tables.pop(0), readme)
 
 
 def _describe(reports: Mapping[str, Any]) -> dict[str, Any]:

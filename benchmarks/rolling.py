@@ -22,11 +22,8 @@ def rolling_update(target: Target) -> dict[str, Any]:
     api = target.api(target.leader())
     updated, rolled_back = [], []
     for number in range(3):
-        service = _create(target, api, f"rolling-{number}", 20)
-        begin = time.monotonic()
-        _change(api, service, lambda spec: spec["TaskTemplate"]["ContainerSpec"].update(Env=["NEW=1"]))
-        target.wait(lambda service=service: _running_with(target, api, service, ["NEW=1"]) == 20, pause=0.05)
-        updated.append(time.monotonic() - begin)
+        service = start_service(target, api, f"rolling-{number}", 20)
+        updated.append(update_seconds(target, api, service, 20))
         _settled(target, api, service, "completed")
         begin = time.monotonic()
         _change(api, service, lambda spec: None, rollback="previous")
@@ -42,7 +39,7 @@ def scale(target: Target) -> dict[str, Any]:
     api = target.api(target.leader())
     up, down = [], []
     for number in range(2):
-        service = _create(target, api, f"scaled-{number}", 10)
+        service = start_service(target, api, f"scaled-{number}", 10)
         begin = time.monotonic()
         _scale(api, service, 100)
         target.wait(lambda service=service: target.running(api, service) == 100, pause=0.05)
@@ -58,7 +55,7 @@ def scale(target: Target) -> dict[str, Any]:
 def crash(target: Target) -> dict[str, Any]:
     """Measure the time from the kill of a container until its replacement runs."""
     api = target.api(target.leader())
-    service = _create(target, api, "crashing", 5)
+    service = start_service(target, api, "crashing", 5)
     seconds = []
     for _ in range(10):
         before = _running_ids(target, api, service)
@@ -71,20 +68,31 @@ def crash(target: Target) -> dict[str, Any]:
     return {"s": summary(seconds)}
 
 
-def _create(target: Target, api: Client, name: str, replicas: int) -> str:
+def start_service(target: Target, api: Client, name: str, replicas: int, network: str = "") -> str:
+    """Create a service, wait until its tasks run, and return its id."""
     spec = {
         "Name": name,
         "TaskTemplate": {
             "ContainerSpec": {"Image": "busybox:latest", "Args": STAY},
             "RestartPolicy": {"Condition": "any", "Delay": 0},
+            "Networks": [{"Target": network}] if network else [],
         },
+        "EndpointSpec": {"Mode": "dnsrr"},  # Swarm's virtual IPs need IPVS
         "Mode": {"Replicated": {"Replicas": replicas}},
         "UpdateConfig": {"Parallelism": 2},
         "RollbackConfig": {"Parallelism": 2},
     }
     service: str = api.post("/services/create", spec)["ID"]
-    target.wait(lambda: target.running(api, service) == replicas, pause=0.05)
+    target.wait(lambda: target.running(api, service) == replicas, pause=min(0.005 * replicas, 0.05))
     return service
+
+
+def update_seconds(target: Target, api: Client, service: str, replicas: int) -> float:
+    """Change the service's environment, and return the seconds until all its tasks run with it."""
+    begin = time.monotonic()
+    _change(api, service, lambda spec: spec["TaskTemplate"]["ContainerSpec"].update(Env=["NEW=1"]))
+    target.wait(lambda: _running_with(target, api, service, ["NEW=1"]) == replicas, pause=0.05)
+    return time.monotonic() - begin
 
 
 def _change(api: Client, service: str, change: Any, **query: str) -> None:

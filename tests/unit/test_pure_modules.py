@@ -22,7 +22,7 @@ PURE_MODULES = {
     "manager/attachments": "changes",
     "manager/certificates/acme": "addresses failure",
     "manager/control": "address_warnings ambiguous_names canaries encryption_problems explain filters fixed_addresses"
-    " engine_warnings kinds lookup networks nodes objects overlaps port_errors proxied_ports references remedies router"
+    " engine_checks kinds lookup networks nodes objects overlaps port_errors proxied_ports references remedies router"
     " secrets_and_configs services",
     "manager/control/findings": "*",
     "manager/control/validation": "*",

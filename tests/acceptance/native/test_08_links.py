@@ -33,7 +33,7 @@ CASES = {
     "above-volume": ({"up": ""}, ("--mount=type=volume,target=/up/folder", "--mount=type=volume,target=/up/new")),
     "tmpfs": ({"data": "new"}, ("--mount=type=tmpfs,target=/data",)),
     "secret": ({"run": "folder"}, ("--secret=word",)),
-    "working-directory": ({"work": ""}, ("--workdir=/work/new",)),
+    "working-directory": ({"app": ""}, ("--workdir=/app/new",)),
     "init": ({"sbin": "folder"}, ("--init",)),
 }
 """For each case: the links of the image, with their targets in OUTSIDE, and the service's flags."""

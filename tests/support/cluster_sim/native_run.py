@@ -18,7 +18,7 @@ class _UsersOfEngines(Users):
 
 
 class NativeSimulation(Simulation):
-    """Its rule: no task that needs an engine is assigned to a native node."""
+    """Checks that no task that needs an engine is assigned to a native node."""
 
     def __init__(self, rng: Random, nodes: int, history: int) -> None:
         super().__init__(rng, nodes, history)

@@ -56,7 +56,7 @@ class DeviceNode(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """What the executor has prepared for a container."""
+    """The root file system, cgroup, network namespace and mounts that are ready for a container."""
 
     rootfs: Path
     """The mounted root file system."""
@@ -72,7 +72,7 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """What the names in a task's spec stand for, in its image and on this host."""
+    """The user, devices and paths of a task's spec, as looked up in its image and on this host."""
 
     user: User
     devices: Sequence[DeviceNode] = ()

@@ -25,7 +25,7 @@ log = logger("worker.network")
 
 @dataclass(frozen=True, slots=True)
 class Connection:
-    """What the runtime needs to start a task in its networks. Call `close` once the container exists."""
+    """A task's network namespace, with its files and ports. Call `close` once the container exists."""
 
     namespace: Path | None
     """None for the host's network. After `close`, the namespace ends with the task's last process."""

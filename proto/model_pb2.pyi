@@ -2446,6 +2446,29 @@ class FailureStreak(_message.Message):
 Global___FailureStreak: _TypeAlias = FailureStreak  # noqa: Y015
 
 @_typing.final
+class MainTask(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    SHARES_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    @_builtins.property
+    def shares(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        shares: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "shares", b"shares"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MainTask: _TypeAlias = MainTask  # noqa: Y015
+
+@_typing.final
 class Task(_message.Message):
     """A task without its spec. TaskSet contains each spec only once."""
 
@@ -2468,6 +2491,8 @@ class Task(_message.Message):
     VOLUMES_FIELD_NUMBER: _builtins.int
     FAILURES_FIELD_NUMBER: _builtins.int
     IS_CANARY_FIELD_NUMBER: _builtins.int
+    SCHEDULED_AT_FIELD_NUMBER: _builtins.int
+    MAIN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     service_name: _builtins.str
@@ -2477,6 +2502,7 @@ class Task(_message.Message):
     desired_state: _builtins.int
     job_iteration: _builtins.int
     is_canary: _builtins.bool
+    scheduled_at: _builtins.int
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2493,6 +2519,8 @@ class Task(_message.Message):
     def volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeClaim]: ...
     @_builtins.property
     def failures(self) -> Global___FailureStreak: ...
+    @_builtins.property
+    def main(self) -> Global___MainTask: ...
     def __init__(
         self,
         *,
@@ -2513,10 +2541,12 @@ class Task(_message.Message):
         volumes: _abc.Iterable[Global___VolumeClaim] | None = ...,
         failures: Global___FailureStreak | None = ...,
         is_canary: _builtins.bool = ...,
+        scheduled_at: _builtins.int = ...,
+        main: Global___MainTask | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "failures", b"failures", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "meta", b"meta", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "failures", b"failures", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "main", b"main", "meta", b"meta", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_canary", b"is_canary", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "meta", b"meta", "node_id", b"node_id", "ports", b"ports", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration", "addresses", b"addresses", "desired_state", b"desired_state", "failures", b"failures", "generic", b"generic", "id", b"id", "is_canary", b"is_canary", "job_iteration", b"job_iteration", "log_driver", b"log_driver", "main", b"main", "meta", b"meta", "node_id", b"node_id", "ports", b"ports", "scheduled_at", b"scheduled_at", "service_id", b"service_id", "service_name", b"service_name", "slot", b"slot", "spec_version", b"spec_version", "status", b"status", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_iteration: _TypeAlias = _typing.Literal["job_iteration"]  # noqa: Y015
     _WhichOneofArgType__job_iteration: _TypeAlias = _typing.Literal["_job_iteration", b"_job_iteration"]  # noqa: Y015

@@ -147,6 +147,15 @@ class FailureStreak:
 
 
 @dataclass(frozen=True, slots=True)
+class MainTask:
+    """The task beside which a sidecar runs."""
+
+    id: str = ""
+    shares: tuple[str, ...] = ()
+    """What the sidecar shares with it: any of `network`, `pid`, `ipc` and `volumes`."""
+
+
+@dataclass(frozen=True, slots=True)
 class Task:
     """One run of a service's container, on one node.
 
@@ -180,6 +189,10 @@ class Task:
     """The failures of the tasks that this task replaces; None if it replaces no failed task with its spec."""
     is_canary: bool = False
     """Whether the task belongs to a canary update that was not promoted. Only routes send it requests."""
+    scheduled_at: int = 0
+    """The scheduled time of the cron job's run to which the task belongs."""
+    main: MainTask | None = None
+    """Set if the task is a sidecar."""
 
     @property
     def shown_slot(self) -> int:

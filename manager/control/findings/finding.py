@@ -57,6 +57,9 @@ class Kind(StrEnum):
     ROUTER = "router"
     CERTIFICATE = "certificate"
     NO_SERVERS = "no-servers"
+    CRON = "cron"
+    AUTOSCALE = "autoscale"
+    SIDECAR = "sidecar"
 
 
 @dataclass(frozen=True, slots=True)

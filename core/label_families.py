@@ -1,0 +1,37 @@
+"""Reads a family of service labels, such as `pyswarm.cron` and `pyswarm.cron.timezone`."""
+
+from collections.abc import Callable, Mapping
+from difflib import get_close_matches
+from typing import Any
+
+from core.errors import InvalidArgument
+from core.words import shortened
+
+Parsers = Mapping[str, Callable[[str], Any]]
+"""Maps each label of a family to the function that reads its value, or raises InvalidArgument."""
+
+
+class InvalidLabel(InvalidArgument):
+    """Has the label's name, so that a client can point to its line in a compose file."""
+
+    def __init__(self, label: str, problem: str) -> None:
+        super().__init__(f"label {shortened(label, 80)}: {problem}")
+        self.label = label
+        self.problem = problem
+
+
+def read_family(labels: Mapping[str, str], prefix: str, parsers: Parsers) -> dict[str, Any]:
+    """Return the values of the labels that begin with `prefix`. Raise InvalidLabel for a wrong or unknown one."""
+    values = {}
+    for label, text in labels.items():
+        if not label.lower().startswith(prefix):
+            continue
+        if label not in parsers:
+            similar = get_close_matches(label.lower(), parsers, 1, cutoff=0.8)
+            advice = f"did you mean {similar[0]}?" if similar else f"use {', '.join(parsers)}"
+            raise InvalidLabel(label, f"it is unknown; {advice}")
+        try:
+            values[label] = parsers[label](text.strip())
+        except InvalidArgument as error:
+            raise InvalidLabel(label, str(error)) from None
+    return values

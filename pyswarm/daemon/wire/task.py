@@ -25,7 +25,7 @@ def show_without_spec(task: Task, networks: Mapping[str, Network]) -> Json:
         "DesiredState": task.desired_state.name.lower(),
         **omit_zero(NetworksAttachments=show_attachments(task, networks)),
         **omit_zero(GenericResources=show_generic(task.generic)),
-        **omit_none(JobIteration=None if task.job_iteration is None else omit_zero(Index=task.job_iteration)),
+        **_show_run_and_group(task),
     }
 
 
@@ -39,8 +39,17 @@ def show_short_task(task: Task) -> Json:
         "Image": task.spec.container.image,
         "Status": _show_status(task.status),
         "DesiredState": task.desired_state.name.lower(),
-        **omit_none(JobIteration=None if task.job_iteration is None else omit_zero(Index=task.job_iteration)),
+        **_show_run_and_group(task),
     }
+
+
+def _show_run_and_group(task: Task) -> Json:
+    """Return the job's run and the sidecar's main task. Docker has neither `ScheduledAt` nor `MainTask`."""
+    return omit_none(
+        JobIteration=None if task.job_iteration is None else omit_zero(Index=task.job_iteration),
+        ScheduledAt=show_time(task.scheduled_at) if task.scheduled_at else None,
+        MainTask=task.main and {"ID": task.main.id, "Shares": list(task.main.shares)},
+    )
 
 
 def _show_status(status: TaskStatus) -> Json:

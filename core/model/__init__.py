@@ -1,6 +1,7 @@
 """The data model, as frozen dataclasses. The module `spec` has the requested state, `status` the observed state, and
 `objects` the stored objects."""
 
+from core.model.autoscale import AutoscaleStep
 from core.model.certificates import CertificateSpec, PendingOrder
 from core.model.container import (
     BindOptions,
@@ -165,6 +166,7 @@ __all__ = [
     "AcmeAccount",
     "AcmeSettings",
     "AttachedContainer",
+    "AutoscaleStep",
     "Availability",
     "Backend",
     "BackupSnapshot",

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.levels import LEVEL
+from core.model.autoscale import AutoscaleStep
 from core.model.certificates import CertificateSpec, PendingOrder
 from core.model.images import ImageHolder, ImageSpec
 from core.model.network import NetworkAddress, NetworkError, NetworkReference, NetworkSpec, Subnet
@@ -132,6 +133,8 @@ class Service:
     """
     canary: CanaryStatus | None = None
     """Set from the start of a canary update until its promotion or rollback."""
+    autoscale: AutoscaleStep | None = None
+    """The autoscaler's last step."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,120 @@
+"""The labels `pyswarm.cron` and `pyswarm.cron.*`, which run a job on a schedule."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import TYPE_CHECKING
+
+from core.clock import SECOND
+from core.errors import InvalidArgument
+from core.label_families import InvalidLabel, Parsers, read_family
+from core.units import parse_duration
+from core.words import shortened
+
+if TYPE_CHECKING:
+    from core.cron_times import Schedule
+
+CRON = "pyswarm.cron"
+TIMEZONE = f"{CRON}.timezone"
+OVERLAP = f"{CRON}.overlap"
+DEADLINE = f"{CRON}.deadline"
+TIMEOUT = f"{CRON}.timeout"
+PAUSED = f"{CRON}.paused"
+SWARM_CRONJOB = "swarm.cronjob."
+"""The prefix of the labels of swarm-cronjob, a tool that starts services itself."""
+MAX_COUNTED = 100
+"""Missed times are counted up to this number."""
+OVERDUE = 60 * SECOND
+"""A job is overdue if its next time has passed by this much (ns)."""
+
+
+class Overlap(StrEnum):
+    """What happens at a scheduled time while the previous run has not ended."""
+
+    SKIP = "skip"
+    REPLACE = "replace"
+
+
+@dataclass(frozen=True, slots=True)
+class Cron:
+    expression: str
+    timezone: str
+    schedule: "Schedule"
+    overlap: Overlap
+    deadline: int
+    """How late (ns) a run may start."""
+    timeout: int | None
+    """How long (ns) a run may take."""
+    is_paused: bool
+
+
+def cron_of(labels: Mapping[str, str]) -> Cron | None:
+    """Return the settings in a service's labels, or None if it has none. Raise InvalidLabel."""
+    values = read_family(labels, CRON, _PARSERS)
+    if not values:
+        return None
+    if CRON not in values:
+        raise InvalidLabel(next(iter(values)), f"it needs a schedule: add a label such as {CRON}='30 2 * * *'")
+    timezone = values.get(TIMEZONE, "UTC")
+    try:
+        schedule = schedule_of(values[CRON], timezone)
+    except InvalidArgument as error:
+        raise InvalidLabel(CRON, error.message) from None
+    return Cron(
+        expression=values[CRON],
+        timezone=timezone,
+        schedule=schedule,
+        overlap=values.get(OVERLAP, Overlap.SKIP),
+        deadline=values.get(DEADLINE, 3600 * SECOND),
+        timeout=values.get(TIMEOUT),
+        is_paused=values.get(PAUSED, False),
+    )
+
+
+def valid_cron(labels: Mapping[str, str]) -> Cron | None:
+    """Return the settings, or None if they are absent or wrong. Earlier versions stored any label."""
+    with suppress(InvalidArgument):
+        return cron_of(labels)
+    return None
+
+
+def schedule_of(expression: str, timezone: str) -> "Schedule":
+    """Return the schedule of a cron expression in a time zone. Raise InvalidArgument."""
+    from core.cron_times import parse_schedule, parse_zone  # most commands need neither cronsim nor zoneinfo
+
+    return parse_schedule(expression, parse_zone(timezone))
+
+
+def _timezone(text: str) -> str:
+    schedule_of("@daily", text)
+    return text
+
+
+def _overlap(text: str) -> Overlap:
+    with suppress(ValueError):
+        return Overlap(text.lower())
+    raise InvalidArgument(f"invalid value {shortened(text, 80)!r}: use skip or replace; runs never overlap")
+
+
+def _duration(text: str) -> int:
+    with suppress(InvalidArgument, ValueError):  # int() refuses thousands of digits
+        if (duration := parse_duration(text)) >= SECOND:
+            return duration
+    raise InvalidArgument(f"invalid duration {shortened(text, 80)!r}: give at least 1s, such as 30s or 2h")
+
+
+def _boolean(text: str) -> bool:
+    if text.lower() not in ("true", "false"):
+        raise InvalidArgument(f"invalid value {shortened(text, 80)!r}: use true or false")
+    return text.lower() == "true"
+
+
+_PARSERS: Parsers = {
+    CRON: lambda text: " ".join(text.split()),
+    TIMEZONE: _timezone,
+    OVERLAP: _overlap,
+    DEADLINE: _duration,
+    TIMEOUT: _duration,
+    PAUSED: _boolean,
+}

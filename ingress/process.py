@@ -12,6 +12,7 @@ from pathlib import Path
 
 from core.errors import Unavailable
 from core.logs import logger
+from core.pipes import reading
 from ingress.control import READY, Settings
 
 START_LIMIT = 10.0
@@ -123,16 +124,12 @@ def _command(control: Path, settings: Settings, files: Sequence[int]) -> list[st
 
 async def _read_all(file: int, limit: float) -> str:
     """Return all data from the pipe, or an error message after `limit` seconds."""
-    reader = asyncio.StreamReader()
-    protocol = asyncio.StreamReaderProtocol(reader)
-    transport, _ = await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, os.fdopen(file, "rb"))
     try:
-        async with asyncio.timeout(limit):
-            return (await reader.read()).decode(errors="replace")
+        with reading(os.fdopen(file, "rb")) as reader:
+            async with asyncio.timeout(limit):
+                return (await reader.read()).decode(errors="replace")
     except TimeoutError:
         return f"no answer within {limit:.0f} s. On a slow host, start the daemon with a higher --timeout-factor"
-    finally:
-        transport.close()
 
 
 async def _readable(file: int, within: float) -> bool:

@@ -8,14 +8,14 @@ import asyncio
 import os
 import signal
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from subprocess import PIPE, Popen
-from typing import IO
+
+from core.pipes import reading
 
 DIES_WITH_DAEMON = ("setpriv", "--pdeathsig", "KILL")
 """Put this before a command that must not outlive the daemon."""
-_LONGEST_LINE = 1 << 28
 _POLL_SECONDS = 0.02
 
 
@@ -50,11 +50,9 @@ async def started(
         command, stdin=PIPE, stdout=PIPE, stderr=PIPE, cwd=cwd, env=environment, start_new_session=True
     )
     assert process.stdin and process.stdout and process.stderr  # noqa: PT018
-    with process.stdin, ExitStack() as pipes:
-        program = Program(process, asyncio.StreamReader(_LONGEST_LINE), asyncio.StreamReader(_LONGEST_LINE))
+    with process.stdin, reading(process.stdout) as stdout, reading(process.stderr) as stderr:
+        program = Program(process, stdout, stderr)
         try:
-            pipes.callback((await _connect(process.stdout, program.stdout)).close)
-            pipes.callback((await _connect(process.stderr, program.stderr)).close)
             yield program
         finally:
             program.signal(signal.SIGINT)
@@ -75,9 +73,3 @@ async def run(*command: str | Path) -> tuple[str, str]:
         return "", str(error)
     reason = errors.decode(errors="replace").partition("\n")[0] or f"exit code {code}"
     return output.decode(errors="replace"), reason if code else ""
-
-
-async def _connect(pipe: IO[bytes], reader: asyncio.StreamReader) -> asyncio.BaseTransport:
-    loop = asyncio.get_running_loop()
-    transport, _ = await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), pipe)
-    return transport

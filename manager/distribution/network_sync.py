@@ -2,20 +2,23 @@
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import Protocol
 
 from core.clock import MILLISECOND, SECOND, Clock
-from core.model import Task
+from core.model import Service, Task
 from manager.distribution.acks import GRACE, AckTimer, CallLater, Timer
 from manager.distribution.key_rotation import KeyRotations
 from manager.distribution.network_state import Effect, NetworkTable, NodeNetworks
-from manager.store import Commit, Store
+from manager.store import Commit, EventKind, Store
 
 BROADCAST_PAUSE = 2 * MILLISECOND
 """The time (ns) between two broadcasts, for each receiver of the first: 2 s for 1,000 nodes. A broadcast sends
 changes of the ingress network to nodes. Without pauses, broadcasts could occupy the leader."""
 ROTATION_PAUSE = 0.05
 """The minimum time (s) between two searches for a node that may switch its key."""
+NEW_SERVICE_DELAY = 0.05
+"""How long (s) a new service's names wait for its first tasks, so that nodes apply one update instead of two."""
 
 
 class Session(Protocol):
@@ -72,8 +75,10 @@ class NetworkSync:
 
     def store_changed(self, commit: Commit) -> None:
         effect = self._table.observe(self._store, commit.events, commit.index)
-        for node_id in sorted(effect.nodes & self._sessions.keys()):
-            self._sessions[node_id].send_networks()
+        if effect.nodes and all(e.kind is EventKind.CREATE and isinstance(e.object, Service) for e in commit.events):
+            self._call_later(NEW_SERVICE_DELAY, partial(self._send, effect.nodes))
+        else:
+            self._send(effect.nodes)
         self._receivers |= effect.others
         if self._receivers and self._broadcast_timer is None:
             delay = max(0, self._broadcast_at - self._clock.now()) / SECOND
@@ -112,6 +117,10 @@ class NetworkSync:
     def is_draining(self, task: Task) -> bool:
         """Return whether nodes may still send new connections to the task."""
         return self._stopping.is_waiting(task.id)
+
+    def _send(self, node_ids: set[str]) -> None:
+        for node_id in sorted(node_ids & self._sessions.keys()):
+            self._sessions[node_id].send_networks()
 
     def _check_rotations_soon(self) -> None:
         if self._rotations.is_active and self._rotation_timer is None:

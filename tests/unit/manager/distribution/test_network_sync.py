@@ -4,21 +4,27 @@ from collections.abc import Callable
 
 from core.clock import SECOND
 from core.model import (
+    EndpointMode,
+    EndpointSpec,
     Network,
     NetworkAddress,
+    NetworkReference,
     NetworkSpec,
     Node,
     NodeDescription,
     NodeState,
     NodeStatus,
+    Service,
+    ServiceSpec,
     StoreObject,
     Subnet,
     Task,
+    TaskSpec,
     TaskState,
     TaskStatus,
 )
 from manager.distribution.network_state import NodeNetworks
-from manager.distribution.network_sync import BROADCAST_PAUSE, NetworkSync
+from manager.distribution.network_sync import BROADCAST_PAUSE, NEW_SERVICE_DELAY, NetworkSync
 from manager.store import Store
 from tests.support.clock import ManualClock
 
@@ -94,3 +100,16 @@ def test_new_published_tasks_are_announced_to_all_nodes_together() -> None:
     assert cluster.delays == [0, ((NODES - 1) * BROADCAST_PAUSE - SECOND // 10) / SECOND]
     cluster.fire()
     assert (other.wakes, other.broadcasts, own.broadcasts) == (2, 2, 0)
+
+
+def test_names_of_a_new_service_wait_briefly_for_its_tasks() -> None:
+    cluster = Cluster()
+    cluster.put(Network("back", spec=NetworkSpec("back"), vni=4099, subnets=(Subnet("10.0.0.0/24"),)))
+    addresses = (NetworkAddress("back", "10.0.0.2/24"),)
+    cluster.put(Task("t", node_id="n0", status=TaskStatus(state=TaskState.ASSIGNED), addresses=addresses))
+    session = cluster.sessions["n0"]
+    task = TaskSpec(networks=(NetworkReference("back"),))
+    cluster.put(Service("s", spec=ServiceSpec("web", task=task, endpoint=EndpointSpec(EndpointMode.DNSRR))))
+    assert (session.wakes, cluster.delays[-1]) == (1, NEW_SERVICE_DELAY)
+    cluster.fire()
+    assert session.wakes == 2

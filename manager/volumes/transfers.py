@@ -62,6 +62,22 @@ def is_busy(volume: Volume) -> bool:
     return volume.transfer is not None and volume.transfer.is_active
 
 
+def is_installing(volume: Volume) -> bool:
+    """Return whether a transfer has brought the data to the home, which has not put it in place yet."""
+    transfer = volume.transfer
+    is_done = transfer is not None and transfer.step is TransferStep.DONE and transfer.to_node == volume.node_id
+    return is_done and not volume.is_installed
+
+
+def install_error(view: View, volume: Volume) -> str:
+    """Return why the home cannot put a transfer's data in place; empty if nothing is known."""
+    home = view.node(volume.node_id)
+    if home is None or home.status.state is NodeState.DOWN or is_missing(view, volume):
+        return advice.on_obstacle(view, volume, advice.obstacle_of(view, volume))
+    local = home.volumes.named(volume.spec.name) if home.volumes is not None else None
+    return local.error if local is not None else ""
+
+
 def stops_tasks(volume: Volume) -> bool:
     return volume.transfer is not None and volume.transfer.step in (TransferStep.STOPPING, TransferStep.FINISHING)
 

@@ -18,6 +18,7 @@ from core.model import (
     NodeState,
     NodeStatus,
     NodeVolumes,
+    TransferStep,
     Volume,
     VolumeCopy,
     VolumeJobStatus,
@@ -215,6 +216,17 @@ async def test_move_shows_its_progress_but_no_ticket(api: Api):
     assert (shown["Transfer"]["Copied"], shown["Transfer"]["Total"]) == (300, 1000)
     assert send.ticket not in json.dumps(shown)
     assert (await api.post(f"{DATA}/cancel", {}))["Transfer"]["Step"] == "failed"
+
+
+async def test_move_is_installing_until_the_new_home_confirms_the_data(api: Api):
+    await api.post(f"{DATA}/move", {"Node": "w2"})
+    done = replace(api.volume.transfer, step=TransferStep.DONE)
+    await api.change(api.volume, transfer=done, node_id=api.node("w2").id, generation=2, is_installed=False)
+    assert (await api.get(DATA))["Transfer"].items() >= {"Step": "done", "Installing": True, "Error": ""}.items()
+    await api.report("w2", volumes=(LocalVolume("data", error="the disk is full"),))
+    assert (await api.get(DATA))["Transfer"].items() >= {"Installing": True, "Error": "the disk is full"}.items()
+    await api.change(api.volume, is_installed=True)
+    assert (await api.get(DATA))["Transfer"].items() >= {"Installing": False, "Error": ""}.items()
 
 
 async def test_backups_are_shown_and_restored_under_another_name(api: Api):

@@ -29,6 +29,10 @@ def transfer_report(started: Json, volume: Json | None) -> Report:
     transfer = volume.get("Transfer")
     if transfer is None or transfer["ID"] != started["Transfer"]["ID"]:
         return Report(error=f"another change of {name} has followed the {kind}: check `pyswarm volume ls`")
+    if transfer.get("Installing"):
+        place = transfer["Hostname"]
+        error = transfer["Error"] and f"the data of {name} is on {place}, but not in place yet: {transfer['Error']}"
+        return Report([Line(name, f"putting the data in place on {place}")], error=error)
     return Report(_transfer_lines(volume), transfer["Step"] == "done", _failure(volume))
 
 

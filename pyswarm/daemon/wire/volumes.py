@@ -98,7 +98,7 @@ def _show_place(view: View, volume: Volume, is_bound: bool) -> Json:
 
 
 def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> Json:
-    progress = transfers.progress_of(view, volume)
+    progress, is_installing = transfers.progress_of(view, volume), transfers.is_installing(volume)
     return {
         "ID": transfer.id,
         "Kind": "move" if transfer.is_move else "restore",
@@ -107,7 +107,8 @@ def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> Json
         "Copied": progress.copied,
         "Total": progress.total,
         **_times(StartedAt=transfer.started_at, DataAt=transfer.data_at),
-        "Error": transfer.error,
+        "Installing": is_installing,
+        "Error": transfers.install_error(view, volume) if is_installing else transfer.error,
     }
 
 

@@ -45,6 +45,7 @@ def test_bar_of_a_move_fits_on_80_columns():
     [
         (moving("failed", Error="w2 is full"), "the move of data failed: w2 is full\nThe data of data on w1 is unch"),
         (moving("done", ID="t2"), "another change of data"),
+        (moving("done", Installing=True, Error="w2 is down"), "the data of data is on w2, but not in place yet: w2 is"),
         (None, "data was removed"),
     ],
 )
@@ -52,6 +53,11 @@ def test_move_fails_unless_its_own_transfer_is_done(now, error):
     report = transfer_report(moving("copying"), now)
     assert report.error.startswith(error)
     assert not report.done
+
+
+def test_move_lasts_until_the_data_is_in_place():
+    report = transfer_report(moving("copying"), moving("done", Installing=True, Error=""))
+    assert (report.done, report.error) == (False, "")
 
 
 def backed_up(**fields) -> dict:

@@ -1,5 +1,8 @@
 """What every backend derives from a task for its container: labels, variables and host-mode ports."""
 
+from datetime import UTC, datetime
+
+from core.clock import SECOND
 from core.model import PortConfig, PublishMode, Task
 
 CLUSTER_LABEL = "io.pyswarm.cluster"
@@ -25,7 +28,16 @@ def task_labels(task: Task, cluster_id: str, node_id: str) -> dict[str, str]:
     }
 
 
-def resource_variables(task: Task) -> list[str]:
+def task_variables(task: Task) -> list[str]:
+    """Return the variables that the container gets in addition to those of its spec."""
+    variables = _resource_variables(task)
+    if task.scheduled_at:
+        time = datetime.fromtimestamp(task.scheduled_at // SECOND, UTC)
+        variables.append(f"PYSWARM_SCHEDULED_AT={time:%Y-%m-%dT%H:%M:%SZ}")
+    return variables
+
+
+def _resource_variables(task: Task) -> list[str]:
     """Return Docker's variables for the task's generic resources, such as DOCKER_RESOURCE_GPU=UUID1,UUID2."""
     by_kind: dict[str, list[str]] = {}
     for resource in task.generic:

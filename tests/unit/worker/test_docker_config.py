@@ -148,6 +148,13 @@ def test_generic_resources_are_environment_variables():
     assert config["Env"] == ["DOCKER_RESOURCE_GPU=a,b", "DOCKER_RESOURCE_SSD=3"]
 
 
+def test_scheduled_time_is_an_environment_variable():
+    task = dataclasses.replace(make_task(), scheduled_at=1_800_000_000_900_000_000)
+    assert container_config(task, "cluster-1", "node-1", (1, 44))["Env"] == [
+        "PYSWARM_SCHEDULED_AT=2027-01-15T08:00:00Z"
+    ]
+
+
 def test_config_of_a_health_check():
     check = HealthCheck(("CMD-SHELL", "true"), 5, 4, 3, 2, 1)
     assert config_of(ContainerSpec(health_check=check))["Healthcheck"] == {

@@ -27,7 +27,7 @@ from core.model import (
 )
 from worker.executor.docker.health import health_config
 from worker.executor.docker.run_options import UNCONFINED_PATHS, host_options
-from worker.executor.labels import host_ports, resource_variables, task_labels
+from worker.executor.labels import host_ports, task_labels, task_variables
 from worker.network import Attachment
 from worker.task_errors import TaskError
 
@@ -57,7 +57,7 @@ def container_config(
     config: dict[str, Any] = {
         "Image": spec.image,
         "Labels": dict(spec.labels) | task_labels(task, cluster_id, node_id),
-        "Env": [*spec.env, *resource_variables(task)],
+        "Env": [*spec.env, *task_variables(task)],
         "HostConfig": _host_config(task, api_version),
     }
     optional: dict[str, Any] = {

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from core.model import ContainerSpec, RunOptions, Task, Ulimit
-from worker.executor.labels import resource_variables
+from worker.executor.labels import task_variables
 from worker.executor.native.confinement.facts import User
 from worker.executor.native.confinement.security import Security
 from worker.task_errors import TaskError
@@ -24,7 +24,7 @@ def main_process(task: Task, image: Mapping[str, Any], hostname: str, user: User
         "terminal": spec.tty,
         "user": _user(user),
         "args": [INIT_PATH, "--", *command_of(spec, image)] if has_init(spec) else command_of(spec, image),
-        "env": _environment([*defaults, *(image.get("Env") or ()), *spec.env, *resource_variables(task)]),
+        "env": _environment([*defaults, *(image.get("Env") or ()), *spec.env, *task_variables(task)]),
         "cwd": _folder(spec.dir or image.get("WorkingDir") or "/"),
         "capabilities": _capability_sets(security.capabilities),
         "rlimits": list({limit["type"]: limit for limit in map(_rlimit, spec.ulimits)}.values()),

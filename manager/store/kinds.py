@@ -31,6 +31,7 @@ from core.model import (
 from core.model.secrets_and_configs import with_data
 from core.routes import valid_routes, wildcard_of
 from core.run_options import host_devices
+from core.sidecars import valid_sidecar
 from core.socket_mounts import normal_path
 from manager.store.fast_replace import changed
 
@@ -103,6 +104,11 @@ def _hosts_of_service(service: Service) -> set[str]:
     return {host for route in valid_routes(service.spec.labels) for host in route.hosts}
 
 
+def _main_of_service(service: Service) -> list[str]:
+    sidecar = valid_sidecar(service.spec.labels)
+    return [sidecar.main.lower()] if sidecar is not None else []
+
+
 def paths_in(spec: TaskSpec) -> list[str]:
     """Return the paths on the node that a task needs: the sources of its bind mounts, and its devices."""
     binds = [normal_path(mount.source) for mount in spec.container.mounts if mount.type is MountType.BIND]
@@ -160,6 +166,7 @@ _ALL: tuple[StoredKind[Any], ...] = (
             "host": _hosts_of_service,
             "domain": lambda service: set(map(wildcard_of, _hosts_of_service(service))),
             "network": lambda service: [reference.network_id for reference in service.spec.task.networks],
+            "main": _main_of_service,
         },
     ),
     StoredKind(Secret, "secret", name=_secret_or_config_name, watched=_without_data),
@@ -167,7 +174,10 @@ _ALL: tuple[StoredKind[Any], ...] = (
     StoredKind(
         Task,
         "task",
-        indexes={"volume": lambda task: [claim.volume_id for claim in task.volumes]},
+        indexes={
+            "volume": lambda task: [claim.volume_id for claim in task.volumes],
+            "main": lambda task: [task.main.id] if task.main is not None else [],
+        },
         shown_name=lambda task: task.service_name and task.name,
         labels=lambda task: task.spec.container.labels,
     ),

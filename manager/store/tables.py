@@ -69,8 +69,8 @@ class Tables:
 
     def find(self, kind: type[Any], index: str, key: str) -> list[Any]:
         """Return the objects that the index has under `key`, sorted by id."""
-        table = self._by_kind[kind]
-        return [table[object_id] for object_id in sorted(self._indexes[kind, index].get(key, ()))]
+        ids = self._indexes[kind, index].get(key)
+        return [self._by_kind[kind][object_id] for object_id in sorted(ids)] if ids else []
 
     def slots(self, service_id: str) -> Mapping[Slot, tuple[Task, ...]]:
         return self.tasks_by_slot.get(service_id, _NO_SLOTS)
@@ -83,7 +83,7 @@ class Tables:
         table[item.id] = item
         if isinstance(item, Task):
             self._put_task(item, old)
-            if not item.volumes and not (isinstance(old, Task) and old.volumes):
+            if not item.volumes and item.main is None and not (isinstance(old, Task) and old.volumes):
                 return old  # most writes are of such tasks, and they are in no further index
         self._reindex(kind, old, item)
         if kind in self._names:
@@ -96,7 +96,7 @@ class Tables:
 
     def remove(self, kind: Kind, object_id: str) -> StoreObject | None:
         old: StoreObject | None = self._by_kind[kind].pop(object_id, None)
-        if not isinstance(old, Task) or old.volumes:
+        if not isinstance(old, Task) or old.volumes or old.main is not None:
             self._reindex(kind, old, None)
         if isinstance(old, Task):
             self._unindex_node(old)

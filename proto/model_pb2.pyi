@@ -2161,10 +2161,12 @@ class UpdateStatus(_message.Message):
     STARTED_AT_FIELD_NUMBER: _builtins.int
     COMPLETED_AT_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    IS_FOR_SIDECARS_FIELD_NUMBER: _builtins.int
     state: _builtins.int
     started_at: _builtins.int
     completed_at: _builtins.int
     message: _builtins.str
+    is_for_sidecars: _builtins.bool
     def __init__(
         self,
         *,
@@ -2172,10 +2174,11 @@ class UpdateStatus(_message.Message):
         started_at: _builtins.int = ...,
         completed_at: _builtins.int = ...,
         message: _builtins.str = ...,
+        is_for_sidecars: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed_at", b"completed_at", "message", b"message", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed_at", b"completed_at", "is_for_sidecars", b"is_for_sidecars", "message", b"message", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -155,7 +155,7 @@ class MainTask:
 
     id: str = ""
     shares: tuple[str, ...] = ()
-    """What the sidecar shares with it: any of `network`, `pid`, `ipc` and `volumes`."""
+    """What the sidecar shares with it: any of `network`, `pid`, `ipc`, and `volumes` or `volumes:ro`."""
 
 
 @dataclass(frozen=True, slots=True)

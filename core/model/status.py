@@ -91,6 +91,8 @@ class UpdateStatus:
     started_at: int = 0
     completed_at: int = 0
     message: str = ""
+    is_for_sidecars: bool = False
+    """Whether only sidecars have changed. An automatic rollback then keeps this service's spec."""
 
 
 @dataclass(frozen=True, slots=True)

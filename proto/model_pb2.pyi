@@ -2259,6 +2259,117 @@ class AutoscaleStep(_message.Message):
 Global___AutoscaleStep: _TypeAlias = AutoscaleStep  # noqa: Y015
 
 @_typing.final
+class CronRun(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ITERATION_FIELD_NUMBER: _builtins.int
+    SCHEDULED_AT_FIELD_NUMBER: _builtins.int
+    STARTED_AT_FIELD_NUMBER: _builtins.int
+    ENDED_AT_FIELD_NUMBER: _builtins.int
+    RESULT_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    IS_MANUAL_FIELD_NUMBER: _builtins.int
+    iteration: _builtins.int
+    scheduled_at: _builtins.int
+    started_at: _builtins.int
+    ended_at: _builtins.int
+    result: _builtins.int
+    message: _builtins.str
+    is_manual: _builtins.bool
+    def __init__(
+        self,
+        *,
+        iteration: _builtins.int = ...,
+        scheduled_at: _builtins.int = ...,
+        started_at: _builtins.int = ...,
+        ended_at: _builtins.int = ...,
+        result: _builtins.int = ...,
+        message: _builtins.str = ...,
+        is_manual: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended_at", b"ended_at", "is_manual", b"is_manual", "iteration", b"iteration", "message", b"message", "result", b"result", "scheduled_at", b"scheduled_at", "started_at", b"started_at"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CronRun: _TypeAlias = CronRun  # noqa: Y015
+
+@_typing.final
+class DroppedTimes(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FIRST_FIELD_NUMBER: _builtins.int
+    LAST_FIELD_NUMBER: _builtins.int
+    COUNT_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    first: _builtins.int
+    last: _builtins.int
+    count: _builtins.int
+    reason: _builtins.str
+    def __init__(
+        self,
+        *,
+        first: _builtins.int = ...,
+        last: _builtins.int = ...,
+        count: _builtins.int = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "first", b"first", "last", b"last", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DroppedTimes: _TypeAlias = DroppedTimes  # noqa: Y015
+
+@_typing.final
+class CronStatus(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NEXT_AT_FIELD_NUMBER: _builtins.int
+    RUN_FIELD_NUMBER: _builtins.int
+    PREVIOUS_FIELD_NUMBER: _builtins.int
+    LAST_SUCCESS_FIELD_NUMBER: _builtins.int
+    LAST_FAILURE_FIELD_NUMBER: _builtins.int
+    SKIPPED_FIELD_NUMBER: _builtins.int
+    MISSED_FIELD_NUMBER: _builtins.int
+    OVERLAPS_FIELD_NUMBER: _builtins.int
+    next_at: _builtins.int
+    overlaps: _builtins.int
+    @_builtins.property
+    def run(self) -> Global___CronRun: ...
+    @_builtins.property
+    def previous(self) -> Global___CronRun: ...
+    @_builtins.property
+    def last_success(self) -> Global___CronRun: ...
+    @_builtins.property
+    def last_failure(self) -> Global___CronRun: ...
+    @_builtins.property
+    def skipped(self) -> Global___DroppedTimes: ...
+    @_builtins.property
+    def missed(self) -> Global___DroppedTimes: ...
+    def __init__(
+        self,
+        *,
+        next_at: _builtins.int = ...,
+        run: Global___CronRun | None = ...,
+        previous: Global___CronRun | None = ...,
+        last_success: Global___CronRun | None = ...,
+        last_failure: Global___CronRun | None = ...,
+        skipped: Global___DroppedTimes | None = ...,
+        missed: Global___DroppedTimes | None = ...,
+        overlaps: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["last_failure", b"last_failure", "last_success", b"last_success", "missed", b"missed", "previous", b"previous", "run", b"run", "skipped", b"skipped"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["last_failure", b"last_failure", "last_success", b"last_success", "missed", b"missed", "next_at", b"next_at", "overlaps", b"overlaps", "previous", b"previous", "run", b"run", "skipped", b"skipped"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CronStatus: _TypeAlias = CronStatus  # noqa: Y015
+
+@_typing.final
 class JobStatus(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -2334,6 +2445,7 @@ class Service(_message.Message):
     WAIT_REASON_FIELD_NUMBER: _builtins.int
     CHANGED_BY_FIELD_NUMBER: _builtins.int
     CANARY_FIELD_NUMBER: _builtins.int
+    CRON_FIELD_NUMBER: _builtins.int
     AUTOSCALE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     spec_version: _builtins.int
@@ -2357,6 +2469,8 @@ class Service(_message.Message):
     @_builtins.property
     def canary(self) -> Global___CanaryStatus: ...
     @_builtins.property
+    def cron(self) -> Global___CronStatus: ...
+    @_builtins.property
     def autoscale(self) -> Global___AutoscaleStep: ...
     def __init__(
         self,
@@ -2374,11 +2488,12 @@ class Service(_message.Message):
         wait_reason: _builtins.str = ...,
         changed_by: _builtins.str = ...,
         canary: Global___CanaryStatus | None = ...,
+        cron: Global___CronStatus | None = ...,
         autoscale: Global___AutoscaleStep | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "canary", b"canary", "endpoint", b"endpoint", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "spec", b"spec", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "canary", b"canary", "cron", b"cron", "endpoint", b"endpoint", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "spec", b"spec", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "canary", b"canary", "changed_by", b"changed_by", "endpoint", b"endpoint", "error", b"error", "id", b"id", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "spec", b"spec", "spec_version", b"spec_version", "update_status", b"update_status", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "canary", b"canary", "changed_by", b"changed_by", "cron", b"cron", "endpoint", b"endpoint", "error", b"error", "id", b"id", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "spec", b"spec", "spec_version", b"spec_version", "update_status", b"update_status", "wait_reason", b"wait_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

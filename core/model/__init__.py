@@ -18,6 +18,7 @@ from core.model.container import (
     Ulimit,
     VolumeOptions,
 )
+from core.model.cron import CronResult, CronRun, CronStatus, DroppedTimes
 from core.model.dns import DNSClient, DNSService, DNSZone
 from core.model.explanation import Explanation, NodeVerdict, Objection
 from core.model.images import (
@@ -187,12 +188,16 @@ __all__ = [
     "ContainerSpec",
     "ContainerStatus",
     "CopyKind",
+    "CronResult",
+    "CronRun",
+    "CronStatus",
     "DNSClient",
     "DNSConfig",
     "DNSService",
     "DNSZone",
     "DataLeft",
     "DependencyCondition",
+    "DroppedTimes",
     "Endpoint",
     "EndpointMode",
     "EndpointSpec",

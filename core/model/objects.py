@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from core.levels import LEVEL
 from core.model.autoscale import AutoscaleStep
 from core.model.certificates import CertificateSpec, PendingOrder
+from core.model.cron import CronStatus
 from core.model.images import ImageHolder, ImageSpec
 from core.model.network import NetworkAddress, NetworkError, NetworkReference, NetworkSpec, Subnet
 from core.model.paths import HostPathSpec, PathState
@@ -133,6 +134,8 @@ class Service:
     """
     canary: CanaryStatus | None = None
     """Set from the start of a canary update until its promotion or rollback."""
+    cron: CronStatus | None = None
+    """Set if the service is a cron job."""
     autoscale: AutoscaleStep | None = None
     """The autoscaler's last step."""
 

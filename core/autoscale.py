@@ -10,18 +10,24 @@ from typing import NamedTuple
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.label_families import InvalidLabel, Parsers, read_family
-from core.model import ServiceMode, ServiceSpec
+from core.model import Resources, ServiceMode, ServiceSpec
 from core.model.autoscale import Load
 from core.units import format_size, parse_duration, parse_size
 from core.words import shortened
 
 LABEL = "pyswarm.autoscale"
 DOWN_AFTER = f"{LABEL}.down-after"
+SINCE = 5
+"""The first feature level (core.levels) with autoscaling."""
+READY_AFTER = 30 * SECOND
+"""A task's load counts once the task has been healthy for this time (ns), so that start-up load adds no tasks."""
 MEMORY_WARNING = (
     "memory is a poor signal for autoscaling: many programs never return memory, so the service may never shrink"
 )
 _NUMBER = r"[0-9]{1,9}(?:\.[0-9]{1,9})?|\.[0-9]{1,9}"
 _LEAST_MEMORY = 2**20
+_SHORTEST_WAIT = 30 * SECOND
+"""For this time after a step, samples can still show the load from before it, and would cause a second step."""
 _LONGEST_WAIT = 24 * 3600 * SECOND
 
 
@@ -98,6 +104,23 @@ def valid_autoscale(labels: Mapping[str, str]) -> Autoscale | None:
     return None
 
 
+def settings_for(spec: ServiceSpec) -> Autoscale | None:
+    """Return the settings if the autoscaler owns the number of replicas in this spec."""
+    return valid_autoscale(spec.labels) if spec.mode is ServiceMode.REPLICATED else None
+
+
+def idle_loads(settings: Autoscale, spec: ServiceSpec) -> list[Load]:
+    """Return a load of 0 for each target. A percentage of a missing reservation gives a target of 0."""
+    reserved = (spec.task.resources.reservations if spec.task.resources else None) or Resources()
+    whole = {Metric.CPU: reserved.nano_cpus / SECOND, Metric.MEMORY: float(reserved.memory_bytes)}
+    return [
+        Load(metric.value, 0.0, whole[metric] * value / 100, whole[metric])
+        if is_percentage
+        else Load(metric.value, 0.0, value)
+        for metric, (value, is_percentage) in settings.targets.items()
+    ]
+
+
 def kept_replicas(settings: Autoscale, requested: int | None, current: int | None) -> int:
     """Return the number of replicas of an autoscaled service after a request. `current` is 0 for a new service.
 
@@ -111,8 +134,7 @@ def kept_replicas(settings: Autoscale, requested: int | None, current: int | Non
 
 def with_kept_replicas(spec: ServiceSpec, current: ServiceSpec | None) -> ServiceSpec:
     """Return the spec to store when `spec` replaces `current`, which is None for a new service."""
-    settings = valid_autoscale(spec.labels)
-    if settings is None or spec.mode is not ServiceMode.REPLICATED:
+    if (settings := settings_for(spec)) is None:
         return spec
     return replace(spec, replicas=kept_replicas(settings, spec.replicas, current.replicas if current else 0))
 
@@ -174,9 +196,9 @@ def _requests(text: str) -> Target:
 
 def _down_after(text: str) -> int:
     with suppress(InvalidArgument, ValueError):  # int() refuses thousands of digits
-        if 0 <= (duration := parse_duration(text)) <= _LONGEST_WAIT:
+        if _SHORTEST_WAIT <= (duration := parse_duration(text)) <= _LONGEST_WAIT:
             return duration
-    raise _invalid("duration", text, "give a duration of at most 24h, such as 30s or 5m")
+    raise _invalid("duration", text, "give a duration from 30s to 24h, such as 5m")
 
 
 def _invalid(what: str, text: str, advice: str) -> InvalidArgument:

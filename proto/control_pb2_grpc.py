@@ -106,6 +106,11 @@ class ControlStub(object):
                 request_serializer=proto_dot_control__pb2.RoutingStatusRequest.SerializeToString,
                 response_deserializer=proto_dot_dispatcher__pb2.RoutingStatus.FromString,
                 _registered_method=True)
+        self.GetAutoscaleStatus = channel.unary_unary(
+                '/pyswarm.v1.Control/GetAutoscaleStatus',
+                request_serializer=proto_dot_control__pb2.AutoscaleStatusRequest.SerializeToString,
+                response_deserializer=proto_dot_control__pb2.AutoscaleStatusList.FromString,
+                _registered_method=True)
         self.CreateDependency = channel.unary_unary(
                 '/pyswarm.v1.Control/CreateDependency',
                 request_serializer=proto_dot_control__pb2.CreateDependencyRequest.SerializeToString,
@@ -275,6 +280,12 @@ class ControlServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def GetRoutingStatus(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetAutoscaleStatus(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -456,6 +467,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.GetRoutingStatus,
                     request_deserializer=proto_dot_control__pb2.RoutingStatusRequest.FromString,
                     response_serializer=proto_dot_dispatcher__pb2.RoutingStatus.SerializeToString,
+            ),
+            'GetAutoscaleStatus': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetAutoscaleStatus,
+                    request_deserializer=proto_dot_control__pb2.AutoscaleStatusRequest.FromString,
+                    response_serializer=proto_dot_control__pb2.AutoscaleStatusList.SerializeToString,
             ),
             'CreateDependency': grpc.unary_unary_rpc_method_handler(
                     servicer.CreateDependency,
@@ -921,6 +937,33 @@ class Control(object):
             '/pyswarm.v1.Control/GetRoutingStatus',
             proto_dot_control__pb2.RoutingStatusRequest.SerializeToString,
             proto_dot_dispatcher__pb2.RoutingStatus.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetAutoscaleStatus(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/GetAutoscaleStatus',
+            proto_dot_control__pb2.AutoscaleStatusRequest.SerializeToString,
+            proto_dot_control__pb2.AutoscaleStatusList.FromString,
             options,
             channel_credentials,
             insecure,

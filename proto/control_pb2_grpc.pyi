@@ -50,6 +50,7 @@ class ControlStub:
     ExplainService: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]
     ExplainTask: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]
     GetRoutingStatus: _grpc.UnaryUnaryMultiCallable[_control_pb2.RoutingStatusRequest, _dispatcher_pb2.RoutingStatus]
+    GetAutoscaleStatus: _grpc.UnaryUnaryMultiCallable[_control_pb2.AutoscaleStatusRequest, _control_pb2.AutoscaleStatusList]
     CreateDependency: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateDependencyRequest, _control_pb2.ObjectId]
     UpdateDependency: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateDependencyRequest, _control_pb2.Empty]
     AddDependencyVersion: _grpc.UnaryUnaryMultiCallable[_control_pb2.AddDependencyVersionRequest, _control_pb2.ObjectId]
@@ -87,6 +88,7 @@ class ControlAsyncStub(ControlStub):
     ExplainService: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]  # type: ignore[assignment]
     ExplainTask: _aio.UnaryUnaryMultiCallable[_control_pb2.GetRequest, _model_pb2.Explanation]  # type: ignore[assignment]
     GetRoutingStatus: _aio.UnaryUnaryMultiCallable[_control_pb2.RoutingStatusRequest, _dispatcher_pb2.RoutingStatus]  # type: ignore[assignment]
+    GetAutoscaleStatus: _aio.UnaryUnaryMultiCallable[_control_pb2.AutoscaleStatusRequest, _control_pb2.AutoscaleStatusList]  # type: ignore[assignment]
     CreateDependency: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateDependencyRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
     UpdateDependency: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateDependencyRequest, _control_pb2.Empty]  # type: ignore[assignment]
     AddDependencyVersion: _aio.UnaryUnaryMultiCallable[_control_pb2.AddDependencyVersionRequest, _control_pb2.ObjectId]  # type: ignore[assignment]
@@ -205,6 +207,13 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.RoutingStatusRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_dispatcher_pb2.RoutingStatus, _abc.Awaitable[_dispatcher_pb2.RoutingStatus]]: ...
+
+    @_abc_1.abstractmethod
+    def GetAutoscaleStatus(
+        self,
+        request: _control_pb2.AutoscaleStatusRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.AutoscaleStatusList, _abc.Awaitable[_control_pb2.AutoscaleStatusList]]: ...
 
     @_abc_1.abstractmethod
     def CreateDependency(

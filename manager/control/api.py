@@ -27,6 +27,7 @@ from core.model import (
     UpdateOrder,
     VolumeCommand,
 )
+from core.model.autoscale import AutoscaleStatus
 from core.model.traffic import NO_REPORTS, RoutingStatus
 from manager.control.counts import TaskCounts
 from manager.control.findings import Finding
@@ -137,6 +138,10 @@ class LeaderApi(Protocol):
 
     async def routing_status(self, service_ids: list[str]) -> RoutingStatus:
         """Return what the routers have reported about the routes of these services; without ids, of all services."""
+        ...
+
+    async def autoscale_status(self, service_ids: list[str]) -> list[AutoscaleStatus]:
+        """Return the autoscaler's last decisions about these services; without ids, about all services."""
         ...
 
     async def create_secret_or_config(self, spec: SecretOrConfigSpec, request_id: bytes) -> str:
@@ -261,8 +266,10 @@ class ControlApi(LeaderApi, Protocol):
 
     async def get_service(self, ref: str) -> Service: ...
 
-    async def service_findings(self, ref: str, routing: RoutingStatus = NO_REPORTS) -> list[Finding]:
-        """Return what is wrong with the service, as far as the store and the result of `routing_status` show it."""
+    async def service_findings(
+        self, ref: str, routing: RoutingStatus = NO_REPORTS, autoscaling: Sequence[AutoscaleStatus] = ()
+    ) -> list[Finding]:
+        """Return what is wrong with the service, from the store, `routing_status` and `autoscale_status`."""
         ...
 
     async def task_findings(self, ref: str) -> list[Finding]: ...

@@ -34,6 +34,9 @@ class LeaderCalls:
     routing_status = LeaderCall(
         Api.routing_status, READ, pb.RoutingStatusRequest, dispatcher_pb2.RoutingStatus, rpc="GetRoutingStatus"
     )
+    autoscale_status = LeaderCall(
+        Api.autoscale_status, READ, pb.AutoscaleStatusRequest, pb.AutoscaleStatusList, rpc="GetAutoscaleStatus"
+    )
     create_secret_or_config = LeaderCall(
         Api.create_secret_or_config, REPEATABLE, pb.CreateDependencyRequest, pb.ObjectId, rpc="CreateDependency"
     )

@@ -38,6 +38,7 @@ from core.model import (
     Volume,
     VolumeCommand,
 )
+from core.model.autoscale import AutoscaleStatus
 from core.model.secrets_and_configs import kind_of
 from core.model.traffic import NO_REPORTS, RoutingStatus
 from core.routes import route_fields
@@ -50,6 +51,7 @@ from manager.control.counts import KnownCounts, TaskCounts
 from manager.control.encryption_problems import with_encryption_problems
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
 from manager.control.findings import Finding, RouteCheck, in_order, of_service, of_task
+from manager.control.findings.autoscaling import of_autoscaler
 from manager.control.kinds import CONTROLLED, select, writes_of
 from manager.control.lookup import find_newest_task, find_node, find_service
 from manager.control.names import name_for
@@ -111,6 +113,7 @@ class Control:
         is_suspect: Callable[[str], bool],
         invite: Invite,
         routing: Callable[[Sequence[str]], RoutingStatus] = lambda service_ids: NO_REPORTS,
+        autoscaling: Callable[[Sequence[str]], list[AutoscaleStatus]] = lambda service_ids: [],
         router_images: RouterImageMaker | None = None,
     ) -> None:
         self._store = store
@@ -122,6 +125,7 @@ class Control:
         self._is_suspect = is_suspect
         self._invite = invite
         self._routing = routing
+        self._autoscaling = autoscaling
         self._router_images = router_images
         self._counts = KnownCounts(store)
         self._port_errors = PortErrors(store)
@@ -262,10 +266,17 @@ class Control:
         await self._read_barrier()
         return self._routing(service_ids)
 
-    async def service_findings(self, ref: str, routing: RoutingStatus = NO_REPORTS) -> list[Finding]:
+    async def autoscale_status(self, service_ids: list[str]) -> list[AutoscaleStatus]:
+        await self._read_barrier()
+        return self._autoscaling(service_ids)
+
+    async def service_findings(
+        self, ref: str, routing: RoutingStatus = NO_REPORTS, autoscaling: Sequence[AutoscaleStatus] = ()
+    ) -> list[Finding]:
         await self._read_barrier()
         view, service, now = self._store, find_service(self._store, ref), self._clock.now()
-        return in_order([*of_service(view, service, now), *RouteCheck(view, routing, now).of_service(service)])
+        routes = RouteCheck(view, routing, now).of_service(service)
+        return in_order([*of_service(view, service, now), *routes, *of_autoscaler(service, autoscaling, now)])
 
     async def task_findings(self, ref: str) -> list[Finding]:
         await self._read_barrier()

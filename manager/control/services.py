@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
+from core.autoscale import with_kept_replicas
 from core.errors import FailedPrecondition, InvalidArgument, NotFound, OutOfSequence
 from core.host_addresses import PortHolders, with_address
 from core.model import (
@@ -20,6 +21,7 @@ from core.model import (
     UpdateStatus,
 )
 from core.routes import is_router
+from manager.control.autoscaling import check_autoscale
 from manager.control.canaries import check_canary
 from manager.control.engine_checks import check_engine_needs
 from manager.control.fixed_addresses import check_fixed_addresses
@@ -54,14 +56,13 @@ def create_service(
             )
         return
     refuse_router_name(spec.name)
-    spec = with_route_ports(with_network_ids(tx, spec))
+    spec = with_kept_replicas(with_route_ports(with_network_ids(tx, spec)), None)
     _check_ports(tx, service_id, spec)
     check_fixed_addresses(tx, spec)
     check_proxied_ports(tx, spec)
     check_references(tx, spec)
     check_limit(tx, spec)
-    check_canary(tx, spec, None)
-    check_engine_needs(tx, spec, None)
+    check_features(tx, spec, None)
     job = JobStatus(last_execution=now) if spec.mode.is_job else None
     reason = wait_reason(tx, spec)
     tx.create(Service(service_id, spec=_with_labels_for_tasks(spec), job_status=job, wait_reason=reason, changed_by=by))
@@ -74,6 +75,7 @@ def update_service(
     """Replace the service's spec. The service's `meta.version` increases even if the spec is the same.
 
     Every update of a job runs the job again. For other services, an update with the same spec resumes a paused update.
+    An autoscaled service keeps its number of replicas.
 
     Raise NotFound for an unknown service or network, and OutOfSequence for an outdated `version`. Raise InvalidArgument
     if `spec` changes the name or the mode, or contains a port in use, an unknown secret or an unknown config.
@@ -83,14 +85,13 @@ def update_service(
         raise InvalidArgument("renaming services is not supported: create a new service, then remove this one")
     if spec.mode is not service.spec.mode:
         raise InvalidArgument("service mode change is not allowed: create a new service, then remove this one")
-    spec = with_route_ports(with_network_ids(tx, spec), service.spec)
+    spec = with_kept_replicas(with_route_ports(with_network_ids(tx, spec), service.spec), service.spec)
     _check_ports(tx, service_id, spec)
     check_fixed_addresses(tx, spec)
     check_proxied_ports(tx, spec, service)
     check_references(tx, spec)
     check_limit(tx, spec)
-    check_canary(tx, spec, service)
-    check_engine_needs(tx, spec, service)
+    check_features(tx, spec, service)
     if spec.mode.is_job:
         tx.update(_run_again(with_spec(service, _with_labels_for_tasks(spec), None, by), now))
     elif spec != service.spec:
@@ -123,7 +124,8 @@ def rollback_service(
         return
     status = UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message="manually requested rollback")
     stop_canaries(tx, service)
-    tx.update(replace(with_spec(service, service.previous_spec, status, by), canary=None))
+    spec = with_kept_replicas(service.previous_spec, service.spec)
+    tx.update(replace(with_spec(service, spec, status, by), canary=None))
     check_routes(tx, [SpecChange(service.previous_spec, service.spec)], now, with_stack)
 
 
@@ -154,6 +156,13 @@ def remove_service(tx: Transaction, ref: str, by: str = "") -> None:
     refuse_router(service)
     tx.update(replace(service, changed_by=by))  # the Raft log entry of the deletion contains `changed_by`
     tx.delete(Service, service.id)
+
+
+def check_features(view: View, spec: ServiceSpec, current: Service | None) -> None:
+    """Raise an error if `spec` asks for a feature that cannot work. `current` is None for a new service."""
+    check_autoscale(view, spec, current)
+    check_canary(view, spec, current)
+    check_engine_needs(view, spec, current)
 
 
 def ingress_bindings(service: Service) -> set[Binding]:

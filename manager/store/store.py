@@ -1,6 +1,7 @@
 """The replicated state of the cluster. Each manager keeps this state in memory."""
 
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from functools import lru_cache
 
 from core.errors import FailedPrecondition
@@ -110,12 +111,24 @@ class Store(View):
 
 
 def _is_report(item: StoreObject, before: StoreObject) -> bool:
-    """Return whether only a node's report on its volumes has changed, or only the counts of a service's canary.
+    """Return whether only a node's report on its volumes has changed, or only a service's progress.
 
-    Such a change keeps the version. Reports are frequent, and would make users' updates fail as out of sequence.
+    Such a change keeps the version. These changes are frequent, and would make users' updates fail as out of sequence.
     """
     if isinstance(item, Service) and isinstance(before, Service):
-        return item.canary != before.canary and changed(item, meta=before.meta, canary=before.canary) == before
+        return _is_progress(item, before)
     if not (isinstance(item, Node) and isinstance(before, Node)) or item.volumes == before.volumes:
         return False
     return changed(item, meta=before.meta, volumes=before.volumes) == before
+
+
+def _is_progress(item: Service, before: Service) -> bool:
+    """Return whether only a canary's counts have changed, a cron job's runs, or the replicas by autoscaling."""
+    own: dict[str, object] = {}
+    if item.canary != before.canary:
+        own.update(canary=before.canary)
+    if item.cron != before.cron:
+        own.update(cron=before.cron, job_status=before.job_status)
+    if item.autoscale != before.autoscale:
+        own.update(autoscale=before.autoscale, spec=replace(item.spec, replicas=before.spec.replicas))
+    return bool(own) and changed(item, meta=before.meta, **own) == before

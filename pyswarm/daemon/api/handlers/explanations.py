@@ -4,6 +4,7 @@ from aiohttp import web
 
 from manager.control.findings import Finding
 from pyswarm.common.http import json_response
+from pyswarm.daemon.api.autoscale_status import autoscaling_of
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
 from pyswarm.daemon.api.route_status import routing_of
 from pyswarm.daemon.http.errors import rpc
@@ -41,7 +42,8 @@ async def explain_task(request: web.Request) -> web.Response:
 async def _of_service(request: web.Request, ref: str) -> list[Finding]:
     cluster = control(request)
     service = await rpc(cluster.get_service(ref))
-    return await rpc(cluster.service_findings(service.id, await rpc(routing_of(cluster, [service]))))
+    routing, autoscaling = await rpc(routing_of(cluster, [service])), await rpc(autoscaling_of(cluster, [service]))
+    return await rpc(cluster.service_findings(service.id, routing, autoscaling))
 
 
 async def _shown(request: web.Request, findings: list[Finding]) -> Json:

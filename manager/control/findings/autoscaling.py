@@ -1,0 +1,68 @@
+"""Says what the autoscaler measures, and why it does not change a service's number of replicas."""
+
+from collections.abc import Iterator, Sequence
+
+from core.autoscale import DOWN_AFTER, LABEL, READY_AFTER, Autoscale, Hold, Metric, autoscale_of, describe_load
+from core.label_families import InvalidLabel
+from core.model import Service, ServiceMode
+from core.model.autoscale import AutoscaleStatus
+from core.routes import ROUTER_NAME
+from core.units import format_duration
+from manager.control.findings.finding import Finding, Kind, Severity, whole_seconds
+from manager.tasks import replicas_of
+
+_NEED_ATTENTION = (Hold.MAXIMUM, Hold.UNPLACED)
+
+
+def of_autoscaler(service: Service, statuses: Sequence[AutoscaleStatus], now: int) -> Iterator[Finding]:
+    """Yield one finding if the service has the label `pyswarm.autoscale`. `statuses` are the leader's decisions."""
+    spec = service.spec
+    if LABEL not in spec.labels:
+        return
+    try:
+        settings = autoscale_of(spec.labels)
+    except InvalidLabel as error:  # earlier versions stored any label
+        yield Finding(Kind.AUTOSCALE, Severity.WARNING, f"{spec.name} is not autoscaled: {error.message}")
+        return
+    if settings is None or spec.mode is not ServiceMode.REPLICATED:
+        message = f"{spec.name} is not autoscaled, because it is not a replicated service"
+        yield Finding(Kind.AUTOSCALE, Severity.WARNING, message, f"remove the label {LABEL}")
+        return
+    if not replicas_of(service):
+        yield Finding(Kind.AUTOSCALE, Severity.NOTE, f"{spec.name} is not autoscaled while it has 0 replicas")
+        return
+    # A decision can be 15 s old, and so from before the service was started again.
+    known = (status for status in statuses if status.service_id == service.id and status.hold != Hold.STOPPED)
+    status = next(known, AutoscaleStatus(service.id, hold=Hold.UNREADY))
+    reason, remedy = _explanation(service, settings, status, now)
+    parts = (
+        f"{spec.name} is autoscaled to {replicas_of(service)} of {settings.minimum}-{settings.maximum} replicas",
+        *map(describe_load, status.loads),
+        reason,
+    )
+    # Samples are also missing for a moment after each election, which needs no attention.
+    severity = Severity.WARNING if status.hold in _NEED_ATTENTION else Severity.NOTE
+    yield Finding(Kind.AUTOSCALE, severity, "; ".join(filter(None, parts)), remedy)
+
+
+def _explanation(service: Service, settings: Autoscale, status: AutoscaleStatus, now: int) -> tuple[str, str]:
+    """Return why the number of replicas stays, and what the user can do."""
+    match status.hold:
+        case Hold.MAXIMUM:
+            return "it cannot grow, because it is at its maximum", f"raise the maximum in the label {LABEL}"
+        case Hold.UNPLACED:
+            return "it does not grow while tasks wait for a node", "add a node, or make room on one"
+        case Hold.UNREADY:
+            return f"it waits for tasks that have not been healthy for {format_duration(READY_AFTER)} yet", ""
+        case Hold.UPDATING:
+            return "it does not shrink until its update has ended", ""
+        case Hold.DOWN_AFTER:
+            wait, length = whole_seconds(status.shrinks_at - now), format_duration(settings.down_after)
+            return f"it shrinks in about {wait} if the load stays low ({DOWN_AFTER} is {length})", ""
+        case Hold.NO_SAMPLES if Metric.REQUESTS in settings.targets.keys() - {load.metric for load in status.loads}:
+            remedy = f"if this lasts: pyswarm service explain {ROUTER_NAME}"
+            return "it waits for the routers' counts of requests", remedy
+        case Hold.NO_SAMPLES:
+            remedy = f"if this lasts, see which nodes do not report: pyswarm stats {service.spec.name}"
+            return "it waits for samples of its tasks' usage", remedy
+    return "", ""

@@ -7,7 +7,7 @@ from typing import Any
 
 from core.clock import Clock
 from core.logs import logger
-from core.model import Task, TaskStatus
+from core.model import Task, TaskState, TaskStatus
 from worker import machine
 from worker.database import Database
 from worker.executor import Controller, Executor
@@ -17,6 +17,8 @@ from worker.task_manager import RETRY_DELAY, TaskManager
 
 ASSIGNMENT_WAIT = 2.0
 """The maximum time in seconds that a request for a task's log waits for the task's assignment."""
+BRIEF_STATE = 0.1
+"""A state before STARTING is reported only if it lasts this long (s). Each report is an entry of the Raft log."""
 
 log = logger("worker")
 
@@ -125,10 +127,18 @@ class Worker:
 
     def _on_status(self, task_id: str, status: TaskStatus) -> None:
         self._database.put_status(task_id, status)
-        self._reporter.report(task_id, status)
+        if status.state < TaskState.STARTING:
+            asyncio.get_running_loop().call_later(BRIEF_STATE, self._report_if_current, task_id, status)
+        else:
+            self._reporter.report(task_id, status)
         manager = self._managers.get(task_id)
         if manager is not None and machine.has_ended_early(manager.task, status.state):
             self.early_ends[manager.task.service_name] += 1
+
+    def _report_if_current(self, task_id: str, status: TaskStatus) -> None:
+        manager = self._managers.get(task_id)
+        if manager is not None and manager.status is status:
+            self._reporter.report(task_id, status)
 
     def _remove(self, task_id: str) -> None:
         manager = self._managers.pop(task_id, None)

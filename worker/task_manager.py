@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 
 from core.clock import SECOND, Clock
 from core.defaults import grace_period
@@ -9,6 +10,7 @@ from core.logs import logger
 from core.model import Task, TaskState, TaskStatus
 from worker import machine
 from worker.executor import Controller
+from worker.groups import Groups
 from worker.task_errors import BlockedError, TaskError, TemporaryError, UnhealthyError
 
 RETRY_DELAY = 1.0
@@ -30,12 +32,16 @@ class TaskManager:
         controller: Controller,
         clock: Clock,
         on_status: Callable[[str, TaskStatus], None],
+        groups: Groups | None = None,
     ) -> None:
         self.task = task
         self.status = status
         self.controller = controller
         self._clock = clock
         self._on_status = on_status
+        self._groups = groups or Groups()
+        self._is_removed = False
+        self._has_stopped = False
         self._connected = False
         self._released = False
         self._release_timer: asyncio.TimerHandle | None = None
@@ -44,6 +50,14 @@ class TaskManager:
         self._interrupted = False
         """Whether `_runner` was cancelled because a shutdown must replace the running step."""
         self._runner: asyncio.Task[None] | None = None
+
+    @property
+    def must_stop(self) -> bool:
+        return self._is_removed or self.task.desired_state >= TaskState.SHUTDOWN
+
+    @property
+    def has_ended(self) -> bool:
+        return self._has_stopped or machine.is_final(self.status.state)
 
     def start(self) -> None:
         self._expect_release()
@@ -56,6 +70,12 @@ class TaskManager:
         self.task = machine.updated(self.task, task)
         self._expect_release()
         self._run_next_step()
+
+    def stop(self) -> None:
+        """Shut the task down without an order from the managers."""
+        if not self.must_stop:
+            self.task = replace(self.task, desired_state=TaskState.SHUTDOWN)
+            self.release()
 
     def connect(self) -> None:
         """Allow the task to start. Call this when all nodes of its networks know its addresses."""
@@ -86,9 +106,10 @@ class TaskManager:
 
     async def remove(self) -> None:
         """Stop the container within its grace period and remove it. Temporary errors are retried without limit."""
+        self._is_removed = True
         await self.close()
-        for call in (self.controller.shutdown, self.controller.remove):
-            await self._retry(call)
+        await self._finish()
+        await self._retry(self.controller.remove)
 
     def _expect_release(self) -> None:
         """If the task must stop, limit the wait for `release`. Do not wait if no node has routes to the task."""
@@ -106,7 +127,7 @@ class TaskManager:
             return
         if self._runner is None or self._runner.done():
             self._runner = asyncio.create_task(self._run())
-        elif self._step is not None and step.call is machine.Call.SHUTDOWN:
+        elif self._step is not None and step.call is machine.Call.SHUTDOWN and not self._interrupted:
             self._interrupted = True
             self._runner.cancel()
 
@@ -130,7 +151,19 @@ class TaskManager:
                 _current_task().uncancel()
         self._step = None
         if machine.is_final(self.status.state):
+            await self._finish()
+
+    async def _finish(self) -> None:
+        """Stop the container. After its sidecars have ended too, let the controller release what they have used."""
+        await self._retry(self._shutdown)
+        if await self._groups.wait_for_sidecars(self):
             await self._retry(self.controller.shutdown)
+
+    async def _shutdown(self) -> None:
+        await self._groups.before_stop(self)
+        await self.controller.shutdown()
+        self._has_stopped = True
+        self._groups.changed(self)
 
     async def _take(self, step: machine.Step) -> None:
         try:
@@ -160,17 +193,22 @@ class TaskManager:
         try:
             if call is machine.Call.WAIT and self.status.err:
                 raise UnhealthyError(self.status.err)  # the health check failed before the daemon restarted
-            await getattr(self.controller, call.value)()
+            await self._groups.before_call(self, call)
+            await (self._shutdown() if call is machine.Call.SHUTDOWN else getattr(self.controller, call.value)())
         except UnhealthyError as error:
             if call is machine.Call.WAIT and machine.is_routed(self.task):
                 self._set_status(machine.withdrawn(self.status, str(error), self._clock.now()))
                 await asyncio.sleep(RELEASE_LIMIT)
-            await self.controller.shutdown()
+            await self._shutdown()
+            raise
+        except TaskError:
+            await self._groups.after_failure(self, call)
             raise
 
     def _set_status(self, status: TaskStatus) -> None:
         self.status = status
         self._on_status(self.task.id, status)
+        self._groups.changed(self)
 
     async def _retry(self, call: Callable[[], Awaitable[None]]) -> None:
         while True:

@@ -11,6 +11,7 @@ from core.model import Task, TaskState, TaskStatus
 from worker import machine
 from worker.database import Database
 from worker.executor import Controller, Executor
+from worker.groups import Groups
 from worker.reporter import Reporter
 from worker.task_errors import TemporaryError
 from worker.task_manager import RETRY_DELAY, TaskManager
@@ -35,6 +36,7 @@ class Worker:
         """How many tasks of each service have ended before the cluster's managers stopped them, since the
         daemon's start. The keys are the services' names. Completed tasks of jobs do not count."""
         self._managers: dict[str, TaskManager] = {}
+        self._groups = Groups()
         self._removing: set[str] = set()
         self._background: set[asyncio.Task[None]] = set()
         self._sweeper: asyncio.Task[None] | None = None
@@ -120,10 +122,11 @@ class Worker:
         await asyncio.gather(*(manager.close() for manager in self._managers.values()))
 
     def _add(self, task: Task, status: TaskStatus) -> None:
-        manager = TaskManager(task, status, self._executor.controller(task), self._clock, self._on_status)
+        manager = TaskManager(task, status, self._executor.controller(task), self._clock, self._on_status, self._groups)
         self._managers[task.id] = manager
         self._task_added.set()
         manager.start()
+        self._groups.add(manager)
 
     def _on_status(self, task_id: str, status: TaskStatus) -> None:
         self._database.put_status(task_id, status)
@@ -154,6 +157,7 @@ class Worker:
             await manager.remove()
         finally:
             self._removing.discard(task_id)
+            self._groups.forget(manager)
 
     async def _sweep(self) -> None:
         """If the database was lost, containers of removed tasks may remain. Remove them."""

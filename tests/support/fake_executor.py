@@ -24,6 +24,7 @@ class Script:
     runs_for: float | None = None
     """None if the container runs until it is stopped."""
     exit_code: int = 0
+    healthy_after: float = 0.0
     stop_delay: float = 0.0
 
 
@@ -112,6 +113,8 @@ class FakeController:
         self._executor = executor
         self._task_id = task_id
         self._script = script
+        self._started = asyncio.Event()
+        self.shared_parts: Collection[str] = ()
 
     @property
     def observed(self) -> Observed:
@@ -141,12 +144,21 @@ class FakeController:
         if self._script.start_error:
             raise TaskError(self._script.start_error)
         container = self._container()
+        self._started.set()
         if container.started:
             return
         container.started = True
         if self._script.runs_for is not None:
             loop = asyncio.get_running_loop()
             loop.call_later(self._script.runs_for, _end, container.ended, self._script.exit_code)
+        if self._script.healthy_after:
+            await asyncio.sleep(self._script.healthy_after)
+
+    async def started(self) -> None:
+        await self._started.wait()
+
+    def share(self, parts: Collection[str]) -> None:
+        self.shared_parts = parts
 
     async def wait(self) -> None:
         container = self._container()

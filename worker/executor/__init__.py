@@ -32,6 +32,17 @@ class Controller(Protocol):
         """
         ...
 
+    async def started(self) -> None:
+        """Wait until a call of `start` has found the container started. It need not be healthy."""
+        ...
+
+    def share(self, parts: Collection[str]) -> None:
+        """Set what live sidecars share with this task, as in `MainTask.shares`.
+
+        `prepare` needs to know about `ipc`. With `volumes`, `shutdown` keeps the files that the container has mounted.
+        """
+        ...
+
     async def wait(self) -> None:
         """Wait until the container has ended with exit code 0.
 

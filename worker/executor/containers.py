@@ -6,6 +6,7 @@ Each call may raise TemporaryError (retry the call) or TaskError (the task has f
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
 from core.model import LogOptions, Mount, PortConfig, Task
@@ -76,6 +77,14 @@ class Container:
             future.set_result(None)
 
 
+class MainContainer(NamedTuple):
+    """The container of a sidecar's main task."""
+
+    container: Container
+    files: Path
+    """The host's folder with its secrets and configs, or with a router's keys."""
+
+
 class NewContainer(NamedTuple):
     task: Task
     """Its templates are expanded. Its mounts of projects and sockets, and a router's spec, have their final form."""
@@ -84,6 +93,8 @@ class NewContainer(NamedTuple):
     attachments: Sequence[Attachment] = ()
     files: Sequence[Mount] = ()
     """Read-only bind mounts of the task's secrets and configs."""
+    main: MainContainer | None = None
+    """Set for a sidecar. `task.main` says what it shares."""
 
 
 class Running(NamedTuple):
@@ -172,7 +183,10 @@ class Containers(Protocol):
         ...
 
     async def remove(self, task_id: str) -> None:
-        """Remove the container with its unnamed volumes, even if it runs. Complete `ended`, with None if necessary."""
+        """Remove the container with its unnamed volumes, even if it runs. Complete `ended`, with None if necessary.
+
+        Volumes that sidecars share are gone once all containers of the group are removed, in any order.
+        """
         ...
 
     async def user(self, container: Container) -> str:

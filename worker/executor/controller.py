@@ -4,7 +4,7 @@ import asyncio
 import dataclasses
 import time
 from asyncio import FIRST_COMPLETED
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Coroutine, Sequence
 from contextlib import AbstractContextManager, aclosing, asynccontextmanager, nullcontext
 from pathlib import Path
 from typing import Any
@@ -15,14 +15,16 @@ from core.images import engine_name
 from core.logs import logger
 from core.model import ContainerStatus, Hook, LogLine, LogOptions, RunOptions, Task
 from core.routes import is_router
+from core.sidecars import IPC
 from core.units import format_duration
 from worker.executor import NoVolumeGuard, ProjectMounts, VolumeGuard
 from worker.executor.backend import Backend
-from worker.executor.containers import Container, ContainerGone, NewContainer, NoImage, StartError
+from worker.executor.containers import Container, ContainerGone, MainContainer, NewContainer, NoImage, StartError
 from worker.executor.files import TaskFiles
 from worker.executor.hooks import HookError, Hooks
 from worker.executor.pull_policy import PullPolicy, may_pull
 from worker.executor.pulls import Pulls, ignore_error
+from worker.executor.sharing import as_sidecar, has_volumes, with_shareable_ipc
 from worker.executor.sockets import SocketMounts, has_binds
 from worker.executor.templates import Templates
 from worker.machine import Observed
@@ -69,6 +71,7 @@ class ContainerController:
         self._change: asyncio.Task[None] | None = None
         """The latest asyncio task that creates or starts the container."""
         self._started = asyncio.Event()
+        self._shared_parts: Collection[str] = ()
 
     @property
     def observed(self) -> Observed:
@@ -107,6 +110,12 @@ class ContainerController:
             await self._post_start(container)
         await asyncio.wait((container.healthy, container.unhealthy, container.ended), return_when=FIRST_COMPLETED)
         await self._check(container)
+
+    async def started(self) -> None:
+        await self._started.wait()
+
+    def share(self, parts: Collection[str]) -> None:
+        self._shared_parts = parts
 
     async def wait(self) -> None:
         container = await self._running()
@@ -224,7 +233,7 @@ class ContainerController:
 
     async def _remove_files(self) -> None:
         await self._shared.files.remove(self._task.id)
-        if self._shared.project is not None:
+        if self._shared.project is not None and not has_volumes(self._shared_parts):
             await self._shared.project.release(self._task)
 
     def _project(self) -> ProjectMounts | None:
@@ -305,7 +314,18 @@ class ContainerController:
             task = await shared.sockets.replace(task)
         if is_router(task):
             task = router.with_haproxy(task, shared.files.mount_point(task.id))
-        await self._containers.create(NewContainer(task, self._image, self._attachments, shared.files.binds(task)))
+        if IPC in self._shared_parts:
+            task = with_shareable_ipc(task)
+        files, main = shared.files.binds(task), await self._main()
+        await self._containers.create(NewContainer(as_sidecar(task), self._image, self._attachments, files, main))
+
+    async def _main(self) -> MainContainer | None:
+        if self._task.main is None:
+            return None
+        container = await self._containers.find(self._task.main.id)
+        if container is None:
+            raise TaskError("its main task has no container")
+        return MainContainer(container, self._shared.files.mount_point(self._task.main.id))
 
     async def _start(self) -> None:
         container = await self._find()

@@ -5,11 +5,10 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 
 from core.model import Resources, Task, TaskState
+from worker.executor.sharing import has_own_network
 from worker.task_manager import TaskManager
 from worker.usage.reader import CounterReader, RunningContainer, read_machine
 from worker.usage.sample import Machine, Sample, TaskCounters
-
-_HOST_NETWORK = "host"
 
 
 class Meter:
@@ -58,4 +57,4 @@ def _container(manager: TaskManager) -> RunningContainer | None:
     status = manager.controller.observed.container or manager.status.container
     if status is None or not status.pid:
         return None
-    return RunningContainer(status.container_id, status.pid, _HOST_NETWORK not in manager.task.spec.node_networks)
+    return RunningContainer(status.container_id, status.pid, has_own_network(manager.task))

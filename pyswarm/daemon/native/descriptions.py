@@ -221,5 +221,5 @@ def _mounts(container: NativeContainer) -> list[Json]:
             "Destination": mount.target,
             "RW": not mount.read_only,
         }
-        for mount in container.task.spec.container.mounts
+        for mount in container.mounts
     ]

@@ -12,12 +12,13 @@ import traceback
 from collections.abc import Awaitable
 from contextlib import AbstractAsyncContextManager, closing
 from pathlib import Path
+from urllib.parse import urlencode
 
 import pytest
 
 from core.event_loop import run_on_event_loop
 from pyswarm.tools.dev.image import FULL_NAME, built_from_busybox
-from tests.support.contract import cases
+from tests.support.contract import cases, sidecars
 from tests.support.engine import PrivateEngine, remove_cgroups
 from tests.support.engine_node import Node, running
 from worker.database import MemoryDatabase
@@ -27,8 +28,12 @@ from worker.executor.files import TaskFiles
 from worker.executor.native.images.podman import podman_command
 from worker.secrets_and_configs import SecretsAndConfigs
 
-_RESTART = cases.restarted_daemon_finds_containers_exit_codes_and_output
-NAMES = [case.__name__ for case in (*cases.CASES, _RESTART)]
+_RESTARTS = (
+    cases.restarted_daemon_finds_containers_exit_codes_and_output,
+    sidecars.restarted_daemon_keeps_a_group_and_stops_sidecars_of_an_ended_task,
+)
+_VOLUME = "VOLUME /declared"
+NAMES = [case.__name__ for case in (*cases.CASES, *_RESTARTS)]
 PURE_CGROUPS = "v2=/sys/fs/cgroup/unified; if mountpoint -q $v2; then umount $v2; mount -t tmpfs tmpfs $v2; fi"
 """Turns hybrid cgroups, which crun may refuse, into those of v1. crun still writes files into this folder."""
 _UNSHARE = ("unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child")
@@ -42,7 +47,7 @@ mount --make-rshared /
 """The mounts are private at first, so they are shared only with an engine's. The shell reaps orphans."""
 _RESULTS = "results.json"
 _CASE_SECONDS = 150
-SECONDS = 3 * _CASE_SECONDS
+SECONDS = 4 * _CASE_SECONDS
 """A timeout for a test that calls `failures`."""
 
 
@@ -80,17 +85,20 @@ async def _run_cases(kind: str, folder: Path, cgroup: str, url: str) -> None:
 
     async with start() as node:
         found = await asyncio.gather(*(_failure(case(node)) for case in cases.CASES))
-    found.append(await _failure(_RESTART(start)))
+    found += [await _failure(case(start)) for case in _RESTARTS]
     (folder / _RESULTS).write_text(json.dumps(dict(zip(NAMES, found, strict=True))))
 
 
 def _main(kind: str, folder: Path, cgroup: str) -> None:
     if kind == "docker":
         with closing(PrivateEngine()) as engine:
+            query = urlencode({"fromSrc": "-", "repo": sidecars.IMAGE_WITH_VOLUME, "changes": _VOLUME})
+            engine.request("POST", f"/images/create?{query}", built_from_busybox(), "x-tar")
             run_on_event_loop(_run_cases(kind, folder, cgroup, engine.url))
     else:
-        command = [*podman_command(folder / "native" / "images"), "import", "--quiet", "-", FULL_NAME]
-        subprocess.run(command, input=built_from_busybox(), check=True)
+        command = [*podman_command(folder / "native" / "images"), "import", "--quiet"]
+        for arguments in (("-", FULL_NAME), (f"--change={_VOLUME}", "-", sidecars.IMAGE_WITH_VOLUME)):
+            subprocess.run([*command, *arguments], input=built_from_busybox(), check=True)
         run_on_event_loop(_run_cases(kind, folder, cgroup, f"unix://{folder}/native.sock"))
 
 

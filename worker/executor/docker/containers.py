@@ -19,7 +19,7 @@ from worker.executor.containers import (
     Running,
     StartError,
 )
-from worker.executor.docker import logs
+from worker.executor.docker import logs, sidecars
 from worker.executor.docker.config import (
     SEVERAL_NETWORKS_API,
     VOLUME_SUBPATH_API,
@@ -33,6 +33,7 @@ from worker.executor.docker.health import health_of_state, why_unhealthy
 from worker.executor.docker.run_options import is_about_tuning
 from worker.executor.docker.swarm_writers import SwarmWriters
 from worker.executor.docker.table import ContainerTable, record_health
+from worker.executor.docker.volumes import remove_unused
 from worker.executor.labels import CLUSTER_LABEL, NODE_LABEL
 from worker.network import Attachment
 from worker.network.default_route import corrections, run_inside
@@ -63,6 +64,8 @@ class DockerContainers(ContainerTable):
         config["Image"] = new.image
         files = (mount_config(mount, version) for mount in new.files)
         config["HostConfig"]["Mounts"] = [*config["HostConfig"].get("Mounts", ()), *files]
+        if new.main is not None:
+            config = sidecars.joined(config, new, await self._engine.inspect(new.main.container.id))
         try:
             container_id, warnings = await self._engine.create(task.name, config, options.platform)
         except EngineError as error:
@@ -78,7 +81,7 @@ class DockerContainers(ContainerTable):
         if ignored := ignored_options(config, (text for text in warnings if text not in tolerated)):
             await self._engine.remove(container_id)
             raise TaskError(f"this node does not support all options of the service: {ignored}")
-        self.add(task.id, container_id)
+        self.add(task.id, container_id, config["Labels"])
 
     async def start(self, container: Container, task: Task, attachments: Sequence[Attachment]) -> Running:
         try:
@@ -115,6 +118,7 @@ class DockerContainers(ContainerTable):
             try:
                 with ignoring(HTTPStatus.NOT_FOUND):
                     await self._engine.remove(container.id)
+                await remove_unused(self._engine, container.unnamed_volumes)
             except EngineError as error:
                 raise TemporaryError(f"cannot remove the container: {error}") from error
             self.forget(task_id)

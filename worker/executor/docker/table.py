@@ -7,7 +7,8 @@ for subscribers that read too slowly. So the table is also compared with the lis
 import asyncio
 import random
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
@@ -18,6 +19,7 @@ from core.logs import logger
 from worker.engine.calls import Engine
 from worker.executor.containers import Container
 from worker.executor.docker.health import Health, health_of_state, health_of_status, parse_health
+from worker.executor.docker.sidecars import unnamed_volumes
 from worker.executor.labels import CLUSTER_LABEL, NODE_LABEL, TASK_LABEL
 from worker.task_errors import TaskError, TemporaryError
 
@@ -35,6 +37,12 @@ OVERLAP = 2
 log = logger("worker.docker")
 
 
+@dataclass(slots=True)
+class DockerContainer(Container):
+    unnamed_volumes: Sequence[str] = ()
+    """Those of its main container, if it is a sidecar."""
+
+
 class ContainerTable:
     """Finds the container of a task among the containers whose labels name this cluster and this node.
 
@@ -45,7 +53,7 @@ class ContainerTable:
         self.on_change: Callable[[], None] = lambda: None
         self._engine = engine
         self._labels = {CLUSTER_LABEL: cluster_id, NODE_LABEL: node_id}
-        self._by_task: dict[str, Container] = {}
+        self._by_task: dict[str, DockerContainer] = {}
         self._connected = asyncio.Event()
         self._late = asyncio.Event()
         """Set when an event arrived late, because the engine may have dropped other events."""
@@ -63,8 +71,8 @@ class ContainerTable:
             raise TemporaryError("the engine does not answer")
         return list(self._by_task)
 
-    def add(self, task_id: str, container_id: str) -> None:
-        self._by_task[task_id] = Container(container_id)
+    def add(self, task_id: str, container_id: str, labels: Mapping[str, str] | None = None) -> None:
+        self._by_task[task_id] = DockerContainer(container_id, unnamed_volumes=unnamed_volumes(labels))
 
     async def adopt(self, task_id: str, name: str) -> None:
         """Add the existing container `name` for the task. Raises TaskError if its labels name another task."""
@@ -72,7 +80,8 @@ class ContainerTable:
         labels = details["Config"]["Labels"] or {}
         if any(labels.get(key) != value for key, value in (self._labels | {TASK_LABEL: task_id}).items()):
             raise TaskError(f"another container has the name {name}; remove or rename it")
-        self._by_task[task_id] = Container(details["Id"], started=details["State"]["Status"] != "created")
+        self.add(task_id, details["Id"], labels)
+        self._by_task[task_id].started = details["State"]["Status"] != "created"
 
     def forget(self, task_id: str) -> None:
         container = self._by_task.pop(task_id, None)
@@ -138,8 +147,8 @@ class ContainerTable:
                 self.forget(task_id)
         if adopt:
             for entry in listed.values():
-                if task_id := task_of(entry):
-                    self._by_task.setdefault(task_id, Container(entry["Id"]))
+                if (task_id := task_of(entry)) and task_id not in self._by_task:
+                    self.add(task_id, entry["Id"], entry["Labels"])
         for container in list(self._by_task.values()):
             if container.id in listed:
                 await self._update(container, listed[container.id])

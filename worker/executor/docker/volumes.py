@@ -2,13 +2,14 @@
 
 import re
 import time
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
 from core.volumes import options_digest
 from worker.engine.calls import Engine, container_root, ignoring
+from worker.executor.docker.sidecars import unnamed_volumes
 from worker.executor.docker.table import OVERLAP, task_of
 from worker.volumes.engine import (
     VOLUME_LABEL,
@@ -69,7 +70,16 @@ class DockerVolumes:
 
     async def remove_container(self, container_id: str) -> None:
         with volume_errors("cannot remove a stopped container"), ignoring(HTTPStatus.NOT_FOUND):
+            labels = (await self._engine.inspect(container_id))["Config"]["Labels"]
             await self._engine.remove(container_id, force=False)
+            await remove_unused(self._engine, unnamed_volumes(labels))
+
+
+async def remove_unused(engine: Engine, unnamed: Iterable[str]) -> None:
+    """Remove those of the unnamed volumes that no container uses. A label lists them, so check the names."""
+    for name in filter(_ANONYMOUS.fullmatch, unnamed):
+        with ignoring(HTTPStatus.NOT_FOUND), ignoring(HTTPStatus.CONFLICT):
+            await engine.remove_volume(name)
 
 
 def _volume(entry: Mapping[str, Any]) -> EngineVolume:

@@ -5,7 +5,7 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-from core.model import Task
+from core.model import Mount, Task
 from worker.executor.containers import Container
 from worker.executor.native.cgroups import Cgroup
 from worker.executor.native.folder import TaskFolder
@@ -41,6 +41,11 @@ class NativeContainer(Container):
     @property
     def name(self) -> str:
         return self.task.name
+
+    @property
+    def mounts(self) -> tuple[Mount, ...]:
+        """Those of its spec, and those of its main container."""
+        return (*self.task.spec.container.mounts, *self.record.inherited)
 
     @property
     def is_running(self) -> bool:

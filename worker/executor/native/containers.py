@@ -28,7 +28,7 @@ from worker.executor.containers import (
     StartError,
     unhealthy_error,
 )
-from worker.executor.native import checks, logs
+from worker.executor.native import checks, logs, sidecars
 from worker.executor.native.cgroups import Cgroup
 from worker.executor.native.confinement.config import check_native
 from worker.executor.native.container import Listener, NativeContainer
@@ -164,6 +164,7 @@ class NativeContainers:
             image.config,
             image.layers,
             tuple(new.files),
+            sidecars.inherited_mounts(new, _own(new.main.container)) if new.main else (),
         )
         container = self._container(record)
         try:
@@ -249,8 +250,9 @@ class NativeContainers:
             raise TaskError(f"cannot create the container: {error}") from error
 
     async def _start(self, container: NativeContainer, attachments: Sequence[Attachment]) -> None:
+        main = self._by_task.get(container.task.main.id) if container.task.main else None
         try:
-            await self._lifecycle.set_up(container, attachments)
+            await self._lifecycle.set_up(container, attachments, main)
             error = await self._lifecycle.release(container)
         except (TaskError, OSError) as failure:
             error = str(failure)

@@ -33,6 +33,11 @@ class TaskFolder:
         return self.path / "rootfs"
 
     @property
+    def shm(self) -> Path:
+        """The container's /dev/shm, if sidecars can use it. It is mounted as long as `rootfs`."""
+        return self.path / "shm"
+
+    @property
     def log(self) -> Path:
         return self.path / "log"
 

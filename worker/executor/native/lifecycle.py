@@ -9,22 +9,25 @@ import os
 import socket
 import time
 from collections.abc import Mapping, Sequence
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from core.logs import logger
 from core.model import RunOptions
-from worker.executor.native import logs, monitor, mounts, process
+from core.sidecars import NETWORK
+from worker.executor.native import logs, monitor, mounts, process, sidecars
 from worker.executor.native.compiled_filters import CompiledFilters
 from worker.executor.native.confinement.build import build_config
 from worker.executor.native.confinement.facts import Bind, Place
+from worker.executor.native.confinement.mounts import shm_options
 from worker.executor.native.container import NativeContainer
 from worker.executor.native.folder import TaskFolder
 from worker.executor.native.network.tasks import Connection, TaskNetworks
 from worker.executor.native.records import State, Status, current_boot, write_json, write_state
 from worker.executor.native.volumes.tasks import TaskVolumes
+from worker.executor.sharing import SHAREABLE, shares, with_mounts
 from worker.network import Attachment
 from worker.task_errors import TaskError, TemporaryError
 
@@ -47,18 +50,27 @@ class Lifecycle:
         self._volumes = volumes
         self._filters = CompiledFilters()
 
-    async def set_up(self, container: NativeContainer, attachments: Sequence[Attachment]) -> None:
+    async def set_up(
+        self, container: NativeContainer, attachments: Sequence[Attachment], main: NativeContainer | None
+    ) -> None:
         """Create the container's first process, which waits for `release`, and record that the container runs.
 
-        Raises TaskError, TemporaryError and OSError. The caller must then call `tear_down`.
+        `main` is a sidecar's main container. Raises TaskError, TemporaryError and OSError. The caller must then call
+        `tear_down`.
         """
         folder, hostname = container.folder, _hostname(container)
         if folder.rootfs.exists():  # an earlier attempt was interrupted
             await self.tear_down(container)
         monitor.clear(folder)
         folder.rootfs.mkdir()
-        with closing(await self._networks.connect(container.task, attachments, folder.path, hostname)) as connection:
-            config = await self._write_bundle(container, connection, hostname)
+        with ExitStack() as opened:
+            joined = sidecars.joined(container, main, opened) if container.task.main else sidecars.Joined()
+            if main is not None and shares(container.task, NETWORK):
+                hostname, connection = _hostname(main), sidecars.joined_network(main)
+            else:
+                connection = await self._networks.connect(container.task, attachments, folder.path, hostname)
+            opened.enter_context(closing(connection))
+            config = await self._write_bundle(container, connection, hostname, joined)
             options = logs.monitor_options(container.task, folder)
             created = await monitor.create(container, options, [held.fileno() for held in connection.sockets])
         self._filters.keep(config, container.runtime.root / container.id)
@@ -126,7 +138,7 @@ class Lifecycle:
             raise TemporaryError(f"cannot remove the container: {error}") from error
 
     async def _write_bundle(
-        self, container: NativeContainer, connection: Connection, hostname: str
+        self, container: NativeContainer, connection: Connection, hostname: str, joined: sidecars.Joined
     ) -> Mapping[str, Any]:
         """Mount the root and the volumes, and write and return the OCI configuration."""
         record, folder = container.record, container.folder
@@ -134,8 +146,12 @@ class Lifecycle:
         volumes = await self._volumes.mount(record.task, record.image_config, folder.path, folder.rootfs)
         files = [(Path(mount.source), mount.target, True) for mount in record.files]
         binds = [Bind(*bind) for bind in (*connection.binds, *files)]
-        place = Place(folder.rootfs, record.cgroup, connection.namespace, hostname, binds, volumes)
-        config = self._filters.added_to(await asyncio.to_thread(build_config, record.task, record.image_config, place))
+        volumes, shm = volumes | dict(joined.volumes), joined.shm or _mount_shm(container)
+        place = Place(
+            folder.rootfs, record.cgroup, connection.namespace, hostname, binds, volumes, shm, joined.namespaces
+        )
+        task = with_mounts(record.task, record.inherited)
+        config = self._filters.added_to(await asyncio.to_thread(build_config, task, record.image_config, place))
         write_json(folder.config, config)
         return config
 
@@ -148,7 +164,18 @@ def _mount_root(container: NativeContainer) -> None:
         raise TaskError(f"cannot mount the image with overlayfs in {folder.path}: {error.strerror}") from error
 
 
+def _mount_shm(container: NativeContainer) -> str:
+    """Mount a shareable /dev/shm on the host, because nothing can be bound from another container. Return its path."""
+    options, path = container.task.spec.container.run_options or RunOptions(), container.folder.shm
+    if options.ipc != SHAREABLE:
+        return ""
+    path.mkdir(exist_ok=True)
+    mounts.mount("shm", path, "tmpfs", mounts.NO_SUID_DEV_EXEC, shm_options(options))
+    return str(path)
+
+
 def _unmount_root(folder: TaskFolder) -> None:
+    mounts.unmount(folder.shm)
     mounts.unmount(folder.rootfs)
     folder.rootfs.rmdir()
 

@@ -11,6 +11,8 @@ from pathlib import Path
 from core.model import Mount
 from worker.task_errors import TaskError
 
+NO_SUID_DEV_EXEC = 2 | 4 | 8
+"""Flags for `mount`."""
 _DETACH = 2
 _NO_FOLLOW = 8
 _libc = ctypes.CDLL(None, use_errno=True)

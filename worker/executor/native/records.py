@@ -41,6 +41,8 @@ class Record:
     """The highest is the first."""
     files: tuple[Mount, ...] = ()
     """The bind mounts of secrets and configs."""
+    inherited: tuple[Mount, ...] = ()
+    """The volumes and bind mounts that a sidecar gets from its main container."""
 
 
 class Status(StrEnum):
@@ -84,6 +86,7 @@ def write_record(path: Path, record: Record) -> None:
         "task": [_packed(record.task), _packed(spec)],
         "layers": list(map(str, record.layers)),
         "files": list(map(_packed, record.files)),
+        "inherited": list(map(_packed, record.inherited)),
     }
     write_json(path, plain | converted)
 
@@ -96,6 +99,7 @@ def read_record(path: Path) -> Record:
         "task": replace(codec.load(Task, task), spec=codec.load(TaskSpec, spec)),
         "layers": tuple(map(Path, found["layers"])),
         "files": tuple(codec.load(Mount, b64decode(text)) for text in found["files"]),
+        "inherited": tuple(codec.load(Mount, b64decode(text)) for text in found.get("inherited", ())),
     }
     return Record(**_known(Record, found) | converted)
 

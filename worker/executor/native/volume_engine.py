@@ -81,9 +81,7 @@ class NativeVolumes:
         return [
             container
             for container in self._containers.all()
-            if any(
-                each.type == MountType.VOLUME and each.source == name for each in container.task.spec.container.mounts
-            )
+            if any(each.type == MountType.VOLUME and each.source == name for each in container.mounts)
         ]
 
 

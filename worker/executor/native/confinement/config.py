@@ -5,7 +5,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from core.engine_needs import engine_needs
-from core.model import ContainerSpec, RunOptions, Task
+from core.model import RunOptions, Task
+from core.sidecars import NETWORK
 from worker.executor.native.confinement.devices import device_files, device_rules
 from worker.executor.native.confinement.facts import Found, Host, Place
 from worker.executor.native.confinement.limits import limits_of
@@ -13,6 +14,7 @@ from worker.executor.native.confinement.mounts import mounts_of, root_propagatio
 from worker.executor.native.confinement.process import main_process
 from worker.executor.native.confinement.seccomp import default_filter, seccomp_filter
 from worker.executor.native.confinement.security import BUILTIN, UNCONFINED, security_of
+from worker.executor.sharing import shares
 from worker.task_errors import TaskError
 
 _MASKED_PATHS = (
@@ -63,7 +65,7 @@ def oci_config(
     mounts = mounts_of(spec, security, host, place, found)
     linux: dict[str, Any] = {
         "namespaces": [{"type": kind} | ({"path": path} if path else {}) for kind, path in namespaces.items()],
-        "sysctl": _sysctls(spec, namespaces),
+        "sysctl": _sysctls(task, namespaces),
         "cgroupsPath": place.cgroup,
         "devices": device_files(found.devices),
         "resources": {"devices": device_rules(options, found.devices), **limits_of(task.spec, host, found.disks)},
@@ -87,7 +89,7 @@ def oci_config(
 
 
 def _namespaces(options: RunOptions, host: Host, place: Place) -> dict[str, str]:
-    """Return the container's own namespaces, with the path of the one that exists already."""
+    """Return the container's namespaces, with the paths of those that exist already."""
     modes = {
         "mount": "private",
         "uts": options.uts,
@@ -96,11 +98,14 @@ def _namespaces(options: RunOptions, host: Host, place: Place) -> dict[str, str]
         "cgroup": options.cgroup or ("private" if host.has_cgroup2 else "host"),
     }
     network = {} if place.network_namespace is None else {"network": str(place.network_namespace)}
-    return {kind: "" for kind, mode in modes.items() if mode != "host"} | network
+    joined = {kind: str(path) for kind, path in place.joined_namespaces.items()}
+    return {kind: "" for kind, mode in modes.items() if mode != "host"} | network | joined
 
 
-def _sysctls(spec: ContainerSpec, namespaces: Mapping[str, str]) -> dict[str, str]:
-    sysctls = dict(_NETWORK_SYSCTLS) if "network" in namespaces else {}
+def _sysctls(task: Task, namespaces: Mapping[str, str]) -> dict[str, str]:
+    spec = task.spec.container
+    # A sidecar's defaults would replace the settings of its main container.
+    sysctls = dict(_NETWORK_SYSCTLS) if "network" in namespaces and not shares(task, NETWORK) else {}
     if spec.run_options and spec.run_options.domainname:
         sysctls["kernel.domainname"] = spec.run_options.domainname
     sysctls |= spec.sysctls

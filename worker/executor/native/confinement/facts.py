@@ -68,6 +68,10 @@ class Place:
     """Files such as /etc/hosts and secrets. A mount of the task with the same target replaces one."""
     volumes: Mapping[str, Path] = field(default_factory=dict)
     """The host's folders for the task's volumes and the image's, by their targets."""
+    shm: str = ""
+    """The host's folder for /dev/shm, if several containers can use it."""
+    joined_namespaces: Mapping[str, Path] = field(default_factory=dict)
+    """The pid and ipc namespaces that a sidecar shares, by their types."""
 
 
 @dataclass(frozen=True, slots=True)

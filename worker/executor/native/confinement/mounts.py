@@ -12,7 +12,7 @@ from worker.executor.native.confinement.security import Security
 from worker.task_errors import TaskError
 
 NETWORK_FILES = ("/etc/hosts", "/etc/hostname", "/etc/resolv.conf")
-_SHM, _SHM_SIZE = "/dev/shm", 64 * 2**20  # noqa: S108
+SHM, _SHM_SIZE = "/dev/shm", 64 * 2**20  # noqa: S108
 _RESTRICTED = ("nosuid", "noexec", "nodev")
 _RECURSIVELY_READ_ONLY_SINCE = (5, 12)
 _TMPFS_FLAGS = (
@@ -39,7 +39,7 @@ def mounts_of(spec: ContainerSpec, security: Security, host: Host, place: Place,
         own.setdefault(_target(target), _bind(source, target, is_read_only, "rprivate"))
     system = [
         mount
-        for mount in _system_mounts(spec, security, found)
+        for mount in _system_mounts(spec, security, place, found)
         if mount["destination"] not in own and not ("/dev" in own and mount["destination"].startswith("/dev/"))
     ]
     return system + sorted(own.values(), key=lambda mount: mount["destination"].count("/"))
@@ -51,7 +51,11 @@ def root_propagation(mounts: Iterable[dict[str, Any]]) -> str:
     return "shared" if options & {"shared", "rshared"} else "rslave" if options & {"slave", "rslave"} else ""
 
 
-def _system_mounts(spec: ContainerSpec, security: Security, found: Found) -> Iterator[dict[str, Any]]:
+def shm_options(options: RunOptions) -> str:
+    return f"mode=1777,size={options.shm_size or _SHM_SIZE}"
+
+
+def _system_mounts(spec: ContainerSpec, security: Security, place: Place, found: Found) -> Iterator[dict[str, Any]]:
     options = spec.run_options or RunOptions()
     yield _mount("/proc", "proc", "proc", *_RESTRICTED)
     yield _mount("/dev", "tmpfs", "tmpfs", "nosuid", "strictatime", "mode=755", "size=65536k")
@@ -60,10 +64,10 @@ def _system_mounts(spec: ContainerSpec, security: Security, found: Found) -> Ite
     yield _mount("/sys", "sysfs", "sysfs", *_RESTRICTED, *(() if options.privileged else ("ro",)))
     yield _mount("/sys/fs/cgroup", "cgroup", "cgroup", *_RESTRICTED, *(() if security.writable_cgroups else ("ro",)))
     yield _mount("/dev/mqueue", "mqueue", "mqueue", *_RESTRICTED)
-    if options.ipc == "host":
-        yield _mount(_SHM, "bind", _SHM, "rbind", "rprivate")
+    if shm := place.shm or (SHM if options.ipc == "host" else ""):
+        yield _mount(SHM, "bind", shm, "rbind", "rprivate")
     elif options.ipc != "none":
-        yield _mount(_SHM, "tmpfs", "shm", *_RESTRICTED, "mode=1777", f"size={options.shm_size or _SHM_SIZE}")
+        yield _mount(SHM, "tmpfs", "shm", *_RESTRICTED, *shm_options(options).split(","))
     if has_init(spec):
         yield _mount(INIT_PATH, "bind", found.init, "bind", "ro")
 

@@ -1,7 +1,6 @@
 """Provides the volumes of a task's container."""
 
 import asyncio
-import posixpath
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -13,6 +12,7 @@ from worker.executor.native.volumes import first_copy
 from worker.executor.native.volumes.folders import Volume, VolumeFolders, make_data_folder
 from worker.executor.native.volumes.options import device_mount
 from worker.executor.native.volumes.places import Places
+from worker.executor.sharing import normal_target
 from worker.task_errors import TaskError
 from worker.volumes.interfaces import VolumeError
 
@@ -83,14 +83,10 @@ class TaskVolumes:
 def volume_mounts(spec: ContainerSpec, image_config: Mapping[str, Any]) -> list[Mount]:
     """Return the spec's volumes, and an unnamed one for each VOLUME of the image that no mount replaces."""
     tmpfs = (text.partition(":")[0] for text in (spec.run_options or RunOptions()).tmpfs)
-    taken = {_normal(target) for target in (*tmpfs, *(mount.target for mount in spec.mounts))}
-    declared = {_normal(target) for target in image_config.get("Volumes") or ()}
+    taken = {normal_target(target) for target in (*tmpfs, *(mount.target for mount in spec.mounts))}
+    declared = {normal_target(target) for target in image_config.get("Volumes") or ()}
     own = [mount for mount in spec.mounts if mount.type == MountType.VOLUME]
     return own + [Mount(MountType.VOLUME, target=target) for target in sorted(declared - taken)]
-
-
-def _normal(target: str) -> str:
-    return posixpath.normpath("/" + target.lstrip("/"))
 
 
 @contextmanager

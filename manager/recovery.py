@@ -18,6 +18,7 @@ from manager.backup import BlobData, read_copy
 from manager.ca import first_manager, rotate_tokens, with_removed_node
 from manager.control.nodes import forget_node
 from manager.logkeys import with_log_key
+from manager.orchestrator.cron_runs import restored
 from manager.store import Change, Store, Transaction, View, encode_entry
 from raft import MAX_COMMAND, create_from_copy, force_new_cluster
 
@@ -95,6 +96,8 @@ def with_first_node(tx: Transaction, first: Node, now: int, blobs: Set[str] = fr
     cluster = rotate_tokens(_cluster(tx), worker=True, manager=True)
     for task in list(tx.tasks()):
         tx.delete(Task, task.id)
+    for job in [service for service in tx.services() if service.cron is not None]:
+        tx.update(restored(job, now))
     for node in list(tx.nodes()):
         cluster = with_removed_node(cluster, node, now)
         tx.delete(Node, node.id)

@@ -139,9 +139,9 @@ def is_dirty(view: View, task: Task, service: Service) -> bool:
     """Return whether `task` must be replaced to match the current spec of `service`.
 
     A task is kept if the specs differ only in registry credentials, in explicit default values, in the settings of
-    volumes, or in constraints that the task's node satisfies.
+    volumes, or in constraints that the task's node satisfies. A cron job's new spec applies only to its next tasks.
     """
-    if task.spec_version == service.spec_version:
+    if task.spec_version == service.spec_version or service.cron is not None:
         return False
     wanted = service.spec.task
     difference = _Difference.NONE if task.spec is wanted else _compare(_Pair(task.spec, wanted))
@@ -259,6 +259,7 @@ def new_task(service: Service, slot: int, node_id: str, ids: IdSource, now: int,
         status=TaskStatus(now, TaskState.NEW, "created"),
         desired_state=desired,
         job_iteration=iteration_of(service),
+        scheduled_at=service.cron.run.scheduled_at if service.cron and service.cron.run else 0,
     )
 
 

@@ -90,6 +90,8 @@ class Reaper:
         attempts = policy_of(service).max_attempts
         limit = attempts + 1 if attempts else max(1, cluster.spec.task_history_limit)
         tasks = in_order(_slot(tx, task))
+        if service.cron is not None:  # the limit applies to each run; `JobOrchestrator` removes whole runs
+            tasks = [other for other in tasks if other.job_iteration == task.job_iteration]
         ended = [other for other in tasks if is_dead(other) and not is_wanted(other)]
         held = any(is_wanted(other) and other.desired_state is TaskState.READY for other in tasks)
         needed = held or is_dead(tasks[-1]) or is_unfinished(service)

@@ -32,7 +32,12 @@ grace period."""
 
 
 def policy_of(service: Service) -> RestartPolicy:
-    """A completed task of a job never runs again. So for jobs, `any` means `on-failure`."""
+    """A completed task of a job never runs again. So for jobs, `any` means `on-failure`.
+
+    A cron job has no restarts by default, because endless restarts would block its next runs.
+    """
+    if service.cron is not None and service.spec.task.restart is None:
+        return RestartPolicy(condition=RestartCondition.NONE)
     policy = service.spec.task.restart or RestartPolicy()
     if service.spec.mode.is_job and policy.condition is RestartCondition.ANY:
         return replace(policy, condition=RestartCondition.ON_FAILURE)

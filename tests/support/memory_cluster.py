@@ -44,6 +44,7 @@ from manager.images.keeper import ImageKeeper
 from manager.images.orders import record_status
 from manager.ingress_network import create_ingress_network
 from manager.orchestrator import CanarySupervisor
+from manager.orchestrator.cron import CronScheduler
 from manager.replicator import Replicator
 from manager.routing.traffic import ServiceTraffic
 from manager.store import Commit, Event, Store, Transaction, encode_entry
@@ -183,6 +184,14 @@ class _CanariesWithoutTimer(CanarySupervisor):
         return now if wake_up == now else None
 
 
+class _CronWithoutTimer(CronScheduler):
+    """Does not advance the clock, because a schedule never ends. Runs that are due start at the next change."""
+
+    def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        wake_up = super().step(tx, events, now)
+        return now if wake_up == now else None
+
+
 class _Settling(LoneConsensus):
     """Commits a change, then runs the controllers until no work is left. Advances the clock to each wake-up time."""
 
@@ -192,6 +201,7 @@ class _Settling(LoneConsensus):
         canaries = _CanariesWithoutTimer(new_id, lambda _: ServiceTraffic())
         usual = (item for item in new_controllers(new_id, lambda _: False) if not isinstance(item, ImageKeeper))
         controllers = (canaries if isinstance(item, CanarySupervisor) else item for item in usual)
+        controllers = (_CronWithoutTimer(lambda _: False) if isinstance(c, CronScheduler) else c for c in controllers)
         self._runner = ControllerRunner([*controllers, _ImageKeeperWithoutTimer(), agents])
         self._wake_up: int | None = None
         self._events: list[Event] = []

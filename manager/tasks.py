@@ -220,6 +220,12 @@ def spec_changed(event: Event) -> bool:
     )
 
 
+def was_autoscaled(event: Event) -> bool:
+    """Return whether the autoscaler has changed a service's number of replicas. This keeps the spec version."""
+    service, old = event.object, event.old
+    return isinstance(service, Service) and isinstance(old, Service) and service.autoscale != old.autoscale
+
+
 def node_changed(event: Event) -> bool:
     """Return whether the event may have changed which tasks a node can run."""
     node, old = event.object, event.old

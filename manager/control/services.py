@@ -8,7 +8,6 @@ from core.errors import FailedPrecondition, InvalidArgument, NotFound, OutOfSequ
 from core.host_addresses import PortHolders, with_address
 from core.model import (
     Binding,
-    JobStatus,
     PortConfig,
     Protocol,
     PublishMode,
@@ -25,6 +24,7 @@ from manager.control.autoscaling import check_autoscale
 from manager.control.canaries import check_canary
 from manager.control.engine_checks import check_engine_needs
 from manager.control.fixed_addresses import check_fixed_addresses
+from manager.control.jobs import check_cron, created_job, updated_job
 from manager.control.lookup import find_service
 from manager.control.networks import with_network_ids
 from manager.control.proxied_ports import check_proxied_ports
@@ -63,9 +63,8 @@ def create_service(
     check_references(tx, spec)
     check_limit(tx, spec)
     check_features(tx, spec, None)
-    job = JobStatus(last_execution=now) if spec.mode.is_job else None
-    reason = wait_reason(tx, spec)
-    tx.create(Service(service_id, spec=_with_labels_for_tasks(spec), job_status=job, wait_reason=reason, changed_by=by))
+    service = Service(service_id, spec=_with_labels_for_tasks(spec), wait_reason=wait_reason(tx, spec), changed_by=by)
+    tx.create(created_job(service, now) if spec.mode.is_job else service)
     check_routes(tx, [SpecChange(spec)], now, with_stack)
 
 
@@ -74,7 +73,7 @@ def update_service(
 ) -> None:
     """Replace the service's spec. The service's `meta.version` increases even if the spec is the same.
 
-    Every update of a job runs the job again. For other services, an update with the same spec resumes a paused update.
+    For jobs, see `updated_job`. For other services, an update with the same spec resumes a paused update.
     An autoscaled service keeps its number of replicas.
 
     Raise NotFound for an unknown service or network, and OutOfSequence for an outdated `version`. Raise InvalidArgument
@@ -93,7 +92,7 @@ def update_service(
     check_limit(tx, spec)
     check_features(tx, spec, service)
     if spec.mode.is_job:
-        tx.update(_run_again(with_spec(service, _with_labels_for_tasks(spec), None, by), now))
+        tx.update(updated_job(tx, service, with_spec(service, _with_labels_for_tasks(spec), None, by), now))
     elif spec != service.spec:
         store_update(tx, service, with_spec(service, _with_labels_for_tasks(spec), None, by))
     elif state_of(service) in HALTED:
@@ -120,7 +119,8 @@ def rollback_service(
     check_fixed_addresses(tx, service.previous_spec)
     check_references(tx, service.previous_spec)
     if service.spec.mode.is_job:
-        tx.update(_run_again(with_spec(service, service.previous_spec, None, by), now))
+        check_cron(tx, service.previous_spec)
+        tx.update(updated_job(tx, service, with_spec(service, service.previous_spec, None, by), now, is_rollback=True))
         return
     status = UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message="manually requested rollback")
     stop_canaries(tx, service)
@@ -162,6 +162,7 @@ def check_features(view: View, spec: ServiceSpec, current: Service | None) -> No
     """Raise an error if `spec` asks for a feature that cannot work. `current` is None for a new service."""
     check_autoscale(view, spec, current)
     check_canary(view, spec, current)
+    check_cron(view, spec)
     check_engine_needs(view, spec, current)
 
 
@@ -189,11 +190,6 @@ def with_spec(service: Service, spec: ServiceSpec, status: UpdateStatus | None, 
         update_status=status,
         changed_by=by,
     )
-
-
-def _run_again(job: Service, now: int) -> Service:
-    iteration = job.job_status.iteration + 1 if job.job_status else 1
-    return replace(job, job_status=JobStatus(iteration, now))
 
 
 def _with_labels_for_tasks(spec: ServiceSpec) -> ServiceSpec:

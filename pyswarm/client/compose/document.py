@@ -36,6 +36,7 @@ _HINTS = {
     "did not find expected key": "; check the indentation of this line",
     "did not find expected '-' indicator": "; check the indentation of this line",
     "mapping values are not allowed in this context": "; check the indentation, and quote text with a colon",
+    "did not find expected alphabetic or numeric character": "; quote text that begins with * or &",
     "found unexpected end of stream": "; a closing quote is missing",
     "found character that cannot start any token": "; quote text that begins with this character",
 }

@@ -1,4 +1,7 @@
-"""Replaces the keys `volumes_from` and `use_api_socket` by the mounts that they stand for."""
+"""Replaces the keys `volumes_from` and `use_api_socket` by the mounts that they stand for.
+
+A sidecar needs no mounts for the volumes of its main service, because its node shares them.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -23,6 +26,11 @@ def with_implied_mounts(stack: Stack) -> Stack:
     return replace(stack, services=services)
 
 
+def is_main_of(stack: Stack, key: str, other: str) -> bool:
+    """Return whether the service `key` is a sidecar of the service `other`."""
+    return key in stack.sidecars and stack.sidecars[key].main == other
+
+
 def _mounts(stack: Stack, chain: tuple[str, ...]) -> Iterator[Table]:
     """Yield the mounts of the last service in `chain`. A later mount replaces an earlier one with the same target."""
     service = Section(stack.services[chain[-1]], f"services.{chain[-1]}")
@@ -36,6 +44,8 @@ def _mounts(stack: Stack, chain: tuple[str, ...]) -> Iterator[Table]:
             service.fail("volumes_from", f"{other} takes its volumes from itself: remove one of the references")
         if mode not in ("", "ro", "rw"):
             service.fail("volumes_from", f"invalid mode {mode!r}: write ro or rw")
+        if len(chain) == 1 and is_main_of(stack, chain[0], other):
+            continue
         for mount in _mounts(stack, (*chain, other)):
             if mount.get("source"):
                 yield _changed(mount, "read_only", True) if mode == "ro" else mount

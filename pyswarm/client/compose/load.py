@@ -4,6 +4,7 @@ import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,7 @@ from pyswarm.client.compose.project import Source, find_project
 from pyswarm.client.compose.reader import SECTIONS, Reader, shown
 from pyswarm.client.compose.routes import secrets_of_routes
 from pyswarm.client.compose.section import Section
+from pyswarm.client.compose.sidecars import Attached, find_sidecars
 from pyswarm.client.compose.start_order import add_linked_services, in_start_order, settle_dependencies
 from pyswarm.client.compose.templates import escape_foreign_templates
 
@@ -41,6 +43,13 @@ class Stack:
     sources: Mapping[str, Source]
     """How each file was read, by the name in a `Place`."""
     warnings: list[str]
+    deployed_as: str = ""
+    """The stack's name in the cluster, if it is known."""
+
+    @cached_property
+    def sidecars(self) -> Mapping[str, Attached]:
+        """The services that are sidecars. Raises StackError."""
+        return find_sidecars(self.services, self.deployed_as)
 
     def variables_at(self, place: Place) -> Mapping[str, str]:
         """Return the variables of the file with `place`. An included file has its own `.env`."""
@@ -78,6 +87,7 @@ def load(
         variables=project.variables,
         sources=reader.sources,
         warnings=[],
+        deployed_as=name,
         **{section: dict(content.get(section, {})) for section in SECTIONS},
     )
     resolver = Resolver(reader.sources, list(map(shown, project.paths)), environment, escape=not interpolate)

@@ -16,7 +16,8 @@ _Identity = Callable[[Any], Hashable]
 
 _COMMANDS = ("command", "entrypoint")
 _REPLACED = frozenset(
-    {*_COMMANDS, "x-canary.steps", "healthcheck.test", "ulimits.*", "build.ulimits.*", "environment.*", "build.args.*"}
+    {*_COMMANDS, "healthcheck.test", "ulimits.*", "build.ulimits.*", "environment.*", "build.args.*"}
+    | {"x-canary.steps", "x-sidecar-of.shares"}
 )
 """The values that a later file replaces as a whole, even by an empty value."""
 _NAMED = ("networks", "ulimits", "build.ulimits", "environment", "build.args")

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from core.model.network import ENCRYPTED, MTU
+from core.sidecars import NETWORK
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.fixed_addresses import fixed_address
 from pyswarm.client.compose.load import Stack
@@ -24,7 +25,8 @@ _NODE_NETWORKS = (HOST_MODE, _BRIDGE)
 def network_bodies(stack: Stack, name: str) -> tuple[list[Json], list[str]]:
     """Return the bodies for the networks that services use, and the names of networks that must exist already."""
     bodies, external = [], []
-    for key in sorted({key for _, service in _services(stack) for key in networks_of(service)}):
+    attached = [service for key, service in _services(stack) if not shares_network(stack, key)]
+    for key in sorted({key for service in attached for key in networks_of(service)}):
         definition = definition_of(stack, key)
         if is_external(definition):
             external.append(object_name(name, key, definition))
@@ -99,6 +101,11 @@ def networks_of(service: Section) -> list[str]:
     return list(service.table.get("networks") or [DEFAULT_NETWORK])
 
 
+def shares_network(stack: Stack, key: str) -> bool:
+    """Return whether the service `key` is a sidecar in the network namespace of its main service."""
+    return key in stack.sidecars and NETWORK in stack.sidecars[key].shares
+
+
 def is_on_host_network(service: Section, stack: Stack) -> bool:
     """Return whether the service uses the nodes' own network. Such a service needs no published ports."""
     definitions = {key: definition_of(stack, key) for key in networks_of(service)}
@@ -108,6 +115,8 @@ def is_on_host_network(service: Section, stack: Stack) -> bool:
 
 def attachments(service: Section, stack: Stack, name: str, key: str) -> list[Json]:
     """Return the network attachments of the service `key` of the stack `name`."""
+    if shares_network(stack, key):
+        return []
     if service.text("network_mode") == HOST_MODE:
         return [{"Target": HOST_MODE}]
     if service.text("network_mode") == NO_NETWORK:

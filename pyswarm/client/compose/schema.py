@@ -15,7 +15,9 @@ from jsonschema.validators import extend
 from pyswarm.client.compose.canary import KEY as CANARY_KEY
 from pyswarm.client.compose.document import Items, Place, StackError, Table
 from pyswarm.client.compose.routes import KEY as ROUTES_KEY
+from pyswarm.client.inputs.workloads import FAMILIES
 
+_OWN_KEYS = (ROUTES_KEY, CANARY_KEY, *(family.key for family in FAMILIES))
 _KINDS = {
     "object": "a mapping",
     "array": "a list",
@@ -85,7 +87,7 @@ def _explained_key(key: str, value: Any, known: Sequence[str]) -> str:
     if not known:
         return "the name may only have letters, digits, `.`, `_` and `-`"
     is_service = "deploy" in known
-    if similar := get_close_matches(key, [*known, ROUTES_KEY, CANARY_KEY] if is_service else known, 1):
+    if similar := get_close_matches(key, [*known, *_OWN_KEYS] if is_service else known, 1):
         return f"unknown key; did you mean {similar[0]}?"
     if "services" in known and isinstance(value, dict) and value.keys() & {"image", "build"}:
         return "unknown key; a service belongs below `services:`"

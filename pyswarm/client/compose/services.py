@@ -5,17 +5,21 @@ from collections.abc import Mapping
 from typing import Any
 
 from core.images import is_image_name
+from core.sidecars import SHARES, SIDECAR_OF
 from pyswarm.client.compose.builds import built_name
 from pyswarm.client.compose.canary import canary_labels
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.mounts import mounts
-from pyswarm.client.compose.names import IMAGE, labelled, object_name, undefined
+from pyswarm.client.compose.names import IMAGE, labelled, object_name, scoped, undefined
 from pyswarm.client.compose.networks import attachments, is_on_host_network
 from pyswarm.client.compose.routes import labels_with_routes
 from pyswarm.client.compose.run_options import NO_NEW_PRIVILEGES, run_options
 from pyswarm.client.compose.section import Section
+from pyswarm.client.compose.sidecars import stated_mode, stated_replicas
 from pyswarm.client.compose.start_order import dependencies, must_complete
+from pyswarm.client.compose.workloads import family_labels
 from pyswarm.client.formatting import tagged_image_name
+from pyswarm.client.inputs.workloads import AUTOSCALE, CRON, SIDECAR
 
 Json = dict[str, Any]
 
@@ -36,6 +40,7 @@ def service_body(stack: Stack, name: str, key: str) -> Json:
         service.fail("", "the service has no image: add `image:` or `build:`")
     if not is_image_name(tagged_image_name(image)):
         service.fail("image", f"invalid image {image!r}: write it like nginx:1.27 or registry.example:5000/team/web:2")
+    _check_dependencies(service, stack, key)
     template = {
         "ContainerSpec": _container(service, stack, name, image),
         "Resources": _resources(service, deploy),
@@ -46,16 +51,35 @@ def service_body(stack: Stack, name: str, key: str) -> Json:
     }
     body = {
         "Name": f"{name}_{key}",
-        "Labels": labelled(name, labels_with_routes(service, stack.secrets, name) | canary_labels(service))
-        | {IMAGE: image},
+        "Labels": labelled(name, _labels(service, stack, name, key)) | {IMAGE: image},
         "TaskTemplate": _present(template),
-        "Mode": _mode(service, deploy),
+        "Mode": _mode(service, stack, key),
         "UpdateConfig": _update_config(deploy, "update_config"),
         "RollbackConfig": _update_config(deploy, "rollback_config"),
         "DependsOn": dependencies(service, stack.services, name),
         "EndpointSpec": _endpoint(service, deploy, has_ports=not is_on_host_network(service, stack)),
     }
     return _present(body)
+
+
+def _labels(service: Section, stack: Stack, name: str, key: str) -> dict[str, str]:
+    labels = labels_with_routes(service, stack.secrets, name) | canary_labels(service)
+    labels |= family_labels(service, CRON) | family_labels(service, AUTOSCALE)
+    if attached := stack.sidecars.get(key):
+        own = {SIDECAR_OF: scoped(name, attached.main), SHARES: ",".join(sorted(attached.shares))}
+        # Labels that say the same stay as they are written, so that `docker stack deploy` sends the same spec.
+        if SIDECAR.read(labelled(name, labels)) != SIDECAR.read(labelled(name, own)):
+            labels |= _filled(own)
+    return labels
+
+
+def _check_dependencies(service: Section, stack: Stack, key: str) -> None:
+    """Raise StackError if the service waits for a cron job. A sidecar may wait for its own main task."""
+    awaited = service.section("depends_on")
+    attached = stack.sidecars.get(key)
+    for other in awaited.table.keys() & stack.services.keys() - {attached and attached.main}:
+        if family_labels(Section(stack.services[other], f"services.{other}"), CRON):
+            awaited.fail(other, f"{other} is a cron job, which a deployment does not run: remove the dependency")
 
 
 def _present(values: Mapping[str, Any]) -> Json:
@@ -236,9 +260,17 @@ def _log_driver(service: Section) -> Json | None:
     return _filled({"Name": logging.text("driver"), "Options": logging.mapping("options")})
 
 
-def _mode(service: Section, deploy: Section) -> Json:
-    mode = deploy.text("mode") or "replicated"
-    replicas = deploy.whole("replicas") if "replicas" in deploy else service.whole("scale")
+def _mode(service: Section, stack: Stack, key: str) -> Json:
+    """Return the service's mode. A sidecar has the mode of its main service, but no number of its own."""
+    if attached := stack.sidecars.get(key):
+        main = Section(stack.services[attached.main], f"services.{attached.main}")
+        return {kind: {} for kind in _mode(main, stack, attached.main)}
+    deploy, mode, replicas = service.section("deploy"), stated_mode(service) or "replicated", stated_replicas(service)
+    if mode in ("replicated", "global") and family_labels(service, CRON):
+        deploy.fail("mode", "only a job can have a schedule: write replicated-job or global-job, or remove this key")
+    if mode != "replicated" and family_labels(service, AUTOSCALE):
+        where = AUTOSCALE.key if AUTOSCALE.key in service else "deploy"
+        service.fail(where, f"only a replicated service can be autoscaled, and this one has the mode {mode}")
     if mode in ("global", "global-job"):
         if replicas is not None:
             deploy.fail("replicas", f"a service with the mode {mode} has one task on each node: remove `replicas`")

@@ -69,12 +69,12 @@ def add_linked_services(services: dict[str, Table], like_docker: Collection[str]
             other, place = link.partition(":")[0], service.places["links"]
             table = service.get(_KEY) or Table(place)
             is_new = other in services and other not in table and place.file not in like_docker
-            if is_new and name not in _awaited_by(other, services):
+            if is_new and name not in awaited_by(other, services):
                 table.put(other, Table(place, condition=_STARTED), place)
                 service.put(_KEY, table, service.places.get(_KEY, place))
 
 
-def _awaited_by(name: str, services: Mapping[str, Table]) -> set[str]:
+def awaited_by(name: str, services: Mapping[str, Table]) -> set[str]:
     """Return `name` and all services for which it waits, also through others."""
     found, open_names = {name}, [name]
     while open_names:

@@ -6,7 +6,7 @@ from core.volumes import own_labels
 from pyswarm.client.compose.canary import KEY as CANARY_KEY
 from pyswarm.client.compose.document import StackError, Table
 from pyswarm.client.compose.fixed_addresses import ignored_addresses
-from pyswarm.client.compose.implied_mounts import OF_CONTAINER
+from pyswarm.client.compose.implied_mounts import OF_CONTAINER, is_main_of
 from pyswarm.client.compose.load import SECTIONS, Stack
 from pyswarm.client.compose.names import is_external
 from pyswarm.client.compose.networks import (
@@ -17,10 +17,14 @@ from pyswarm.client.compose.networks import (
     is_on_host_network,
     links_of,
     networks_of,
+    shares_network,
 )
 from pyswarm.client.compose.routes import KEY as ROUTES_KEY
 from pyswarm.client.compose.run_options import ignored_namespaces, run_options
 from pyswarm.client.compose.section import Section
+from pyswarm.client.compose.sidecars import NAMESPACE_KEYS, namespace_owner, stated_replicas
+from pyswarm.client.compose.workloads import mistaken_workload_keys
+from pyswarm.client.inputs.workloads import FAMILIES
 
 _IGNORED_BY_REASON = {
     "`stack deploy` does not watch files; run it again after a change": "develop",
@@ -71,10 +75,11 @@ def check(stack: Stack) -> Iterator[str]:
             used.setdefault(key, []).append(str(service.places[key]))
         yield from _ignored_values(service, f"services.{name}", stack)
         yield from run_options(Section(service, f"services.{name}"), stack).warnings
-        for meant in (ROUTES_KEY, CANARY_KEY):
+        for meant in (ROUTES_KEY, CANARY_KEY, *(family.key for family in FAMILIES)):
             yield from (_ignored(*mistake) for mistake in mistaken_keys(Section(service, f"services.{name}"), meant))
-        yield from _ignored_sharing(Section(service, f"services.{name}"))
-        yield from _ignored_network_keys(Section(service, f"services.{name}"), stack)
+        yield from _ignored_sharing(Section(service, f"services.{name}"), stack, name)
+        yield from _ignored_in_sidecar(Section(service, f"services.{name}"), stack, name)
+        yield from _ignored_network_keys(Section(service, f"services.{name}"), stack, name)
     for definition in (definition_of(stack, key) for key in stack.networks):
         for option in bridge_options(definition):
             yield _ignored(definition.section("driver_opts"), option, "a bridge network becomes an overlay network")
@@ -116,10 +121,25 @@ def _ignored(parent: Section, key: str, reason: str) -> str:
     return f"{parent.table.place_of(key)}: {parent.path}.{key}: ignored, because {reason}\n"
 
 
-def _ignored_network_keys(service: Section, stack: Stack) -> Iterator[str]:
+def _ignored_in_sidecar(service: Section, stack: Stack, name: str) -> Iterator[str]:
+    if name not in stack.sidecars:
+        return
+    main, deploy = stack.sidecars[name].main, service.section("deploy")
+    other = Section(stack.services[main], f"services.{main}")
+    if stated_replicas(service) not in (None, stated_replicas(other) or 1):
+        section, key = (deploy, "replicas") if "replicas" in deploy else (service, "scale")
+        yield _ignored(section, key, f"a sidecar has one task for each task of {main}")
+    for key in ("update_config", "rollback_config"):
+        if key in deploy and deploy.table[key] != other.section("deploy").table.get(key):
+            yield _ignored(deploy, key, f"a sidecar is replaced together with {main}, by that service's settings")
+    if "networks" in service and shares_network(stack, name):
+        yield _ignored(service, "networks", f"the service shares the network of {main}")
+
+
+def _ignored_network_keys(service: Section, stack: Stack, name: str) -> Iterator[str]:
     mode = service.text("network_mode")
-    if mode and mode not in MODES:
-        reason = f"containers of a service are on different nodes; the supported values are {' and '.join(MODES)}"
+    if mode and mode not in MODES and not namespace_owner(service, "network_mode", stack.services):
+        reason = f"containers may be on different nodes; the supported values are {', '.join(MODES)} and service:NAME"
         yield _ignored(service, "network_mode", reason)
     if "ports" in service and is_on_host_network(service, stack):
         yield _ignored(service, "ports", "the service uses the nodes' own network, on which all its ports are open")
@@ -138,6 +158,8 @@ def mistaken_keys(service: Section, meant: str) -> Iterator[tuple[Section, str, 
 
     The schema accepts any key that begins with `x-`.
     """
+    if meant not in (ROUTES_KEY, CANARY_KEY):
+        return mistaken_workload_keys(service, meant)
     deploy, outside = service.section("deploy"), "it belongs to the service, outside `deploy`"
     candidates = {
         ROUTES_KEY: [(service, "x-route", f"the key is called {ROUTES_KEY}"), (deploy, ROUTES_KEY, outside)],
@@ -146,16 +168,20 @@ def mistaken_keys(service: Section, meant: str) -> Iterator[tuple[Section, str, 
     return ((section, key, reason) for section, key, reason in candidates[meant] if key in section)
 
 
-def _ignored_sharing(service: Section) -> Iterator[str]:
+def _ignored_sharing(service: Section, stack: Stack, name: str) -> Iterator[str]:
     """Yield warnings for what the service would share with other containers, which may be on other nodes."""
     for option in ignored_namespaces(service):
-        reason = f"tasks share no namespace with other containers; write {option.example}, or remove the key"
-        yield _ignored(service, option.name, reason)
+        if option.name not in NAMESPACE_KEYS:
+            reason = f"tasks do not share this namespace; write {option.example}, or remove the key"
+            yield _ignored(service, option.name, reason)
+        elif not namespace_owner(service, option.name, stack.services):
+            reason = f"other containers may be on other nodes; write service:NAME or {option.example}"
+            yield _ignored(service, option.name, reason)
     start = f"{service.table.place_of('volumes_from')}: {service.path}.volumes_from"
     for text in service.texts("volumes_from"):
         if text.startswith(OF_CONTAINER):
             yield f"{start}: {text!r} is ignored, because that container may be on another node: name its volumes\n"
-        else:
+        elif not is_main_of(stack, name, text.partition(":")[0]):
             yield f"{start}: shares only the named volumes and paths in the `volumes` of {text.partition(':')[0]}\n"
 
 

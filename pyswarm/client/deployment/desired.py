@@ -29,7 +29,9 @@ from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import check_routes, removed_routes
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
 from pyswarm.client.errors import DAEMON_PREFIX, NOT_FOUND, ApiError
+from pyswarm.client.inputs.workloads import FAMILIES
 from pyswarm.client.project_files.mounts import Copied
+from pyswarm.client.workloads import main_of, with_kept_count
 
 NOUNS = ("secret", "config")
 
@@ -74,6 +76,9 @@ def desired_stack(client: Client, stack: Stack, name: str, options: DeployOption
         reporter.warn(warning)
     _check_new_networks(client, stack, desired, known_networks)
     _check_existing(stack, desired, existing)
+    specs = {service["Spec"]["Name"]: service["Spec"] for service in existing}
+    for service in desired.services:
+        service["Mode"] = with_kept_count(service, specs.get(service["Name"]))["Mode"]
     _check_ports(stack, name, options.prune, existing)
     port_holders(desired.services, {service["Spec"]["Name"]: service for service in existing})  # raises InvalidArgument
     check_services(client, with_placeholder_ids(desired.services), reporter)
@@ -170,13 +175,20 @@ def _check_existing(stack: Stack, desired: DesiredStack, existing: Sequence[Json
         if spec["Mode"].keys() != body["Mode"].keys():
             section.fail("deploy", f"the mode of service {body['Name']} cannot be changed; {remove}")
         _check_mistaken_keys(section, spec, body)
+        if main_of(spec) != main_of(body):
+            role = f"a sidecar of {main_of(body)}" if main_of(body) else "independent of its main service"
+            where = stack.sidecars[key].key if key in stack.sidecars else ""
+            section.fail(where, f"the existing service {body['Name']} cannot become {role}; {remove}")
 
 
 def _check_mistaken_keys(service: Section, current: Json, desired: Json) -> None:
-    """Raise StackError if the service would lose routes or its canary settings, and has a mistaken key for them."""
+    """Raise StackError if the service would lose the settings of an `x-` key, and has a mistaken key for them."""
     routes = list(removed_routes([current], [desired]))
     loses_canary = valid_canary(current["Labels"]) and not valid_canary(desired["Labels"])
     losses = {ROUTES_KEY: routes and f"the route {routes[0]}", CANARY_KEY: loses_canary and "the canary settings"}
+    for family in FAMILIES:
+        is_lost = family.labels_in(current["Labels"]) and not family.labels_in(desired["Labels"])
+        losses[family.key] = is_lost and f"the label {family.labels[family.first]}"
     for meant, loss in losses.items():
         for section, key, reason in mistaken_keys(service, meant) if loss else ():
             section.fail(key, f"{reason}. Correct or delete it: the deployment would remove {loss}")

@@ -7,6 +7,7 @@ from itertools import product
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.port_order import has_released_ports, port_holders
 from pyswarm.client.inputs.mounts import named_volumes
+from pyswarm.client.workloads import main_of
 
 _MAX_POLLS = 50
 _POLL = 0.1
@@ -63,13 +64,20 @@ def _prerequisites(services: Mapping[str, Json]) -> dict[str, list[str]]:
 
     A service with one replica binds its volumes. If other services with the same volume were created first, their tasks
     would start on any node, each with an empty volume. Dependencies take precedence over this rule.
+
+    Sidecars come right before their main service. Its new tasks would otherwise start without them, and be replaced.
     """
     needed = {
         name: [item["Service"] for item in service.get("DependsOn") or () if item["Service"] in services]
         for name, service in services.items()
     }
+    mains = {name: main for name, service in services.items() if (main := main_of(service)) in services}
+    for name, main in mains.items():
+        needed[name] = [other for other in (*needed[name], *needed[main]) if other != main]
+    for name, main in mains.items():
+        needed[main].append(name)
     volumes = {name: {mount["Source"] for mount in named_volumes(service)} for name, service in services.items()}
-    single = [name for name, service in services.items() if volumes[name] and _has_one_replica(service)]
+    single = [name for name in services if volumes[name] and _has_one_replica(services[mains.get(name, name)])]
     for name, first in product(services, single):
         if volumes[name] & volumes[first] and name not in single and name not in _in_order([first], needed):
             needed[name].append(first)

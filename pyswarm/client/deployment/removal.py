@@ -13,6 +13,7 @@ from pyswarm.client.paths import folders_used_by
 from pyswarm.client.retry import INTERVAL, with_retries
 from pyswarm.client.texts.volumes import kept_volumes
 from pyswarm.client.volumes import volumes_of_stack
+from pyswarm.client.workloads import main_of
 
 SUPPORTING_COLLECTIONS = ("secrets", "configs", "networks")
 """The collections of a stack's objects besides its services, in the order of their removal."""
@@ -41,11 +42,15 @@ def remove_stack(client: Client, stack: str, reporter: Reporter, wait: bool = Tr
 
 
 def remove_objects(client: Client, collection: str, items: Sequence[Json], reporter: Reporter) -> list[str]:
-    """Remove services, secrets, configs or networks in the order of their names, and return the errors."""
+    """Remove services, secrets, configs or networks in the order of their names, and return the errors.
+
+    Sidecars come last, because their main services may need them until they have stopped.
+    """
     noun = collection.removesuffix("s")
     names = {name_of(item): item.get("ID") or item["Id"] for item in items}
     errors = []
-    for name in sorted(names):
+    sidecars = {name_of(item) for item in items if collection == "services" and main_of(item["Spec"])}
+    for name in sorted(names, key=lambda name: (name in sidecars, name)):
         reporter.info(f"Removing {noun} {name}")
         try:
             client.delete(f"/{collection}/{names[name]}")

@@ -9,6 +9,7 @@ from core.levels import COMPLETE_SPEC_HEADER
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import has_routes
+from pyswarm.client.inputs.workloads import FAMILIES
 
 _NEWER_FIELDS = {
     "TaskTemplate.ContainerSpec.Mounts.BindOptions.SELinux": 5,
@@ -18,6 +19,7 @@ _NEWER_FIELDS = {
     "TaskTemplate.Networks.IPv4Address": 5,
 }
 """The first feature level (core.levels) whose daemons know each field. Earlier daemons would ignore it."""
+_WORKLOADS_SINCE = 5
 
 
 def check_known_fields(client: Client, spec: Json) -> None:
@@ -33,6 +35,12 @@ def check_known_fields(client: Client, spec: Json) -> None:
             f"service {spec['Name']} has a route, but the daemon at {client.host} runs a version of pyswarm that "
             "would ignore it: update and restart the daemon"
         )
+    for family in FAMILIES:
+        if family.labels[family.first] in (spec.get("Labels") or {}) and client.feature_level() < _WORKLOADS_SINCE:
+            raise FailedPrecondition(
+                f"service {spec['Name']} has the label {family.labels[family.first]}, but the daemon at {client.host} "
+                "runs a version of pyswarm that would ignore it: update and restart the daemon"
+            )
     for path, level in _NEWER_FIELDS.items():
         if _values(spec, path.split(".")) and client.feature_level() < level:
             raise FailedPrecondition(

@@ -161,7 +161,7 @@ def test_invalid_value_in_a_file_for_docker_stack_is_ignored_with_a_warning():
     assert "services.web.security_opt: a value is ignored: invalid value 'a'" in "".join(check(stack))
 
 
-@pytest.mark.parametrize("keys", ["pid: 'service:db'", "ipc: 'container:a'", "userns_mode: keep-id"])
+@pytest.mark.parametrize("keys", ["pid: 'container:db'", "ipc: 'container:a'", "userns_mode: keep-id"])
 def test_namespace_of_another_container_is_ignored_with_a_warning(keys: str):
     assert "RunOptions" not in body_of(keys)["TaskTemplate"]["ContainerSpec"]
     assert f"services.web.{keys.partition(':')[0]}: ignored, because" in "".join(check(stack_of(keys)))

@@ -1,0 +1,34 @@
+"""Reads from the API's specs which services are cron jobs, autoscaled or sidecars. This module does no I/O."""
+
+from collections.abc import Mapping
+
+from core.autoscale import kept_replicas, valid_autoscale
+from core.cron import CRON
+from core.sidecars import valid_sidecar
+from pyswarm.client.connection import Json
+from pyswarm.client.stopping import is_job
+
+
+def is_cron_job(spec: Json) -> bool:
+    return CRON in (spec.get("Labels") or {}) and is_job(spec)
+
+
+def main_of(spec: Json) -> str:
+    """Return the name of a sidecar's main service; an empty string for other services."""
+    sidecar = valid_sidecar(spec.get("Labels") or {})
+    return sidecar.main if sidecar else ""
+
+
+def group_of(spec: Json, specs: Mapping[str, Json]) -> list[str]:
+    """Return the name of the main service, then the names of its sidecars in `specs`. `spec` is any of them."""
+    main = main_of(spec) or spec["Name"]
+    return [main, *sorted(name for name, other in specs.items() if main_of(other) == main)]
+
+
+def with_kept_count(spec: Json, current: Json | None) -> Json:
+    """Return `spec` with the number of replicas that the managers store if it replaces the spec `current`."""
+    settings = valid_autoscale(spec.get("Labels") or {})
+    if settings is None or current is None or "Replicated" not in spec["Mode"].keys() & current["Mode"].keys():
+        return spec
+    requested, present = ((item["Mode"]["Replicated"] or {}).get("Replicas") for item in (spec, current))
+    return {**spec, "Mode": {"Replicated": {"Replicas": kept_replicas(settings, requested, present)}}}

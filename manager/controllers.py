@@ -17,12 +17,14 @@ from manager.orchestrator import (
     Reaper,
     Rebalancer,
     ReplicatedOrchestrator,
+    SidecarOrchestrator,
     Starter,
     StartOrder,
     UpdateSupervisor,
     VersionReaper,
 )
 from manager.orchestrator.canary import Traffic
+from manager.orchestrator.cron import CronScheduler
 from manager.orchestrator.path_keeper import PathKeeper
 from manager.orchestrator.router_keeper import RouterKeeper
 from manager.orchestrator.volume_keeper import VolumeKeeper
@@ -47,8 +49,10 @@ def new_controllers(
         ReplicatedOrchestrator(ids),
         GlobalOrchestrator(ids),
         JobOrchestrator(ids),
+        CronScheduler(is_suspect),
         UpdateSupervisor(ids),
         Rebalancer(ids),
+        SidecarOrchestrator(ids),
         Starter(),
         StartOrder(),
         Allocator(),

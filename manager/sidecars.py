@@ -31,9 +31,19 @@ def sidecars_of(view: View, name: str) -> list[Service]:
     return found if not found or level_of(view) >= SINCE else []
 
 
+def members_of(view: View, service: Service) -> list[Service]:
+    """Return the service, followed by its sidecars."""
+    return [service, *sidecars_of(view, service.spec.name)]
+
+
 def tasks_beside(view: View, task: Task) -> list[Task]:
     """Return the sidecar tasks of a main task, also those that have ended."""
     return view.find(Task, "main", task.id)
+
+
+def main_task_of(view: View, task: Task) -> Task:
+    """Return the main task of a sidecar. Return `task` if it is no sidecar, or if its main task was deleted."""
+    return (task.main is not None and view.task(task.main.id)) or task
 
 
 def sidecars_run(view: View, task: Task, sharing: str = "") -> bool:

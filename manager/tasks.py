@@ -26,6 +26,7 @@ from manager.ingress_network import lacks_route_address
 from manager.path_access import admits_all, uses_of
 from manager.scheduler.constraint import matches, parse_constraints
 from manager.scheduler.scheduler import NEVER_PLACED
+from manager.sidecars import members_of, shares_of, sidecars_of, tasks_beside
 from manager.store import Event, EventKind, Transaction, View, slot_of
 
 _LATER = 2**63
@@ -126,9 +127,14 @@ def is_usable(node: Node | None) -> bool:
 
 def may_have(view: View, node: Node | None, service: Service) -> bool:
     """Return whether the service may start a task on the node."""
-    if node is None or not is_usable(node) or not satisfies(node, service.spec.task):
+    if node is None or not is_usable(node) or not suits_group(view, node, service):
         return False
-    return admits_all(uses_of(view, service), node)
+    return all(admits_all(uses_of(view, member), node) for member in members_of(view, service))
+
+
+def suits_group(view: View, node: Node, service: Service) -> bool:
+    """Return whether the node satisfies the constraints of the service and of its sidecars."""
+    return all(satisfies(node, member.spec.task) for member in members_of(view, service))
 
 
 def satisfies(node: Node, spec: TaskSpec) -> bool:
@@ -136,13 +142,34 @@ def satisfies(node: Node, spec: TaskSpec) -> bool:
 
 
 def is_dirty(view: View, task: Task, service: Service) -> bool:
-    """Return whether `task` must be replaced to match the current spec of `service`.
+    """Return whether `task` must be replaced to match the current specs of `service` and of its sidecars.
+
+    A change of a sidecar raises the spec version of its main service (see manager.orchestrator.group_updates).
+    """
+    if task.spec_version == service.spec_version:
+        return False
+    if has_old_spec(view, task, service):
+        return True
+    sidecars = () if service.spec.mode.is_job else sidecars_of(view, service.spec.name)
+    return any(has_old_sidecar(view, task, sidecar) for sidecar in sidecars)
+
+
+def has_old_sidecar(view: View, task: Task, sidecar: Service) -> bool:
+    """Return whether a main task has this sidecar with an outdated spec, or has got its node without the sidecar."""
+    own = newest(other for other in tasks_beside(view, task) if other.service_id == sidecar.id)
+    return task.status.state >= TaskState.ASSIGNED if own is None else has_old_spec(view, own, sidecar)
+
+
+def has_old_spec(view: View, task: Task, service: Service) -> bool:
+    """Return whether `task` itself must be replaced to match the current spec of `service`.
 
     A task is kept if the specs differ only in registry credentials, in explicit default values, in the settings of
     volumes, or in constraints that the task's node satisfies. A cron job's new spec applies only to its next tasks.
     """
     if task.spec_version == service.spec_version or service.cron is not None:
         return False
+    if task.main is not None and task.main.shares != shares_of(service):
+        return True
     wanted = service.spec.task
     difference = _Difference.NONE if task.spec is wanted else _compare(_Pair(task.spec, wanted))
     if difference is not _Difference.NONE:

@@ -22,12 +22,14 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
+from core.sidecars import NETWORK
 from manager.allocator.hosts import conflicts
 from manager.allocator.networks import NetworkTable
 from manager.allocator.ports import PortTable
 from manager.ingress_network import needs_route_address, successor_of
 from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.restart import may_still_run
+from manager.sidecars import shares_of
 from manager.store import Event, EventKind, Transaction, View
 from manager.tasks import is_dead, is_wanted
 from manager.worklist import Worklist
@@ -278,7 +280,8 @@ class Allocator:
         wanted = service.spec.endpoint or EndpointSpec()
         present = service.endpoint.virtual_ips
         held = {address.network_id for address in present}
-        networks = _networks_of(service.spec.task) if wanted.mode is EndpointMode.VIP else []
+        has_virtual_ips = wanted.mode is EndpointMode.VIP and NETWORK not in shares_of(service)
+        networks = _networks_of(service.spec.task) if has_virtual_ips else []
         shortage = self._shortage(tx, service.id, (network_id for network_id in networks if network_id not in held))
         if shortage:
             raise FailedPrecondition(shortage)
@@ -297,12 +300,15 @@ class Allocator:
         service = tx.service(task.service_id) if task is not None else None
         if task is None or service is None or task.status.state is not TaskState.NEW or not is_wanted(task):
             return
+        if task.main is not None and NETWORK in task.main.shares:
+            _pass_on(tx, task, (), (), now)
+            return
         fixed = _fixed_addresses(task.spec)
         networks = [network_id for network_id in _networks_of(task.spec) if network_id not in fixed]
         claimed: list[NetworkAddress] = []
         refused = self._refused.get(service.id)
         is_routed = needs_route_address(service.spec.task)
-        if service.wait_reason:
+        if service.wait_reason and task.main is None:  # a sidecar waits on its node, so that its main task can start
             self._held.setdefault(service.id, {})[task.id] = None
             reason = service.wait_reason
         elif refused is not None:
@@ -319,16 +325,7 @@ class Allocator:
             return
         ports = service.endpoint.ports
         networks += [self._ingress] if is_routed else self._ingress_for(ports)
-        cluster = tx.cluster
-        tx.update(
-            replace(
-                task,
-                status=TaskStatus(now, TaskState.PENDING, "pending task scheduling"),
-                ports=ports,
-                log_driver=cluster.spec.log_driver if cluster is not None and task.spec.log_driver is None else None,
-                addresses=(*claimed, *self._addresses.take(task.id, networks)),
-            )
-        )
+        _pass_on(tx, task, ports, (*claimed, *self._addresses.take(task.id, networks)), now)
 
     def _claim_fixed(
         self, tx: Transaction, task_id: str, fixed: Mapping[str, str], claimed: list[NetworkAddress]
@@ -372,6 +369,22 @@ class Allocator:
         updated = replace(container, addresses=(*kept, *new), error=error)
         if updated != container:
             tx.update(updated)
+
+
+def _pass_on(
+    tx: Transaction, task: Task, ports: tuple[PortConfig, ...], addresses: tuple[NetworkAddress, ...], now: int
+) -> None:
+    """Store the task's ports and addresses, and pass the task on to the scheduler."""
+    cluster = tx.cluster
+    tx.update(
+        replace(
+            task,
+            status=TaskStatus(now, TaskState.PENDING, "pending task scheduling"),
+            ports=ports,
+            log_driver=cluster.spec.log_driver if cluster is not None and task.spec.log_driver is None else None,
+            addresses=addresses,
+        )
+    )
 
 
 def _has_new_addresses(node: Node, old: StoreObject | None) -> bool:

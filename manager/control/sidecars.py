@@ -3,7 +3,7 @@
 from core.canary import valid_canary
 from core.errors import FailedPrecondition, InvalidArgument
 from core.labels import STACK
-from core.model import DNSConfig, Placement, RunOptions, Service, ServiceSpec
+from core.model import DependencyCondition, DNSConfig, Placement, RunOptions, Service, ServiceSpec
 from core.routes import ROUTER_NAME, route_fields
 from core.sidecars import IPC, NETWORK, PID, SIDECAR_OF, SINCE, Sidecar, sidecar_of, valid_sidecar
 from manager.orchestrator.ordered import ORDERED, is_ordered
@@ -51,6 +51,9 @@ def _obstacle(spec: ServiceSpec, sidecar: Sidecar) -> str:
         return "neither the service itself nor the router can be its main service: name another service"
     if valid_canary(spec.labels) is not None:
         return "groups have no canary updates: leave out the canary"
+    completed = (sidecar.main.lower(), DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY)
+    if any((item.service.lower(), item.condition) == completed for item in spec.depends_on):
+        return "it waits until that has completed, but ends with it: depend on service_started or service_healthy"
     placement, container = spec.task.placement or Placement(), spec.task.container
     of_group = {
         f"the label {ORDERED}": is_ordered(spec),

@@ -1,6 +1,6 @@
 """The ingress state lists the published ports, and the tasks (backends) that serve each port."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from core import port_handover
@@ -25,6 +25,7 @@ from core.port_table import Ports, PortTable, item_of
 from core.proxy_protocol import proxy_versions, router_proxy_port
 from core.routes import is_router
 from manager.distribution.change_log import Log
+from manager.sidecars import may_serve, with_main_tasks
 from manager.store import Event, EventKind, View
 from proto import dispatcher_pb2 as pb
 
@@ -58,11 +59,11 @@ class IngressTable:
             if task.ports:
                 self._put(task.id, _ports_of_task(task, view), version)
 
-    def observe(self, view: View, events: Iterable[Event], version: int) -> Change:
+    def observe(self, view: View, events: Sequence[Event], version: int) -> Change:
         """Apply the events of a log entry. `view` is the state after this entry, and `version` is its index."""
         is_new = False
         stopping = []
-        for event in events:
+        for event in with_main_tasks(view, events):
             item = event.object
             deleted = event.kind is EventKind.DELETE
             if isinstance(item, Service):
@@ -177,7 +178,7 @@ def _ports_of_task(task: Task, view: View) -> Ports:
     if task.is_canary or not (ports and runs and container is not None and container.address):
         return ()
     node = view.node(task.node_id)
-    if node is None or node.status.state is NodeState.DOWN:
+    if node is None or node.status.state is NodeState.DOWN or not may_serve(view, task):
         return ()
     return tuple(_published(task.service_id, port, _backend(task, node, container.address, port)) for port in ports)
 

@@ -62,7 +62,7 @@ def entries_of(service: Service, ingress: set[str]) -> dict[str, NetworkService]
     }
 
 
-def peers_of(task: Task, node: Node, ingress: set[str]) -> dict[str, NetworkPeer]:
+def peers_of(task: Task, node: Node, ingress: set[str], may_serve: bool) -> dict[str, NetworkPeer]:
     """Return the task's peer in each network; none if the task is not assigned yet or has ended."""
     if not (task.addresses and TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING):
         return {}
@@ -73,6 +73,7 @@ def peers_of(task: Task, node: Node, ingress: set[str]) -> dict[str, NetworkPeer
     serving = (
         task.status.state is TaskState.RUNNING
         and task.desired_state < TaskState.SHUTDOWN
+        and may_serve
         and not task.is_canary
         and container is not None
         and container.address != ""

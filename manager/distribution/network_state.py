@@ -32,6 +32,7 @@ from manager.distribution.network_entries import (
 )
 from manager.distribution.network_log import NetworkLog
 from manager.encryption import can_encrypt
+from manager.sidecars import may_serve, with_main_tasks
 from manager.store import Event, EventKind, View
 
 FEATURE = "overlay"
@@ -93,7 +94,7 @@ class NetworkTable:
         """Apply the events of the log entry `version`. `view` is the state after this entry."""
         effect = Effect()
         changed: set[str] = set()
-        events = tuple(events)
+        events = with_main_tasks(view, tuple(events))
         ingress = set(self._ingress)
         for event in events:
             if isinstance(event.object, Network):
@@ -236,7 +237,9 @@ class NetworkTable:
         if not task.addresses and task.id not in self._peers:
             return set()
         node = view.node(task.node_id) if view is not None else None
-        peers = self._with_tunnel(peers_of(task, node, self._ingress), node) if node is not None else {}
+        peers = {}
+        if view is not None and node is not None:
+            peers = self._with_tunnel(peers_of(task, node, self._ingress, may_serve(view, task)), node)
         self._note_progress(task, self._peers.get(task.id, {}), peers, effect)
         return self._set_peers(task.id, task.node_id, peers, version, effect)
 

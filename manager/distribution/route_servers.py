@@ -7,6 +7,7 @@ from core.model.routes import Route
 from core.model.routing import RouteServer
 from core.routes import valid_routes
 from manager.ingress_network import route_address
+from manager.sidecars import may_serve
 from manager.store import View
 from manager.tasks import is_dirty, is_running, is_wanted
 
@@ -47,7 +48,8 @@ def server_of(view: View, task: Task, service: Service, routes: Sequence[Route])
 def _is_healthy(view: View, task: Task) -> bool:
     """An agent removes the container's address from the status of an unhealthy task."""
     container = task.status.container
-    return container is not None and container.address != "" and is_wanted(task) and is_running(view, task)
+    has_address = container is not None and container.address != ""
+    return has_address and is_wanted(task) and is_running(view, task) and may_serve(view, task)
 
 
 def _earlier_ports(task: Task, service: Service, routes: Sequence[Route]) -> Mapping[str, int]:

@@ -13,6 +13,7 @@ from manager.distribution.change_log import Log
 from manager.distribution.route_claims import RouteClaims
 from manager.distribution.route_servers import ServiceServers
 from manager.routing.settings import router_of
+from manager.sidecars import main_task_of
 from manager.store import Event, EventKind, View
 from proto import dispatcher_pb2 as pb
 
@@ -118,6 +119,8 @@ class RouterTable:
                 self._update_router(item, is_deleted, version)
             elif item.service_id in self._routed:
                 outdated.tasks[item.id] = item.service_id
+            elif item.main is not None and (main := main_task_of(view, item)).service_id in self._routed:
+                outdated.tasks[main.id] = main.service_id
         elif isinstance(item, Service):
             if is_deleted or not isinstance(old, Service) or old.spec_version != item.spec_version:
                 services, hosts = self._claims.put(item, is_deleted)

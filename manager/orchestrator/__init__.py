@@ -12,6 +12,7 @@ from manager.orchestrator.jobs import JobOrchestrator
 from manager.orchestrator.reaper import Reaper
 from manager.orchestrator.rebalance import Rebalancer
 from manager.orchestrator.replicated import ReplicatedOrchestrator
+from manager.orchestrator.sidecars import SidecarOrchestrator
 from manager.orchestrator.start_order import StartOrder
 from manager.orchestrator.starter import Starter
 from manager.orchestrator.update import UpdateSupervisor
@@ -26,6 +27,7 @@ __all__ = [
     "Reaper",
     "Rebalancer",
     "ReplicatedOrchestrator",
+    "SidecarOrchestrator",
     "StartOrder",
     "Starter",
     "UpdateSupervisor",

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from core.model import Node, Resources, Task, TaskState
 from manager.encryption import can_encrypt, uses_encrypted_network
+from manager.sidecars import main_task_of
 from manager.store import Event, EventKind, Transaction
 from manager.tasks import (
     LOST_ENCRYPTION,
@@ -110,5 +111,9 @@ def _reservations(task: Task) -> Resources:
 
 
 def _reject(tx: Transaction, task: Task, reason: str, now: int) -> None:
+    """Reject the task. For a sidecar, reject its main task, so that the whole group moves."""
+    task = main_task_of(tx, tx.task(task.id) or task)
+    if not is_live(task):
+        return
     status = replace(task.status, timestamp=now, state=TaskState.REJECTED, message=reason, err=reason)
     tx.update(replace(task, status=status))

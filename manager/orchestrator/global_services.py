@@ -6,6 +6,7 @@ from core.ids import IdSource
 from core.model import HostPath, Node, Service, ServiceMode, Task, TaskState
 from manager.orchestrator.restart import may_replace, restart
 from manager.path_access import admits_all, changed_paths, is_checked, users_of, uses_of
+from manager.sidecars import is_sidecar, main_of
 from manager.store import Event, EventKind, Transaction
 from manager.tasks import (
     in_order,
@@ -17,9 +18,9 @@ from manager.tasks import (
     must_leave,
     new_task,
     node_changed,
-    satisfies,
     spec_changed,
     successor,
+    suits_group,
     want,
 )
 from manager.worklist import Timers, Worklist
@@ -70,6 +71,8 @@ class GlobalOrchestrator:
         if isinstance(item, Service):
             if event.kind is EventKind.DELETE:
                 self._services.pop(item.id, None)
+                if is_sidecar(item):
+                    self._add_service(tx, item)
             elif spec_changed(event):
                 self._add_service(tx, item)
         elif isinstance(item, Node):
@@ -85,10 +88,15 @@ class GlobalOrchestrator:
         return task.service_id in self._services and is_wanted(task) and is_dead(task)
 
     def _add_service(self, tx: Transaction, service: Service) -> None:
-        if service.spec.mode is ServiceMode.GLOBAL:
+        """Check a global service on all nodes. For a sidecar, check its main service, whose nodes it limits."""
+        if service.spec.mode is not ServiceMode.GLOBAL:
+            return
+        if not is_sidecar(service):
             self._services[service.id] = None
             self._pairs.extend((service.id, node.id) for node in tx.nodes())
             self._pairs.extend((service.id, str(slot)) for slot in tx.slots(service.id))
+        elif (main := main_of(tx, service)) is not None and not is_sidecar(main):
+            self._add_service(tx, main)
 
     def _process_task(self, tx: Transaction, task_id: str, now: int) -> None:
         task = tx.task(task_id)
@@ -116,7 +124,7 @@ class GlobalOrchestrator:
         # Check ended tasks again, because the restart delay of the previous spec may no longer apply.
         self._tasks.extend(task.id for task in wanted if is_dead(task))
         live = [task for task in wanted if is_live(task)]
-        if must_leave(node) or not satisfies(node, service.spec.task) or self._lacks_paths(tx, service, node, live):
+        if must_leave(node) or not suits_group(tx, node, service) or self._lacks_paths(tx, service, node, live):
             for task in live:
                 want(tx, task, TaskState.SHUTDOWN)
         elif not any(is_dirty(tx, task, service) for task in live):

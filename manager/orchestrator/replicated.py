@@ -10,6 +10,7 @@ from core.ids import IdSource
 from core.model import Node, Service, ServiceMode, Task, TaskState
 from manager.orchestrator.ordered import advance, in_turn, is_ordered, waits_for_slot
 from manager.orchestrator.restart import is_filled, replace_task, restart
+from manager.sidecars import is_sidecar
 from manager.store import Event, EventKind, Transaction, View
 from manager.tasks import (
     is_dead,
@@ -21,6 +22,7 @@ from manager.tasks import (
     replicas_of,
     spec_changed,
     want,
+    was_autoscaled,
     without_canary,
 )
 from manager.volumes.binding import can_bind, has_slot_volumes, must_be_replaced, own_slots
@@ -89,7 +91,7 @@ class ReplicatedOrchestrator:
             if event.kind is EventKind.DELETE:
                 self._plans.pop(item.id, None)
                 self._ordered.discard(item.id)
-            elif spec_changed(event):
+            elif spec_changed(event) or was_autoscaled(event):
                 self._services.add(item.id)
         elif isinstance(item, Task):
             if event.kind is not EventKind.DELETE:
@@ -224,4 +226,4 @@ def _scale_down_order(filled: set[int], slots: dict[int, Sequence[Task]]) -> Ite
 
 
 def _is_replicated(service: Service) -> bool:
-    return service.spec.mode is ServiceMode.REPLICATED
+    return service.spec.mode is ServiceMode.REPLICATED and not is_sidecar(service)

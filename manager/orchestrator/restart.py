@@ -78,7 +78,7 @@ def restart(tx: Transaction, service: Service, task: Task, ids: IdSource, now: i
     """
     service = service_for(service, task)
     if task.desired_state < TaskState.RUNNING and not is_dirty(tx, task, service):
-        time = _delay_end(tx, service, task, now)
+        time = delay_end(tx, service, task, now)
         if time > now:
             return time
     replace_task(tx, service, task, ids, now)
@@ -88,8 +88,10 @@ def restart(tx: Transaction, service: Service, task: Task, ids: IdSource, now: i
 def replace_task(tx: Transaction, service: Service, task: Task, ids: IdSource, now: int) -> None:
     """Stop `task`, and replace it if the policy allows and the slot has no other live task.
 
-    The policy does not apply to a task with an outdated spec.
+    The policy does not apply to a task with an outdated spec. A sidecar moves only with its main task, so it is kept.
     """
+    if task.main is not None:
+        return
     service = service_for(service, task)
     allowed = is_dirty(tx, task, service) or may_replace(tx, service, task, now)
     want(tx, task, TaskState.SHUTDOWN)
@@ -109,17 +111,17 @@ def start_time(view: View, service: Service, task: Task, now: int) -> int:
 
     If an earlier task does not stop, the wait ends STOP_MARGIN after its grace period.
     """
-    waits = [_delay_end(view, service_for(service, task), task, now)]
+    waits = [delay_end(view, service_for(service, task), task, now)]
     created = task.meta.created_at or now
     for other in neighbours(view, task):
         if other.id != task.id and not is_wanted(other) and may_still_run(view, other):
             # `updated_at` is the time of the request to stop, or of a later change of the task's state.
             stopped_at = now if other.meta.version == PENDING else other.meta.updated_at
-            waits.append(max(created, stopped_at) + _grace(other) + STOP_MARGIN)
+            waits.append(max(created, stopped_at) + stop_limit(other))
     return max(waits)
 
 
-def _delay_end(view: View, service: Service, task: Task, now: int) -> int:
+def delay_end(view: View, service: Service, task: Task, now: int) -> int:
     """Return the end of the task's restart delay (ns), or 0 if the task has none."""
     return max((time + delay_of(service) for time in _restarts(view, task, now)), default=0)
 
@@ -127,9 +129,9 @@ def _delay_end(view: View, service: Service, task: Task, now: int) -> int:
 def _restarts(view: View, task: Task, now: int) -> list[int]:
     """Return the times (ns) of the restarts in the slot of `task`. Count only tasks with the spec version of `task`.
 
-    A new task for a changed spec or for a new run of a job is no restart.
+    A new task for a changed spec or for a new run of a job is no restart. A sidecar's restarts count in each group.
     """
-    tasks = in_order(neighbours(view, task))
+    tasks = in_order(other for other in neighbours(view, task) if other.main == task.main)
     return [
         after.meta.created_at or now
         for before, after in pairwise(tasks)
@@ -147,7 +149,8 @@ def may_still_run(view: View, task: Task) -> bool:
     return node is not None and node.status.state is not NodeState.DOWN
 
 
-def _grace(task: Task) -> int:
-    """Return how long the task may take to stop. Its `pre_stop` hooks have a grace period of their own."""
+def stop_limit(task: Task) -> int:
+    """Return how long (ns) to wait for the task to stop. Its `pre_stop` hooks have a grace period of their own."""
     container = task.spec.container
-    return grace_period(container) * (2 if container.run_options and container.run_options.pre_stop else 1)
+    periods = 2 if container.run_options and container.run_options.pre_stop else 1
+    return grace_period(container) * periods + STOP_MARGIN

@@ -11,6 +11,8 @@ from core.model import (
     Task,
     TaskState,
 )
+from core.sidecars import valid_sidecar
+from manager.sidecars import may_serve
 from manager.store import View
 from manager.tasks import ended_by_itself, is_dirty, is_live, is_running, is_wanted, iteration_of, newest, replicas_of
 
@@ -30,7 +32,10 @@ def wait_reason(view: View, spec: ServiceSpec) -> str:
     obstacle. An optional dependency with an obstacle is ignored.
     """
     waits, blocked = [], []
+    sidecar = valid_sidecar(spec.labels)
     for dependency in spec.depends_on:
+        if sidecar is not None and dependency.service.lower() == sidecar.main.lower():
+            continue  # each task waits for its own main task
         service = view.service_by_name(dependency.service)
         if service is not None and _is_fulfilled(view, service, dependency.condition):
             continue
@@ -60,7 +65,7 @@ def _runs(view: View, task: Task, may_be_unhealthy: bool) -> bool:
 
     If `may_be_unhealthy` is true, also accept a completed task, and a task that is not healthy yet.
     """
-    if is_live(task) and is_running(view, task):
+    if is_live(task) and is_running(view, task) and (may_be_unhealthy or may_serve(view, task)):
         return True
     if not may_be_unhealthy:
         return False

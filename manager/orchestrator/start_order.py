@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from core.model import Service, Task, TaskState
 from manager.orchestrator.start_conditions import wait_reason
+from manager.sidecars import main_task_of
 from manager.store import Event, EventKind, Transaction
 from manager.worklist import Worklist
 
@@ -31,7 +32,7 @@ class StartOrder:
 
     def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
         for event in events:
-            self._observe(event)
+            self._observe(tx, event)
         begin = tx.mark
         while self._unchecked:
             if tx.mark - begin >= MAX_WRITES:
@@ -39,7 +40,7 @@ class StartOrder:
             self._process(tx, self._unchecked.pop())
         return None
 
-    def _observe(self, event: Event) -> None:
+    def _observe(self, tx: Transaction, event: Event) -> None:
         item = event.object
         if isinstance(item, Service):
             if event.kind is not EventKind.DELETE:
@@ -47,6 +48,8 @@ class StartOrder:
             self._check_dependents(item.spec.name)
         elif isinstance(item, Task) and item.status.state >= TaskState.STARTING:
             self._check_dependents(item.service_name)
+            if item.main is not None:
+                self._check_dependents(main_task_of(tx, item).service_name)
 
     def _add(self, service: Service) -> None:
         if service.wait_reason:

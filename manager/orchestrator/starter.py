@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from core.model import Node, NodeState, Task, TaskState
 from manager.orchestrator.restart import may_still_run, start_time
+from manager.sidecars import main_task_of, tasks_beside
 from manager.store import Event, EventKind, Transaction
 from manager.tasks import is_dead, is_live, is_wanted, neighbours, target_state_of
 from manager.worklist import Timers, Worklist
@@ -49,6 +50,7 @@ class Starter:
 
     def _check_successors(self, task: Task, tx: Transaction) -> None:
         """Recheck the slot's tasks with desired state READY, because they may have waited for `task` to stop."""
+        task = main_task_of(tx, task)
         self._tasks.extend(other.id for other in neighbours(tx, task) if _is_held(other))
 
     def _process(self, tx: Transaction, task_id: str, now: int) -> None:
@@ -74,8 +76,11 @@ def _has_predecessor(tx: Transaction, task: Task) -> bool:
 
 
 def _may_write(tx: Transaction, task: Task) -> bool:
-    return any(not claim.is_shared for claim in task.volumes) and may_still_run(tx, task)
+    group = (task, *tasks_beside(tx, task))
+    has_volume = any(not claim.is_shared for member in group for claim in member.volumes)
+    return has_volume and any(may_still_run(tx, member) for member in group)
 
 
 def _is_held(task: Task) -> bool:
-    return task.desired_state is TaskState.READY and not is_dead(task)
+    """manager.orchestrator.sidecars starts the sidecars."""
+    return task.desired_state is TaskState.READY and not is_dead(task) and task.main is None

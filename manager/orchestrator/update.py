@@ -32,6 +32,7 @@ from manager.orchestrator.update_status import (
     state_of,
     wait_for,
 )
+from manager.sidecars import is_sidecar
 from manager.store import Event, EventKind, Slot, Transaction, slot_of
 from manager.tasks import (
     in_order,
@@ -147,7 +148,7 @@ class UpdateSupervisor:
 
     def _start_rollout(self, tx: Transaction, service_id: str) -> None:
         service = tx.service(service_id)
-        if service is None or service.spec.mode.is_job or service.canary is not None:
+        if service is None or service.spec.mode.is_job or service.canary is not None or is_sidecar(service):
             self._rollouts.pop(service_id, None)
             return
         former = self._rollouts.get(service_id)

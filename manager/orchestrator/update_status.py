@@ -3,6 +3,7 @@
 import re
 from dataclasses import replace
 
+from core.autoscale import with_kept_replicas
 from core.canary import valid_canary
 from core.model import (
     FailureAction,
@@ -113,7 +114,7 @@ def roll_back(tx: Transaction, service: Service, failure: str, now: int) -> None
     assert service.previous_spec is not None
     former = replace(
         service,
-        spec=service.previous_spec,
+        spec=with_kept_replicas(service.previous_spec, service.spec),
         spec_version=service.spec_version + 1,
         previous_spec=None,
         changed_by="the cluster",

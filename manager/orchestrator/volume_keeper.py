@@ -17,6 +17,7 @@ from core.model import (
 )
 from core.volumes import SINCE
 from manager.orchestrator.restart import replace_task
+from manager.sidecars import main_task_of
 from manager.store import Event, EventKind, Transaction, View
 from manager.store.level import level_of
 from manager.tasks import is_live, neighbours, node_changed, spec_changed, successor, want
@@ -204,10 +205,14 @@ class VolumeKeeper:
             self._replace(tx, task, now)
 
     def _replace(self, tx: Transaction, task: Task, now: int) -> None:
-        """Replace the task whatever its restart policy says, because the task has not ended by itself."""
+        """Replace the task whatever its restart policy says, because the task has not ended by itself.
+
+        For a sidecar, replace its group.
+        """
+        task = main_task_of(tx, task)
         want(tx, task, TaskState.SHUTDOWN)
         service = tx.service(task.service_id)
-        if service is not None and not any(map(is_live, neighbours(tx, task))):
+        if service is not None and task.main is None and is_live(task) and not any(map(is_live, neighbours(tx, task))):
             tx.create(successor(service, task, self._ids, now))
 
 

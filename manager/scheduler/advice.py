@@ -76,7 +76,7 @@ def on_platform(wanted: Iterable[Platform], node: NodeInfo) -> Iterator[str]:
 
 
 def on_version(wanted: Requirements, node: NodeInfo) -> Iterator[str]:
-    what = "routes" if wanted.is_routed else "an option of the service"
+    what = "sidecars" if wanted.has_sidecars else "routes" if wanted.is_routed else "an option of the service"
     yield f"its version of pyswarm does not support {what}: update pyswarm on that node"
 
 

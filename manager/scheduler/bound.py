@@ -1,4 +1,4 @@
-"""Tasks with bound volumes or with paths of the nodes.
+"""Tasks with bound volumes, with paths of the nodes or with sidecars.
 
 The scheduler places them one at a time, because each may decide a volume's home.
 """

@@ -32,6 +32,8 @@ from core.model.tunnels import WIREGUARD
 from core.newer_values import level_needed
 from core.routes import SINCE as ROUTES_SINCE
 from core.run_options import needed_features, node_platform
+from core.sidecars import NETWORK
+from core.sidecars import SINCE as SIDECARS_SINCE
 from manager.encryption import is_encrypted_ingress
 from manager.ingress_network import needs_route_address
 from manager.scheduler.constraint import Constraint, parse_constraints
@@ -90,6 +92,8 @@ class Requirements(NamedTuple):
     network_features: tuple[str, ...] = ()
     is_routed: bool = False
     """Whether the task is a router or has routes. It only explains `level`."""
+    has_sidecars: bool = False
+    """Whether the task is a sidecar or has sidecars. It only explains `level`."""
     path_nodes: frozenset[str] | None = None
     """The ids of the nodes that have the task's paths. They change, so `requirements_of` does not set them."""
 
@@ -145,6 +149,14 @@ def current_requirements(task: Task, view: View) -> Requirements:
 
 def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> Requirements:
     """Raises InvalidArgument for an invalid constraint. Stored tasks have valid constraints."""
+    wanted = _of_spec(task, features)
+    if task.main is None:
+        return wanted
+    networks = () if NETWORK in task.main.shares else wanted.network_features
+    return wanted._replace(level=max(wanted.level, SIDECARS_SINCE), network_features=networks, has_sidecars=True)
+
+
+def _of_spec(task: Task, features: FeaturesByNetwork) -> Requirements:
     spec = task.spec
     level = max(level_needed(spec), *map(level_needed, task.ports)) if task.ports else level_needed(spec)
     options = spec.container.run_options

@@ -10,13 +10,15 @@ from core.model import Cluster, HostPath, Network, Node, Service, Task, TaskStat
 from manager.encryption import is_encrypted_ingress
 from manager.scheduler.bound import BoundTasks, FindPaths, Homes, Route
 from manager.scheduler.failures import Failures
-from manager.scheduler.filters import READY, filters_for, objection_of
+from manager.scheduler.filters import NO_SUITABLE_NODE, READY, explain, filters_for, objection_of
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.nodes import Nodes
 from manager.scheduler.pool import Pool
 from manager.scheduler.queue import Group, Queue, key_of
-from manager.scheduler.requirements import PathAccess, RequirementsCache, features_of, special_features
+from manager.scheduler.requirements import PathAccess, Requirements, RequirementsCache, features_of, special_features
+from manager.scheduler.sidecars import describe_group, joint_paths, joint_requirements, joint_route, unplaced_sidecars
 from manager.scheduler.spread import spread, spread_by_labels, stay
+from manager.sidecars import tasks_beside
 from manager.store import Event, EventKind, Transaction, View
 
 MAX_TASKS = 200
@@ -32,8 +34,8 @@ _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 class Scheduler:
     """Implements `manager.orchestrator.Controller`.
 
-    `is_suspect` returns whether the connection to a node is broken. Without `homes`, volumes and paths are
-    ignored.
+    `is_suspect` returns whether the connection to a node is broken. Without `homes`, volumes, paths and
+    sidecars are ignored.
     """
 
     def __init__(
@@ -102,7 +104,7 @@ class Scheduler:
             task = tx.task(task_id)
             if task is None:
                 continue
-            self._add_task(task)
+            self._add_task(tx, task)
             if task.status.state in _FAILED:
                 self._note_failure(task, task.meta.updated_at)
         return bool(part)
@@ -127,7 +129,7 @@ class Scheduler:
             before = old if isinstance(old, Task) else None
             if before is not None and before.node_id != item.node_id:
                 self._queue.discard(before)
-            self._add_task(item)
+            self._add_task(tx, item)
             if item.status.state in _FAILED and before is not None and before.status.state not in _FAILED:
                 self._note_failure(item, now)
         elif isinstance(item, Service) and deleted:
@@ -137,7 +139,9 @@ class Scheduler:
         elif isinstance(item, Network) and not deleted and (features := features_of(item.spec)):
             self._features[item.id] = features
 
-    def _add_task(self, task: Task) -> None:
+    def _add_task(self, view: View, task: Task) -> None:
+        if task.main is not None and task.status.state <= TaskState.PENDING:
+            self._bound.due.add(task.main.id)  # the main task may wait for this sidecar
         if task.status.state > TaskState.PENDING:
             self._queue.discard(task)
             self._nodes.observe(task)
@@ -146,7 +150,10 @@ class Scheduler:
             if task.desired_state is TaskState.SHUTDOWN:
                 self._unwanted.add(task.id)
         elif task.status.state is TaskState.PENDING:
-            if (task.spec.container.mounts or task.spec.container.run_options) and self._homes is not None:
+            container = task.spec.container
+            if self._homes is not None and (
+                container.mounts or container.run_options or task.main is not None or tasks_beside(view, task)
+            ):
                 self._bound.due.add(task.id)
             else:
                 self._queue.add(task)
@@ -203,7 +210,7 @@ class Scheduler:
             info = next(places, None)
             if info is None:
                 return placed + self._store_reason(group, pool.explain(), tx, now, limit - placed)
-            self._nodes.place(_assign(tx, task, info, group, now), info, group.requirements)
+            self._nodes.place(_assign(tx, task, info, group.requirements, now), info, group.requirements)
             group.discard(task.id)
             placed += 1
         if not group:
@@ -213,34 +220,64 @@ class Scheduler:
         return placed
 
     def _schedule_bound(self, task_id: str, tx: Transaction, now: int) -> None:
-        """Assign a task with bound volumes or paths, or store why it waits. Pass any other task on to the queue."""
+        """Assign a task with bound volumes, paths or sidecars, or store why it waits. Pass others on to the queue."""
         task, homes = tx.task(task_id), self._homes
         self._bound.waiting.pop(task_id, None)
         if task is None or homes is None or not _waits(task):
             return
-        has_volumes, paths = homes.concerns(tx, task), self._paths_of(tx, task)
-        if not has_volumes and paths is None:
+        if task.main is not None and not _has_node(tx.task(task.main.id)):
+            return  # it gets its node together with the main task
+        members = [task, *unplaced_sidecars(tx, task)]
+        with_volumes = [member for member in members if homes.concerns(tx, member)]
+        paths = joint_paths([self._paths_of(tx, member) for member in members])
+        if not with_volumes and paths is None and len(members) == 1 and task.main is None:
             self._queue.add(task)
             return
-        group = self._queue.group_for(task)
+        self._queue.discard(task)
+        if late := next((member for member in members if not _waits(member)), None):
+            reason = late.status.err and f"waits for its sidecar {late.service_name}: {late.status.err}"
+            _store_wait(tx, task, reason, now)
+            return
+        own = [self._queue.group_for(member) for member in members]
+        group, requirements = own[0], [each.requirements for each in own]
+        group.requirements = joint_requirements(requirements)
         if paths is not None:
             group.requirements = group.requirements._replace(path_nodes=paths.node_ids)
         if paths is not None and paths.reason:
-            route = Route(reason=paths.reason)
+            routes = [Route(reason=paths.reason)]
         else:
-            route = homes.route(tx, task, now) if has_volumes else Route()
-        found = self._node_for(homes, route, task, group, tx, now)
+            routes = [homes.route(tx, member, now) for member in with_volumes]
+        if task.main is not None:
+            found = self._beside_main(joint_route([Route(task.node_id), *routes]), group, tx)
+        else:
+            route = joint_route(routes)
+            owner = next((member for member, each in zip(with_volumes, routes, strict=False) if each is route), task)
+            found = self._node_for(homes, route, owner, group, tx, now)
         if isinstance(found, NodeInfo):
-            claims = homes.claim(tx, task, found.node, now) if has_volumes else ()
-            self._nodes.place(_assign(tx, task, found, group, now, claims), found, group.requirements)
-            if claims and self._bound.waiting:
-                self._bound.wake()  # waiting tasks may share a volume that has a new home
+            for member, wanted in zip(members, requirements, strict=True):
+                claims = homes.claim(tx, member, found.node, now) if member in with_volumes else ()
+                self._nodes.place(_assign(tx, member, found, wanted, now, claims), found, wanted)
+                if claims and self._bound.waiting:
+                    self._bound.wake()  # waiting tasks may share a volume that has a new home
             return
         self._bound.waiting[task_id] = None
-        is_pending = paths is not None and paths.is_pending
-        status = replace(task.status, message=found, err="") if is_pending else replace(task.status, err=found)
-        if status != task.status:
-            tx.change(task, status=replace(status, timestamp=now))
+        if len(members) > 1 and found.startswith(NO_SUITABLE_NODE):
+            found += f"; {describe_group(members, group.requirements)}"
+        for member in members:
+            _store_wait(tx, member, found, now, is_pending=paths is not None and paths.is_pending)
+
+    def _beside_main(self, route: Route, group: Group, tx: Transaction) -> NodeInfo | str:
+        """Return the node for a sidecar whose main task has one, or the reason why the sidecar waits.
+
+        The node may be paused: the main task stays there, and may need the sidecar.
+        """
+        info = self._nodes.get(route.node_id)
+        if info is None:
+            return route.reason or NO_SUITABLE_NODE
+        self._refresh(info, tx)
+        filters = [item for item in filters_for(group.requirements) if item is not READY]
+        objection = objection_of(info, group.requirements, filters)
+        return info if objection is None else explain({objection: 1})
 
     def _paths_of(self, tx: Transaction, task: Task) -> PathAccess | None:
         key = task.service_id, task.spec_version
@@ -356,17 +393,27 @@ def _waits(task: Task) -> bool:
     return task.status.state is TaskState.PENDING and task.desired_state < TaskState.SHUTDOWN
 
 
+def _has_node(task: Task | None) -> bool:
+    return task is not None and TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING
+
+
+def _store_wait(tx: Transaction, task: Task, reason: str, now: int, is_pending: bool = False) -> None:
+    """Store why the task waits. `is_pending` is true if the wait is a normal step of a start."""
+    status = replace(task.status, message=reason, err="") if is_pending else replace(task.status, err=reason)
+    if status != task.status:
+        tx.change(task, status=replace(status, timestamp=now))
+
+
 def _assign(
-    tx: Transaction, task: Task, info: NodeInfo, group: Group, now: int, claims: tuple[VolumeClaim, ...] = ()
+    tx: Transaction, task: Task, info: NodeInfo, wanted: Requirements, now: int, claims: tuple[VolumeClaim, ...] = ()
 ) -> Task:
     message = "scheduler assigned task to node"
     if task.node_id:
         message = "scheduler confirmed task can run on preassigned node"
-    wanted = group.requirements.generic
     return tx.change(
         task,
         node_id=info.id,
         status=TaskStatus(now, TaskState.ASSIGNED, message),
-        generic=info.assign_generic_resources(wanted) if wanted else (),
+        generic=info.assign_generic_resources(wanted.generic) if wanted.generic else (),
         volumes=claims,
     )

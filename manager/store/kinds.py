@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from operator import attrgetter
 from typing import Any, Generic, TypeVar
 
+from core import autoscale
 from core.images import images_of, reference_of
 from core.model import (
     AttachedContainer,
@@ -165,6 +166,7 @@ _ALL: tuple[StoredKind[Any], ...] = (
             "image": lambda service: images_of(service.spec.task),
             "host": _hosts_of_service,
             "domain": lambda service: set(map(wildcard_of, _hosts_of_service(service))),
+            "autoscale": lambda service: (autoscale.LABEL,) if autoscale.LABEL in service.spec.labels else (),
             "network": lambda service: [reference.network_id for reference in service.spec.task.networks],
             "main": _main_of_service,
         },

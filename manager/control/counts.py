@@ -3,6 +3,7 @@
 from typing import NamedTuple
 
 from core.model import Node, Service, ServiceMode, Task, TaskState
+from manager.sidecars import is_sidecar, main_of
 from manager.store import Commit, Event, EventKind, Store, View
 from manager.tasks import is_running, is_wanted, iteration_of, replicas_of
 
@@ -11,12 +12,23 @@ class TaskCounts(NamedTuple):
     running: int
     desired: int
     """The number of tasks that should run. For a replicated job, this is the number of tasks that may run at a time;
-    for a global job, the number of tasks that have not completed."""
+    for a global job, the number of tasks that have not completed; for a cron job between its runs, 0."""
     completed: int = 0
     """The number of completed tasks in the present run of a job."""
 
 
 def count_tasks(view: View, service: Service) -> TaskCounts:
+    return _count_sidecar(view, service) if is_sidecar(service) else _count_own(view, service)
+
+
+def _count_sidecar(view: View, service: Service) -> TaskCounts:
+    """Count the sidecar's running tasks. The other numbers are those of its main service."""
+    running = _running(view, [task for task in view.tasks_of_service(service.id) if is_wanted(task)])
+    main = main_of(view, service)
+    return (_count_own(view, main) if main is not None else TaskCounts(0, 0))._replace(running=running)
+
+
+def _count_own(view: View, service: Service) -> TaskCounts:
     tasks = view.tasks_of_service(service.id)
     if service.spec.mode.is_job:
         return _count_job(view, service, [task for task in tasks if task.job_iteration == iteration_of(service)])
@@ -29,6 +41,8 @@ def _count_job(view: View, service: Service, tasks: list[Task]) -> TaskCounts:
     completed = sum(task.status.state is TaskState.COMPLETE for task in tasks)
     unfinished = [task for task in tasks if is_wanted(task) and task.status.state is not TaskState.COMPLETE]
     desired = len(unfinished) if service.spec.mode is ServiceMode.GLOBAL_JOB else service.spec.concurrency
+    if service.cron is not None and not service.cron.is_running:
+        desired = 0
     return TaskCounts(_running(view, unfinished), desired, completed)
 
 
@@ -47,7 +61,9 @@ class KnownCounts:
     def of(self, service: Service) -> TaskCounts:
         found = self._known.get(service.id)
         if found is None:
-            found = self._known[service.id] = count_tasks(self._store, service)
+            found = count_tasks(self._store, service)
+            if not is_sidecar(service):  # its counts also depend on another service
+                self._known[service.id] = found
         return found
 
     def _invalidate(self, commit: Commit) -> None:

@@ -11,13 +11,13 @@ from typing import Any, cast
 
 from core.codec import encode
 from core.errors import FailedPrecondition
-from core.model import StoreObject, Task, TaskSpec
+from core.model import Service, StoreObject, Task, TaskSpec
 from manager.store import STORED, Commit, Event, EventKind, Kind
 from manager.watch.selector import ALL_KINDS
 
 KEPT = 8192
 """The maximum number of changes of each kind of object. With a common limit, changes of tasks would displace all
-others."""
+others. For the same reason, the runs of cron jobs have limits of their own."""
 KEPT_SIZE = 16 << 20
 """The maximum size of the serialized changes of each kind of object, in bytes. In memory, changes are several times
 larger."""
@@ -60,6 +60,8 @@ class History:
         self._kept = kept
         self._size = size
         self._rings: dict[Kind, _Ring] = {}
+        self._run_rings: dict[Kind, _Ring] = {}
+        """The changes of tasks and services by the runs of cron jobs."""
         self._begins_at = 0
         """The time of the first change after a restored snapshot; 0 if no snapshot was restored."""
         self._reset(version)
@@ -77,11 +79,12 @@ class History:
                 # If the entry consists of this object, its size saves the encoding of the object.
                 is_entry = len(commit.events) == 1 and watched is event and event.kind is not EventKind.DELETE
                 size = commit.size if is_entry else 0
-                self._rings[type(event.object)].add((commit.index, position), commit.at, watched, size)
+                rings = self._run_rings if _is_of_run(event) else self._rings
+                rings[type(event.object)].add((commit.index, position), commit.at, watched, size)
 
     def after(self, version: int, kinds: Iterable[Kind]) -> list[Changes]:
         """Raises VersionLost if some of the changes are no longer kept."""
-        rings = [self._rings[kind] for kind in kinds]
+        rings = self._rings_of(kinds)
         oldest = max((ring.oldest for ring in rings), default=0)
         if version < oldest:
             raise VersionLost(version, oldest)
@@ -89,14 +92,19 @@ class History:
 
     def since(self, at: int, kinds: Iterable[Kind]) -> list[Changes]:
         """Return the changes since `at`. Check all kept changes, because a new leader's clock may be behind."""
-        return _by_entry([kept for kept in self._rings[kind].changes if kept.at >= at] for kind in kinds)
+        return _by_entry([kept for kept in ring.changes if kept.at >= at] for ring in self._rings_of(kinds))
 
-    def complete_since(self, kinds: Iterable[Kind]) -> int:
+    def complete_since(self, kinds: Iterable[Kind], with_runs: bool = True) -> int:
         """Return the time (ns) since which all changes are kept; NEVER if nothing changed after a restored snapshot."""
-        return max([self._begins_at, *(self._rings[kind].complete_since for kind in kinds)])
+        return max([self._begins_at, *(ring.complete_since for ring in self._rings_of(kinds, with_runs))])
+
+    def _rings_of(self, kinds: Iterable[Kind], with_runs: bool = True) -> list["_Ring"]:
+        groups = (self._rings, self._run_rings) if with_runs else (self._rings,)
+        return [rings[kind] for kind in kinds for rings in groups if kind in rings]
 
     def _reset(self, version: int) -> None:
         self._rings = {kind: _Ring(version, self._kept, self._size) for kind in ALL_KINDS}
+        self._run_rings = {kind: _Ring(version, self._kept, self._size) for kind in (Service, Task)}
 
 
 class _Ring:
@@ -137,6 +145,15 @@ class _Ring:
             self._spec = item.spec
             size += encode(item.spec).ByteSize()
         return size
+
+
+def _is_of_run(event: Event) -> bool:
+    """Return whether the event changes a task of a cron job, or only the job's status."""
+    item = event.object
+    if isinstance(item, Task):
+        return item.scheduled_at != 0
+    is_cron_update = isinstance(item, Service) and item.cron is not None and event.kind is EventKind.UPDATE
+    return is_cron_update and cast(Service, event.old).spec == cast(Service, item).spec
 
 
 def _by_entry(changes_by_kind: Iterable[list[_Kept]]) -> list[Changes]:

@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import AsyncGenerator, Sequence
 
 from core.errors import InvalidArgument, Unavailable
+from core.model import Service, Task
+from manager.sidecars import is_sidecar
 from manager.store import Commit, Kind, Store
 from manager.watch.history import Changes, History
 from manager.watch.selector import Selector
@@ -13,6 +15,7 @@ class Watches:
     """Serves all watchers of one manager's store."""
 
     def __init__(self, store: Store) -> None:
+        self._store = store
         self._history = History(store.index)
         self._waiting: set[asyncio.Event] = set()
         self._closed = False
@@ -30,7 +33,14 @@ class Watches:
 
     def complete_since(self, selectors: Sequence[Selector]) -> int:
         """Return the earliest `since` (ns) for which `changes_since` returns all changes."""
-        return self._history.complete_since(_kinds(selectors))
+        return self._history.complete_since(_kinds(selectors), with_runs=any(map(self._may_match_runs, selectors)))
+
+    def _may_match_runs(self, selector: Selector) -> bool:
+        """Return whether the selector may match changes by the runs of a cron job."""
+        if selector.kinds.isdisjoint((Service, Task)):
+            return False
+        service = self._store.service(selector.service_id or selector.id)
+        return service is None or service.cron is not None or is_sidecar(service)
 
     def follow(self, selectors: Sequence[Selector], after: int | None = None) -> AsyncGenerator[Changes, None]:
         """Yield the changes that match one of `selectors` and are newer than version `after`.

@@ -2,8 +2,10 @@
 
 from dataclasses import replace
 
+from core.autoscale import valid_autoscale
 from core.canary import valid_canary
 from core.clock import SECOND
+from core.cron import valid_cron
 from core.defaults import RESTART_DELAY, STOP_GRACE_PERIOD
 from core.errors import InvalidArgument
 from core.model import (
@@ -24,6 +26,8 @@ from core.model import (
 )
 from manager.control import TaskCounts
 from manager.orchestrator.start_conditions import is_blocked
+from pyswarm.daemon.wire.autoscale import show_autoscale
+from pyswarm.daemon.wire.cron import show_cron
 from pyswarm.daemon.wire.endpoint import read_endpoint_spec, show_endpoint, show_endpoint_spec
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, show_meta, show_time, sorted_by_key
@@ -84,8 +88,8 @@ def show_service_spec(spec: ServiceSpec) -> Json:
 def show_service(service: Service, *, defaults: bool = False) -> Json:
     """If `defaults` is true, show Docker's defaults for omitted settings.
 
-    Docker does not have the fields `Canary`, `Rebalance`, `Error` and `Blocked`. `Error` tells why ports or virtual
-    IPs are missing. `Blocked` tells why a new service cannot start before a user changes something.
+    Docker does not have the fields `Canary`, `Cron`, `Autoscale`, `Rebalance`, `Error` and `Blocked`. `Error` tells why
+    ports or virtual IPs are missing. `Blocked` tells why a new service cannot start before a user changes something.
     """
     spec = _with_defaults(service.spec) if defaults else service.spec
     return {
@@ -98,6 +102,7 @@ def show_service(service: Service, *, defaults: bool = False) -> Json:
             JobStatus=service.job_status and _show_job(service.job_status),
         ),
         **omit_none(Canary=service.canary and _show_canary(service.canary, service.spec)),
+        **_show_workload(service),
         **omit_none(Rebalance=service.rebalance and show_rebalance(service.rebalance)),
         **omit_zero(
             Error=service.error,
@@ -126,6 +131,16 @@ def _show_dependency(dependency: ServiceDependency) -> Json:
         "Condition": dependency.condition.name.lower(),
         "Required": dependency.required,
     }
+
+
+def _show_workload(service: Service) -> Json:
+    """Return the field `Cron` or `Autoscale`, if the service has one."""
+    spec = service.spec
+    if service.cron is not None and (cron := valid_cron(spec.labels)):
+        return {"Cron": show_cron(cron, service.cron)}
+    if spec.mode is ServiceMode.REPLICATED and (autoscale := valid_autoscale(spec.labels)):
+        return {"Autoscale": show_autoscale(autoscale, service.autoscale)}
+    return {}
 
 
 def _show_canary(status: CanaryStatus, spec: ServiceSpec) -> Json:

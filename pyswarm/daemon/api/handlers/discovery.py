@@ -7,6 +7,7 @@ from aiohttp import web
 from core.model import Network, Node, Service, Task
 from manager.control import TaskCounts
 from pyswarm.common.http import as_json, json_response
+from pyswarm.daemon.api.sidecar_view import with_main_counts
 from pyswarm.daemon.http.errors import ApiError, rpc
 from pyswarm.daemon.http.request import JSON_CACHE, control, filters, flag
 from pyswarm.daemon.http.response import list_response, merge
@@ -69,7 +70,8 @@ async def refuse(request: web.Request) -> web.StreamResponse:
 
 
 def _service(request: web.Request, service: Service) -> bytes:
-    return request.app[JSON_CACHE].get(service.id, service, lambda: only(SERVICE, show_service(service)))
+    shown = with_main_counts(request, service)
+    return request.app[JSON_CACHE].get(shown.id, shown, lambda: only(SERVICE, show_service(shown)))
 
 
 async def _task_converter(request: web.Request) -> Callable[[Task], bytes]:

@@ -23,6 +23,7 @@ from pyswarm.daemon.api.author import author
 from pyswarm.daemon.api.host_addresses import with_host_addresses
 from pyswarm.daemon.api.own_fields import with_no_new_privileges, with_own_fields
 from pyswarm.daemon.api.registry_auth import with_credentials
+from pyswarm.daemon.api.sidecar_view import with_main_counts
 from pyswarm.daemon.http.audit import log_change
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import JSON_CACHE, NODE, control, filters, flag, new_request_id, version
@@ -45,7 +46,7 @@ async def list_services(request: web.Request) -> web.StreamResponse:
     cache, with_counts = request.app[JSON_CACHE], flag(request, "status")
 
     def show(listed: tuple[Service, TaskCounts]) -> bytes:
-        service, counts = listed
+        service, counts = with_main_counts(request, listed[0]), listed[1]
         data = cache.get(service.id, service, lambda: show_service(service))
         return merge(data, _status(counts)) if with_counts else data
 
@@ -69,7 +70,7 @@ async def create(request: web.Request) -> web.Response:
 
 
 async def inspect(request: web.Request) -> web.Response:
-    service = await rpc(control(request).get_service(request.match_info["ref"]))
+    service = with_main_counts(request, await rpc(control(request).get_service(request.match_info["ref"])))
     defaults = flag(request, "insertDefaults")
     key = (service.id, "defaults") if defaults else service.id
     return json_response(request.app[JSON_CACHE].get(key, service, lambda: show_service(service, defaults=defaults)))

@@ -1,10 +1,13 @@
 """Describes the changes of a service: what a user has changed, and how the update goes on."""
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import NamedTuple
 
+from core.cron import CRON
 from core.labels import STOPPED
 from core.model import Rebalance, Service, ServiceMode, ServiceSpec, UpdateState, UpdateStatus
+from core.sidecars import valid_sidecar
 from core.units import format_duration
 from core.words import pluralize
 from pyswarm.common.spec_changes import FieldChange, changes, other_versions
@@ -32,6 +35,10 @@ def created(service: Service) -> Step:
     }
     count = counts.get(spec.mode)
     size = "a task on each node" if count is None else f"{count} {pluralize(count, 'task')}"
+    if sidecar := valid_sidecar(spec.labels):
+        size = f"a task beside each task of {sidecar.main}"
+    elif service.cron is not None:
+        size += f" on the schedule {spec.labels.get(CRON)}"
     return Step("created", f"{_without_digest(spec.task.container.image)}, {size}{_author(service)}")
 
 
@@ -42,9 +49,11 @@ def removed(service: Service) -> Step:
 def steps(old: Service, new: Service, network_names: Mapping[str, str]) -> Iterator[Step]:
     """Yield what happened to the service between `old` and `new`. `network_names` maps ids to names."""
     status = new.update_status or UpdateStatus()
+    if new.autoscale is not None and new.autoscale != old.autoscale:
+        old = replace(old, spec=replace(old.spec, replicas=new.spec.replicas))  # no user has changed the number
     if new.spec != old.spec:
         # There is no text if, for example, only the order of the environment variables has changed.
-        changed = ("; ".join(_spec_changes(old.spec, new.spec, network_names)) or "settings") + _author(new)
+        changed = ("; ".join(_spec_changes(old, new, network_names)) or "settings") + _author(new)
         if status.state is UpdateState.ROLLBACK_STARTED:
             yield Step("rolled back", f"{status.message}: {changed}")
         else:
@@ -65,12 +74,15 @@ def _author(service: Service) -> str:
     return f", by {service.changed_by}" if service.changed_by else ""
 
 
-def _spec_changes(old: ServiceSpec, new: ServiceSpec, network_names: Mapping[str, str]) -> Iterator[str]:
+def _spec_changes(earlier: Service, later: Service, network_names: Mapping[str, str]) -> Iterator[str]:
     """Yield a text for each changed field, such as `Replicas: 3 -> 5`. The order is that of `stack plan`."""
+    old, new = earlier.spec, later.spec
     before, after = (_with_short_image(show_service_spec(spec), old, new) for spec in (old, new))
     for change in changes(before, after, network_names):
         prefix = next((prefix for prefix in _PREFIXES if change.field.startswith(prefix)), "")
         field = change.field.removeprefix(prefix)
+        if change.field.startswith("Mode.") and valid_sidecar(new.labels):
+            continue  # clients send back the numbers of the main service, which have no effect here
         if field == f"Labels.{STOPPED}":
             yield "started after a migration" if change.after is None else "stopped for a migration"
             continue
@@ -79,7 +91,10 @@ def _spec_changes(old: ServiceSpec, new: ServiceSpec, network_names: Mapping[str
         is_private = change.field.startswith(_PRIVATE) or "DriverConfig" in values or "'Env':" in values
         yield f"{field} {_kind(change)}" if is_private else f"{field}: {change.values}"
     yield from (f"new data of {noun} {name}" for noun, name in other_versions(before, after))
-    if old.task.force_update != new.task.force_update:
+    if later.cron is not None:
+        if later.job_status != earlier.job_status:
+            yield "a run started by --force"
+    elif old.task.force_update != new.task.force_update:
         yield "all tasks replaced by --force"
     if old.task.container.registry_auth != new.task.container.registry_auth:
         yield "credentials for the registry"

@@ -1,6 +1,7 @@
 """Describes what happened to a service, in order: its changes, its tasks, their nodes, volumes and folders."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from heapq import merge
 from typing import NamedTuple
 
 from core.clock import SECOND
@@ -15,7 +16,6 @@ from core.model import (
     Service,
     Task,
     TaskState,
-    TaskStatus,
     Volume,
 )
 from manager.certificates.keeper import names_needed_by
@@ -27,6 +27,7 @@ from pyswarm.daemon.api.history.certificate_changes import certificate_steps
 from pyswarm.daemon.api.history.entries import ENDS, STARTED, STOPPED, Entry, Occurrence, Place, grouped
 from pyswarm.daemon.api.history.service_changes import Step, created, removed, steps
 from pyswarm.daemon.api.history.volume_changes import failed_runs, folder_steps, left_step, stop_reason, volume_steps
+from pyswarm.daemon.api.history.workload_changes import new_records, record_step, records_of, time_of
 
 _REPLACED_WITHIN = 5 * SECOND
 """If a task with volumes is not stopped within this time (ns) after its node went down, it waits for the node."""
@@ -49,7 +50,7 @@ def history(service_id: str, changes: Sequence[Changes], stored: Stored, since: 
     """Return what happened since the time `since` (ns).
 
     `changes` are the latest changes of the service, its tasks, and all nodes, volumes, paths and certificates. For
-    tasks and volumes that are not in `changes`, use the times in `stored`.
+    tasks, volumes and runs that are not in `changes`, use the times in `stored`.
     """
     past = _Past(service_id, changes, stored)
     for at, task, step in sorted(_of_stored(changes, stored, since), key=lambda item: item[0]):
@@ -58,7 +59,8 @@ def history(service_id: str, changes: Sequence[Changes], stored: Stored, since: 
         # A change of a volume or path is the cause of the other changes in its entry.
         for event in sorted(entry.events, key=lambda event: not isinstance(event.object, Volume | HostPath)):
             past.take(entry.at, event)
-    return grouped(past.occurrences)
+    records = _stored_records(changes, stored.service, since)
+    return grouped(list(merge(past.occurrences, records, key=lambda item: item.at)))
 
 
 class _Past:
@@ -189,6 +191,7 @@ class _Past:
             yield removed(service)
         elif isinstance(event.old, Service):
             yield from steps(event.old, service, self._names)
+            yield from (record_step(service, record) for record in new_records(event.old, service))
         else:
             yield created(service)
 
@@ -199,7 +202,7 @@ class _Past:
         if now.state is TaskState.RUNNING and before.state < TaskState.RUNNING:
             yield Step(STARTED)
         if now.state in ENDS and before.state not in ENDS:
-            yield _end(now)
+            yield from _end(new)
         elif is_wanted(old) and not is_wanted(new) and before.state <= TaskState.RUNNING and self._service is not None:
             yield Step(STOPPED, self._stop_reason(self._service, new))
 
@@ -215,13 +218,17 @@ class _Past:
                 return reason
         if node is not None and node.spec.availability is Availability.DRAIN:
             return "the node is drained"
+        if task.scheduled_at:
+            return "its run has ended"
         if task.is_canary and task.desired_state is not TaskState.REMOVE:
             return "its canary update has ended"
         if task.spec_version != service.spec_version and task.spec != service.spec.task:
             return "replaced by a task with the new settings"
         if service.rebalance is not None and not service.rebalance.completed_at:
             return "moved by the rebalance"
-        return "fewer tasks are wanted" if task.desired_state is TaskState.REMOVE else ""
+        if task.desired_state is TaskState.REMOVE:
+            return "fewer tasks are wanted"
+        return "its main task has ended or is replaced" if task.main is not None else ""
 
 
 def _may_have_data(task: Task) -> bool:
@@ -254,7 +261,23 @@ def _of_stored(changes: Sequence[Changes], stored: Stored, since: int) -> Iterat
         if status.started_at >= since:
             yield status.started_at, task, Step(STARTED)
         if status.state in ENDS and status.timestamp >= since:
-            yield status.timestamp, task, _end(status)
+            yield from ((status.timestamp, task, step) for step in _end(task))
+
+
+def _stored_records(changes: Sequence[Changes], service: Service | None, since: int) -> Iterator[Occurrence]:
+    """Yield the stored runs, dropped times and steps of the autoscaler that are not in `changes`."""
+    if service is None or not (records := records_of(service)):
+        return
+    known = {
+        record
+        for entry in changes
+        for event in entry.events
+        if isinstance(event.object, Service) and isinstance(event.old, Service)
+        for record in new_records(event.old, event.object)
+    }
+    for record in records:
+        if record not in known and time_of(record) >= since:
+            yield Occurrence(time_of(record), record_step(service, record))
 
 
 def _new_left(event: Event) -> DataLeft | None:
@@ -263,8 +286,13 @@ def _new_left(event: Event) -> DataLeft | None:
     return event.object.left if isinstance(event.object, Volume) and event.object.left != before else None
 
 
-def _end(status: TaskStatus) -> Step:
-    return Step(ENDS[status.state], status.err or ("" if status.state is TaskState.COMPLETE else status.message))
+def _end(task: Task) -> Iterator[Step]:
+    """Yield the end of a task, unless it has completed in a cron job's run, whose result is an event of its own."""
+    status = task.status
+    if status.state is not TaskState.COMPLETE:
+        yield Step(ENDS[status.state], status.err or status.message)
+    elif not task.scheduled_at:
+        yield Step(ENDS[status.state], status.err)
 
 
 def _node_steps(event: Event, node: Node) -> Iterator[Step]:

@@ -1,0 +1,19 @@
+"""The range, the last step and the load of an autoscaled service, in JSON. Docker's API lacks them."""
+
+from core.autoscale import Autoscale
+from core.model import AutoscaleStep
+from pyswarm.daemon.wire.json_types import Json, omit_none, show_time
+
+
+def show_autoscale(settings: Autoscale, step: AutoscaleStep | None) -> Json:
+    """Return the field `Autoscale` of a service. The targets are in its labels."""
+    return {
+        "Minimum": settings.minimum,
+        "Maximum": settings.maximum,
+        "DownAfter": settings.down_after,
+        **omit_none(LastStep=step and _show_step(step)),
+    }
+
+
+def _show_step(step: AutoscaleStep) -> Json:
+    return {"Time": show_time(step.at), "From": step.before, "To": step.after, "Reason": step.reason}

@@ -3,6 +3,7 @@
 from itertools import islice
 
 from core.cron import Cron
+from core.cron_times import Schedule
 from core.model import CronResult, CronRun, CronStatus, DroppedTimes
 from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, show_time
 
@@ -11,7 +12,6 @@ _NEXT_TIMES = 3
 
 def show_cron(settings: Cron, status: CronStatus) -> Json:
     """Return the field `Cron` of a service. The first of the `NextTimes` is in the past while the job is overdue."""
-    later = islice(settings.schedule.times_after(status.next_at), _NEXT_TIMES - 1)
     return {
         "Schedule": settings.expression,
         "Timezone": settings.timezone,
@@ -19,7 +19,7 @@ def show_cron(settings: Cron, status: CronStatus) -> Json:
         "Deadline": settings.deadline,
         **omit_none(Timeout=settings.timeout),
         "Paused": settings.is_paused,
-        "NextTimes": [show_time(at) for at in (status.next_at, *later)] if status.next_at else [],
+        "NextTimes": _show_times(settings.schedule, status.next_at) if status.next_at else [],
         **omit_none(
             Run=status.run and _show_run(status.run),
             PreviousRun=status.previous and _show_run(status.previous),
@@ -34,6 +34,10 @@ def show_cron(settings: Cron, status: CronStatus) -> Json:
 
 def result_name(result: CronResult) -> str:
     return result.name.lower().replace("_", "-")
+
+
+def _show_times(schedule: Schedule, first: int) -> list[str]:
+    return [show_time(at) for at in (first, *islice(schedule.times_after(first), _NEXT_TIMES - 1))]
 
 
 def _show_run(run: CronRun) -> Json:

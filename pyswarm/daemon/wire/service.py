@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from core.autoscale import valid_autoscale
+from core.autoscale import settings_for
 from core.canary import valid_canary
 from core.clock import SECOND
 from core.cron import valid_cron
@@ -138,7 +138,7 @@ def _show_workload(service: Service) -> Json:
     spec = service.spec
     if service.cron is not None and (cron := valid_cron(spec.labels)):
         return {"Cron": show_cron(cron, service.cron)}
-    if spec.mode is ServiceMode.REPLICATED and (autoscale := valid_autoscale(spec.labels)):
+    if autoscale := settings_for(spec):
         return {"Autoscale": show_autoscale(autoscale, service.autoscale)}
     return {}
 

@@ -12,9 +12,10 @@ from core.model import MountType, Service, ServiceSpec
 from core.socket_mounts import service_notes
 from manager.control import TaskCounts, ambiguous_names
 from manager.control.address_warnings import address_warnings, bypass_warnings
-from manager.control.canaries import check_canary
-from manager.control.engine_checks import check_engine_needs, engine_warnings
+from manager.control.autoscaling import autoscale_warnings
+from manager.control.engine_checks import engine_warnings
 from manager.control.fixed_addresses import check_fixed_addresses
+from manager.control.services import check_features
 from manager.control.validation import validate_service_spec
 from manager.scheduler.unknown_keys import warnings_on
 from manager.volumes import problems
@@ -64,9 +65,8 @@ async def create(request: web.Request) -> web.Response:
     spec = with_credentials(read_service_spec(await read_body(request)), request)
     service = await rpc(cluster.create_service(spec, new_request_id(), author(request), _is_with_stack(request)))
     log_change(request, service.spec.name, "create")
-    return json_response(
-        {"ID": service.id, **omit_zero(Warnings=[*_warnings(request, spec), *_socket_notes(spec)])}, status=201
-    )
+    warnings = [*_warnings(request, spec, None, service), *_socket_notes(spec)]
+    return json_response({"ID": service.id, **omit_zero(Warnings=warnings)}, status=201)
 
 
 async def inspect(request: web.Request) -> web.Response:
@@ -96,17 +96,19 @@ async def update(request: web.Request) -> web.Response:
         if COMPLETE_SPEC_HEADER not in request.headers:
             spec = _with_omitted_fields(request, spec, body, current.spec)
         spec = with_credentials(spec, request, current)
-        await rpc(cluster.update_service(current.id, wanted, spec, author(request), _is_with_stack(request)))
+        service = await rpc(cluster.update_service(current.id, wanted, spec, author(request), _is_with_stack(request)))
         log_change(request, current.spec.name, "update")
         known = _socket_notes(current.spec)
-        warnings = [*_warnings(request, spec), *(note for note in _socket_notes(spec) if note not in known)]
+        warnings = _warnings(request, spec, current, service)
+        warnings += [note for note in _socket_notes(spec) if note not in known]
     return json_response({"Warnings": warnings or None})
 
 
 def _stored_at(request: web.Request, service_id: str, wanted: int) -> Service | None:
     """Return the service if this manager has the version `wanted`.
 
-    A version has the same spec on all managers, so this needs no read barrier, which costs a follower a round trip.
+    A version has the same spec on all managers, apart from the replicas of an autoscaled service. So this needs no
+    read barrier, which costs a follower a round trip.
     """
     view = request.app[NODE].view()
     service = view.service(service_id) if view is not None else None
@@ -129,7 +131,7 @@ def _with_omitted_fields(request: web.Request, spec: ServiceSpec, body: object, 
     return with_own_fields(spec, current, {network.id: network.spec.name for network in networks if network})
 
 
-def _warnings(request: web.Request, spec: ServiceSpec) -> list[str]:
+def _warnings(request: web.Request, spec: ServiceSpec, before: Service | None, after: Service) -> list[str]:
     """Return the warnings about a stored spec. There is no read barrier, whose failure would hide the success."""
     view = request.app[NODE].view()
     of_cluster = (
@@ -142,7 +144,8 @@ def _warnings(request: web.Request, spec: ServiceSpec) -> list[str]:
         if view is not None
         else ()
     )
-    return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in (*of_cluster, *bypass_warnings(spec)))]
+    texts = (*of_cluster, *bypass_warnings(spec), *autoscale_warnings(spec, before, after))
+    return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in texts)]
 
 
 def _socket_notes(spec: ServiceSpec) -> list[str]:
@@ -193,9 +196,7 @@ async def check(request: web.Request) -> web.Response:
     view, _ = await cluster.read_state()
     for spec in specs:
         check_fixed_addresses(view, spec)
-        current = view.service_by_name(spec.name)
-        check_canary(view, spec, current)
-        check_engine_needs(view, spec, current)
+        check_features(view, spec, view.service_by_name(spec.name))
     return json_response({"Warnings": [*ambiguous_names.of_specs(view, specs), *engine_warnings(view, specs)]})
 
 

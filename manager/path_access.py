@@ -30,6 +30,7 @@ from core.paths import (
     shared_targets,
 )
 from core.socket_mounts import normal_path
+from manager.sidecars import main_of
 from manager.store import Event, View
 from manager.store.kinds import devices_in, paths_in
 from manager.store.level import level_of
@@ -48,6 +49,8 @@ class Use(NamedTuple):
     writes: bool
     is_shared: bool
     stored: HostPath | None
+    is_single: bool
+    """Whether the service has at most one slot."""
 
     @property
     def is_global(self) -> bool:
@@ -68,11 +71,11 @@ class Use(NamedTuple):
 
         Several writers on different nodes fill their own folders, each at another time.
         """
-        fills_own = self.is_global or (not self.options.in_project and not is_single(self.service))
+        fills_own = self.is_global or (not self.options.in_project and not self.is_single)
         return self.means_one_folder and (self.is_shared or not (self.writes and fills_own))
 
 
-def is_single(service: Service) -> bool:
+def _is_single(service: Service) -> bool:
     return service.spec.mode not in _GLOBAL and (service.spec.replicas or 0) <= 1
 
 
@@ -98,7 +101,8 @@ def _use(view: View, service: Service, mount: Mount) -> Use:
     name, labels = normal_path(mount.source), service.spec.labels
     options = parse_options(labels.get(PREFIX + mount.source, ""))
     is_shared = normal_path(mount.target) in shared_targets(labels)
-    return Use(service, name, mount.target, options, not mount.read_only, is_shared, view.named(HostPath, name))
+    stored, is_single = view.named(HostPath, name), _is_single(main_of(view, service) or service)
+    return Use(service, name, mount.target, options, not mount.read_only, is_shared, stored, is_single)
 
 
 def users_of(view: View, name: str) -> list[Use]:

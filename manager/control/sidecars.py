@@ -59,6 +59,7 @@ def _obstacle(spec: ServiceSpec, sidecar: Sidecar) -> str:
         f"the label {ORDERED}": is_ordered(spec),
         "placement preferences": placement.preferences,
         "a limit of replicas per node": placement.max_replicas,
+        "a fixed address": any(network.address for network in spec.task.networks),
     }
     if used := [what for what, value in of_group.items() if value]:
         return f"it has {used[0]}, which only the main service can have: move that to {sidecar.main}"
@@ -68,7 +69,6 @@ def _obstacle(spec: ServiceSpec, sidecar: Sidecar) -> str:
         "a hostname": container.hostname,
         "DNS settings": container.dns not in (None, DNSConfig()),
         "extra hosts": container.hosts,
-        "a fixed address": any(network.address for network in spec.task.networks),
     }
     if NETWORK in sidecar.shares and (used := [what for what, value in of_network.items() if value]):
         return f"it shares the network, but has {' and '.join(used)}: move that to {sidecar.main}"

@@ -20,7 +20,10 @@ _Path = tuple[str, ...]
 
 
 class Loads(Counter[str]):
-    """Maps node ids to numbers of tasks. A slot that is being moved counts only on its new node."""
+    """Maps node ids to numbers of tasks. A slot that is being moved counts only on its new node.
+
+    A task and its sidecars count as one, because they move together.
+    """
 
     def __init__(self, view: View) -> None:
         super().__init__()
@@ -33,7 +36,7 @@ class Loads(Counter[str]):
         before = self._places.pop((service_id, slot), "")
         if before:
             self[before] -= 1
-        live = in_order(task for task in view.tasks_of_slot(service_id, slot) if is_live(task))
+        live = in_order(task for task in view.tasks_of_slot(service_id, slot) if is_live(task) and task.main is None)
         if live and live[-1].node_id:
             self._places[service_id, slot] = live[-1].node_id
             self[live[-1].node_id] += 1

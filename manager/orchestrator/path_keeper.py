@@ -5,13 +5,12 @@ from dataclasses import replace
 
 from core.ids import IdSource
 from core.model import Cluster, HostPath, HostPathSpec, Node, Service, Task, TaskSpec, TaskState
-from manager.orchestrator.restart import replace_task
+from manager.orchestrator.restart import move_if_needed
 from manager.path_access import changed_paths, tasks_using, users_of
 from manager.paths.homes import decide
 from manager.store import Event, Transaction
 from manager.store.kinds import paths_in
-from manager.tasks import is_live, node_changed
-from manager.volumes.binding import must_be_replaced
+from manager.tasks import node_changed
 from manager.worklist import Worklist
 
 MAX_PATHS = 20
@@ -76,5 +75,5 @@ class PathKeeper:
         for use in uses:
             for task in () if use.is_global else tasks_using(tx, [use]):
                 current = tx.task(task.id)
-                if current is not None and is_live(current) and must_be_replaced(tx, current):
-                    replace_task(tx, use.service, current, self._ids, now)
+                if current is not None:
+                    move_if_needed(tx, current, self._ids, now)

@@ -15,9 +15,10 @@ from core.model import Node, Rebalance, Service, Task, TaskState, UpdateOrder
 from core.units import format_duration
 from manager.orchestrator.layout import Layout, Loads
 from manager.orchestrator.update_status import is_unfinished
+from manager.sidecars import main_task_of, sidecars_run, tasks_beside
 from manager.store import Event, EventKind, Slot, Transaction, slot_of
 from manager.tasks import ended_by_itself, in_order, is_live, new_task, node_changed, want
-from manager.volumes.binding import bindings_of
+from manager.volumes.binding import group_bindings
 from manager.worklist import Timers, Worklist
 
 PROGRESS_LIMIT = 600 * SECOND
@@ -46,9 +47,9 @@ class _Run:
             self.moves[slot] = (live[0], live[-1])
             self.layout.put(slot, live[-1].node_id, former=live[0].node_id)
         else:
-            runs = live[0].status.state is TaskState.RUNNING
+            runs = _has_reached(tx, live[0], TaskState.RUNNING)
             # A task without claims may have bound volumes too. The scheduler would send its new task to their home.
-            is_bound = bool(live[0].volumes or bindings_of(tx, service, slot))
+            is_bound = bool(live[0].volumes or group_bindings(tx, service, slot))
             self.layout.put(slot, live[0].node_id, movable=runs and not is_bound)
             if not runs and not is_bound:
                 self.unsettled.add(slot)
@@ -92,11 +93,12 @@ class Rebalancer:
         elif isinstance(item, Task):
             if self._loads is not None:
                 self._loads.update_slot(tx, item.service_id, slot_of(item))
-            if (run := self._runs.get(item.service_id)) is not None:
+            service_id = main_task_of(tx, item).service_id
+            if (run := self._runs.get(service_id)) is not None:
                 run.touched.add(slot_of(item))
-                self._services.add(item.service_id)
+                self._services.add(service_id)
                 if ended_by_itself(item):
-                    self._excluded[item.service_id].add(item.node_id)
+                    self._excluded[service_id].add(item.node_id)
         elif isinstance(item, Node) and node_changed(event):
             self._services.extend(self._runs)
             self._runs.clear()
@@ -139,11 +141,12 @@ class Rebalancer:
             if is_unfinished(service) and new.spec_version == service.spec_version:
                 continue  # An update, not the rebalance, has created the new task.
             refused = new.status.state < TaskState.ASSIGNED and bool(new.status.err)
+            refused = refused or any(map(ended_by_itself, tasks_beside(tx, new)))
             if refused:
                 self._excluded[service.id].add(new.node_id)
             if stop or refused or not run.layout.is_better(new.slot):
                 want(tx, new, TaskState.SHUTDOWN)
-            elif new.status.state >= _required_state(service.rebalance):
+            elif _has_reached(tx, new, _required_state(service.rebalance)):
                 want(tx, old, TaskState.SHUTDOWN)
                 moved += 1
             run.update_slot(tx, service, slot)
@@ -181,6 +184,11 @@ def _abort_reason(service: Service, now: int) -> str:
         limit = format_duration(PROGRESS_LIMIT)
         return f"no task could be moved for {limit}: see `pyswarm service explain {service.spec.name}`"
     return ""
+
+
+def _has_reached(tx: Transaction, task: Task, state: TaskState) -> bool:
+    """A task counts as running only while its sidecars run."""
+    return task.status.state >= state and (state is not TaskState.RUNNING or sidecars_run(tx, task))
 
 
 def _required_state(rebalance: Rebalance) -> TaskState:

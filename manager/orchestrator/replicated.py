@@ -10,7 +10,7 @@ from core.ids import IdSource
 from core.model import Node, Service, ServiceMode, Task, TaskState
 from manager.orchestrator.ordered import advance, in_turn, is_ordered, waits_for_slot
 from manager.orchestrator.restart import is_filled, replace_task, restart
-from manager.sidecars import is_sidecar
+from manager.sidecars import is_sidecar, members_of
 from manager.store import Event, EventKind, Transaction, View
 from manager.tasks import (
     is_dead,
@@ -140,7 +140,7 @@ class ReplicatedOrchestrator:
             service, slots = without_canary(service), {slot: _old(tasks) for slot, tasks in slots.items()}
         filled = {slot for slot, tasks in slots.items() if is_filled(tx, service, tasks, now)}
         replicas = replicas_of(service)
-        if is_ordered(service.spec) or has_slot_volumes(tx, service):
+        if is_ordered(service.spec) or any(has_slot_volumes(tx, member) for member in members_of(tx, service)):
             self._plans[service_id] = _keep_lowest(replicas, filled, slots)
         elif len(filled) > replicas:
             surplus = islice(_removal_order(tx, service, filled, slots), len(filled) - replicas)
@@ -194,7 +194,8 @@ def _removal_order(view: View, service: Service, filled: set[int], slots: dict[i
 
     A slot that keeps the volume of the former single replica comes last.
     """
-    kept = own_slots(view, service) & filled if can_bind(view, service) else set()
+    members = (member for member in members_of(view, service) if can_bind(view, member))
+    kept = {slot for member in members for slot in own_slots(view, member)} & filled
     return chain(_scale_down_order(filled - kept, slots), sorted(kept, reverse=True))
 
 

@@ -11,6 +11,7 @@ from core.clock import SECOND
 from core.defaults import RESTART_DELAY, grace_period
 from core.ids import IdSource
 from core.model import NodeState, RestartCondition, RestartPolicy, Service, Task, TaskState
+from manager.sidecars import main_task_of
 from manager.store import PENDING, Transaction, View
 from manager.tasks import (
     ended_by_itself,
@@ -25,6 +26,7 @@ from manager.tasks import (
     successor,
     want,
 )
+from manager.volumes.binding import must_be_replaced
 
 STOP_MARGIN = 10 * SECOND
 """If an earlier task in the slot does not stop, the new task starts this long (ns) after the end of the earlier task's
@@ -88,15 +90,21 @@ def restart(tx: Transaction, service: Service, task: Task, ids: IdSource, now: i
 def replace_task(tx: Transaction, service: Service, task: Task, ids: IdSource, now: int) -> None:
     """Stop `task`, and replace it if the policy allows and the slot has no other live task.
 
-    The policy does not apply to a task with an outdated spec. A sidecar moves only with its main task, so it is kept.
+    The policy does not apply to a task with an outdated spec.
     """
-    if task.main is not None:
-        return
     service = service_for(service, task)
     allowed = is_dirty(tx, task, service) or may_replace(tx, service, task, now)
     want(tx, task, TaskState.SHUTDOWN)
     if allowed and not any(is_live(other) for other in neighbours(tx, task)):
         tx.create(successor(service, task, ids, now))
+
+
+def move_if_needed(tx: Transaction, task: Task, ids: IdSource, now: int) -> None:
+    """Replace a live task that must leave its node. For a sidecar, check and replace the whole group."""
+    task = main_task_of(tx, task)
+    service = tx.service(task.service_id)
+    if service is not None and task.main is None and is_live(task) and must_be_replaced(tx, task):
+        replace_task(tx, service, task, ids, now)
 
 
 def is_filled(view: View, service: Service, tasks: Sequence[Task], now: int) -> bool:

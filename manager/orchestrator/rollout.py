@@ -27,6 +27,7 @@ from manager.orchestrator.ordered import waits_for_slot
 from manager.orchestrator.restart import delay_of, may_replace, may_still_run
 from manager.orchestrator.update_status import early_end, state_of
 from manager.scheduler.verdicts import could_replace
+from manager.sidecars import sidecars_run, tasks_beside
 from manager.store import Slot, Transaction
 from manager.tasks import (
     ended_by_itself,
@@ -176,7 +177,7 @@ class Rollout:
             current = []
         if not current:
             self._slots.add(slot)
-            is_starting = any(task.status.state < TaskState.RUNNING for task in live)
+            is_starting = not all(_is_up(tx, task, has_rival=False) for task in live)
             if disconnected:
                 (self.starting if is_starting else self.disconnected).add(slot)
             elif not node_unusable and not self._wait_until(
@@ -187,7 +188,7 @@ class Rollout:
                     self._unsettled[slot] = None
             return
         was_replaced = was_starting or replaced
-        running = next((task for task in current if task.status.state is TaskState.RUNNING), None)
+        running = next((task for task in current if _is_up(tx, task, has_rival=len(live) > 1)), None)
         for task in current:
             if task is not (running or current[0]):
                 want(tx, task, TaskState.SHUTDOWN)
@@ -208,7 +209,7 @@ class Rollout:
             if task not in current:
                 want(tx, task, TaskState.SHUTDOWN)
         if was_replaced and slot not in self._updated:
-            started = self._running_since(slot, running, now)
+            started = self._running_since(slot, (running, *filter(is_live, tasks_beside(tx, running))), now)
             if not self._wait_until(slot, started + config.delay, now, self.delayed) and not self._wait_until(
                 slot, started + _monitor(config), now, self.monitored
             ):
@@ -234,16 +235,20 @@ class Rollout:
             and may_replace(tx, service, former, now)
         )
 
-    def _running_since(self, slot: Slot, task: Task, now: int) -> int:
+    def _running_since(self, slot: Slot, group: Sequence[Task], now: int) -> int:
+        """`group` is the new task, followed by its sidecars."""
         known = self._since.get(slot)
-        if known is None or known[0] != task.id:
-            known = self._since[slot] = (task.id, task.meta.updated_at or now)
+        if known is None or known[0] != group[0].id:
+            known = self._since[slot] = (group[0].id, max(task.meta.updated_at or now for task in group))
         return known[1]
 
     def _check_failure(
         self, tx: Transaction, service: Service, slot: Slot, tasks: Sequence[Task], monitor: int, now: int
     ) -> None:
-        """Record a failure if a task of this update did not start, or ended within `monitor` (ns) after its start."""
+        """Record a failure if a task of this update did not start, or ended within `monitor` (ns) after its start.
+
+        The failures of its sidecars count too.
+        """
         if slot in self._failed:
             return
         for task in tasks:
@@ -252,6 +257,11 @@ class Rollout:
                     continue
                 self._failed[slot] = early_end(task)
                 return
+            for sidecar in tasks_beside(tx, task):
+                is_early = ended_by_itself(sidecar) and run_time(sidecar.status) <= monitor
+                if is_early and (task.spec_version == self.version or _is_adopted(tx, service, task, sidecar)):
+                    self._failed[slot] = early_end(sidecar)
+                    return
 
     def _check_placement(self, tx: Transaction, service: Service, slot: Slot, tasks: Sequence[Task], now: int) -> None:
         """Record a new task that no node can take.
@@ -328,6 +338,28 @@ class OrderedRollout(Rollout):
             heappush(self._heap, -int(slot))
             if not any(is_live(task) and may_still_run(tx, task) for task in tx.tasks_of_slot(service.id, slot)):
                 self._unsettled[slot] = None  # its task waits for a node that is down
+
+
+def _is_up(tx: Transaction, task: Task, has_rival: bool) -> bool:
+    """Return whether the task and its sidecars run.
+
+    Unless the slot has another live task, ignore sidecars that are not restarted. The update would wait for ever.
+    """
+    if task.status.state is not TaskState.RUNNING:
+        return False
+    if has_rival:
+        return sidecars_run(tx, task)
+    return all(other.status.state is TaskState.RUNNING for other in tasks_beside(tx, task) if is_wanted(other))
+
+
+def _is_adopted(tx: Transaction, service: Service, task: Task, sidecar: Task) -> bool:
+    """Return whether the sidecar has failed during this update, in an up-to-date group that an earlier update made.
+
+    A failed main task would get the update's spec version with its restart, but a sidecar restarts alone.
+    """
+    status = service.update_status
+    is_recent = status is not None and sidecar.meta.updated_at >= status.started_at
+    return is_recent and is_live(task) and not is_dirty(tx, task, service) and sidecar.desired_state < TaskState.REMOVE
 
 
 def _has_completed_as_meant(tx: Transaction, service: Service, task: Task, slot: Sequence[Task], now: int) -> bool:

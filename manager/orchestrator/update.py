@@ -18,6 +18,7 @@ from core.model import (
     UpdateState,
 )
 from manager.ingress_network import needs_route_address
+from manager.orchestrator.group_updates import include_sidecars
 from manager.orchestrator.ordered import is_ordered
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.rollout import OrderedRollout, Rollout
@@ -31,8 +32,9 @@ from manager.orchestrator.update_status import (
     is_unfinished,
     state_of,
     wait_for,
+    write_status,
 )
-from manager.sidecars import is_sidecar
+from manager.sidecars import is_sidecar, main_of, main_task_of, sidecars_of
 from manager.store import Event, EventKind, Slot, Transaction, slot_of
 from manager.tasks import (
     in_order,
@@ -88,11 +90,13 @@ class UpdateSupervisor:
     def _observe(self, tx: Transaction, event: Event, now: int) -> None:
         item = event.object
         if isinstance(item, Task):
-            self._update_slot(tx, item.service_id, slot_of(item), now)
+            self._update_slot(tx, main_task_of(tx, item).service_id, slot_of(item), now)
         elif isinstance(item, Service):
             if event.kind is EventKind.DELETE:
                 self._rollouts.pop(item.id, None)
-            elif spec_changed(event) and not self._keeps_tasks(event.old, item):
+                others = (main_of(tx, item), *sidecars_of(tx, item.spec.name))
+                self._services.extend(other.id for other in others if other is not None)
+            elif spec_changed(event) and (is_sidecar(item) or not self._keeps_tasks(event.old, item)):
                 self._services.add(item.id)
         elif isinstance(item, Node) and node_changed(event):
             self._check_node(tx, item, now)
@@ -142,15 +146,22 @@ class UpdateSupervisor:
                 service_id, slot = self._unscanned.popleft()
                 self._update_slot(tx, service_id, slot, now)
             elif self._services:
-                self._start_rollout(tx, self._services.pop())
+                self._start_rollout(tx, self._services.pop(), now)
             else:
                 return
 
-    def _start_rollout(self, tx: Transaction, service_id: str) -> None:
+    def _start_rollout(self, tx: Transaction, service_id: str, now: int) -> None:
         service = tx.service(service_id)
-        if service is None or service.spec.mode.is_job or service.canary is not None or is_sidecar(service):
+        if service is None or service.spec.mode.is_job or service.canary is not None:
             self._rollouts.pop(service_id, None)
             return
+        if is_sidecar(service):
+            if (main := main_of(tx, service)) is not None and not is_sidecar(main):
+                self._services.add(main.id)
+            elif is_unfinished(service):
+                write_status(tx, service, None)
+            return
+        service = include_sidecars(tx, service, now)
         former = self._rollouts.get(service_id)
         downwards = is_ordered(service.spec) and state_of(service) is not UpdateState.ROLLBACK_STARTED
         kind = OrderedRollout if downwards else Rollout

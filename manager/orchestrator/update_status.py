@@ -1,6 +1,7 @@
 """Reads and writes `Service.update_status`, the state of a rolling update. The messages begin like Docker's."""
 
 import re
+from collections.abc import Sequence
 from dataclasses import replace
 
 from core.autoscale import with_kept_replicas
@@ -18,16 +19,20 @@ from core.model import (
 )
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of
 from manager.routing.ownership import route_conflict
+from manager.sidecars import is_sidecar, members_of, sidecars_of
 from manager.store import Transaction, View
 from manager.tasks import is_dirty, is_wanted
 from manager.volumes.binding import exclusive_volumes
 
 ROLLING = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 HALTED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
+IN_PROGRESS = "update in progress"
+REQUESTED_ROLLBACK = "manually requested rollback"
 CANARY_FAILED = "because of the canary's errors: "
 """Precedes the counts in the message of a rollback."""
 _WAITING = re.compile(r": task \S+ waits: .*", re.DOTALL)
 _FAILURE = re.compile(r"(?:due to failure or early termination of|because) task ([^\s:;]+):? ?(.*)", re.DOTALL)
+_UPDATE = (UpdateState.UPDATING, UpdateState.PAUSED, UpdateState.COMPLETED)
 _ROLLBACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_PAUSED, UpdateState.ROLLBACK_COMPLETED)
 
 
@@ -37,6 +42,11 @@ def state_of(service: Service) -> UpdateState:
 
 def is_unfinished(service: Service) -> bool:
     return state_of(service) in (*ROLLING, *HALTED)
+
+
+def is_forward(service: Service) -> bool:
+    """Return whether the service has an unfinished update that is no rollback."""
+    return state_of(service) in (UpdateState.UPDATING, UpdateState.PAUSED)
 
 
 def is_under_way(view: View, service: Service) -> bool:
@@ -62,14 +72,15 @@ def config_of(view: View, service: Service) -> UpdateConfig:
     if state_of(service) not in _ROLLBACK and valid_canary(service.spec.labels) is not None:
         config = replace(config, order=UpdateOrder.START_FIRST)
     if config.order is UpdateOrder.START_FIRST and (
-        exclusive_volumes(view, service) or any(network.address for network in service.spec.task.networks)
+        any(exclusive_volumes(view, member) for member in members_of(view, service))
+        or any(network.address for network in service.spec.task.networks)
     ):
         return replace(config, order=UpdateOrder.STOP_FIRST)
     return config
 
 
 def begin(tx: Transaction, service: Service, now: int) -> Service:
-    return _write(tx, service, UpdateStatus(UpdateState.UPDATING, started_at=now, message="update in progress"))
+    return write_status(tx, service, UpdateStatus(UpdateState.UPDATING, started_at=now, message=IN_PROGRESS))
 
 
 def wait_for(tx: Transaction, service: Service, reason: str) -> Service:
@@ -78,7 +89,7 @@ def wait_for(tx: Transaction, service: Service, reason: str) -> Service:
     message = f"{before}: task {reason}" if reason else before
     if _status(service).message == message:
         return service
-    return _write(tx, service, replace(_status(service), message=message))
+    return write_status(tx, service, replace(_status(service), message=message))
 
 
 def finish(tx: Transaction, service: Service, now: int) -> None:
@@ -87,7 +98,7 @@ def finish(tx: Transaction, service: Service, now: int) -> None:
     message = "rollback completed" if rolled_back else "update completed"
     if rolled_back and any(failure_of(_status(service))):
         message += f": {_WAITING.sub('', _status(service).message)}"
-    _write(tx, service, replace(_status(service), state=state, completed_at=now, message=message))
+    write_status(tx, service, replace(_status(service), state=state, completed_at=now, message=message))
 
 
 def fail(tx: Transaction, service: Service, failure: str, now: int) -> None:
@@ -97,31 +108,36 @@ def fail(tx: Transaction, service: Service, failure: str, now: int) -> None:
     """
     if state_of(service) in _ROLLBACK:
         _pause(tx, service, UpdateState.ROLLBACK_PAUSED, f"rollback paused {failure}")
-    elif config_of(tx, service).failure_action is FailureAction.ROLLBACK and service.previous_spec is not None:
-        if missing := _missing_dependencies(tx, service.previous_spec):
-            reason = f"; not rolled back, because the previous spec uses objects that no longer exist: {missing}"
-            _pause(tx, service, UpdateState.PAUSED, f"update paused {failure}{reason}")
-            return
-        if conflict := route_conflict(tx, service.previous_spec, service.spec):
-            _pause(tx, service, UpdateState.PAUSED, f"update paused {failure}; not rolled back, because {conflict}")
-            return
+        return
+    members = _changed_members(tx, service) if config_of(tx, service).failure_action is FailureAction.ROLLBACK else []
+    if obstacle := _rollback_obstacle(tx, members, failure):
+        _pause(tx, service, UpdateState.PAUSED, f"update paused {failure}; not rolled back, because {obstacle}")
+    elif any(member.previous_spec is not None for member in members):
         roll_back(tx, service, failure, now)
     else:
         _pause(tx, service, UpdateState.PAUSED, f"update paused {failure}")
 
 
 def roll_back(tx: Transaction, service: Service, failure: str, now: int) -> None:
-    assert service.previous_spec is not None
-    former = replace(
-        service,
-        spec=with_kept_replicas(service.previous_spec, service.spec),
-        spec_version=service.spec_version + 1,
-        previous_spec=None,
-        changed_by="the cluster",
-        canary=None,
-    )
-    message = f"update rolled back {failure}"
-    _write(tx, former, UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message=message))
+    """Restore the previous specs of the service and of its sidecars, as far as the update has changed them."""
+    status = UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message=f"update rolled back {failure}")
+    former = replace(service, spec_version=service.spec_version + 1)
+    for member in _changed_members(tx, service):
+        if member.previous_spec is None:
+            continue
+        restored = replace(
+            member,
+            spec=with_kept_replicas(member.previous_spec, member.spec),
+            spec_version=member.spec_version + 1,
+            previous_spec=None,
+            changed_by="the cluster",
+            canary=None,
+        )
+        if member is service:
+            former = restored
+        else:
+            tx.update(replace(restored, update_status=status))
+    write_status(tx, former, replace(status, is_for_sidecars=_is_for_sidecars(service)))
 
 
 def early_end(task: Task) -> str:
@@ -150,7 +166,7 @@ def _missing_dependencies(view: View, spec: ServiceSpec) -> str:
 
 
 def _pause(tx: Transaction, service: Service, state: UpdateState, message: str) -> None:
-    _write(tx, service, replace(_status(service), state=state, message=message))
+    write_status(tx, service, replace(_status(service), state=state, message=message))
 
 
 def _status(service: Service) -> UpdateStatus:
@@ -158,7 +174,42 @@ def _status(service: Service) -> UpdateStatus:
     return service.update_status
 
 
-def _write(tx: Transaction, service: Service, status: UpdateStatus) -> Service:
+def _is_for_sidecars(service: Service) -> bool:
+    return service.update_status is not None and service.update_status.is_for_sidecars
+
+
+def _changed_members(view: View, service: Service) -> list[Service]:
+    """Return the services whose new specs the update brings: the service itself, its sidecars, or both."""
+    sidecars = [sidecar for sidecar in sidecars_of(view, service.spec.name) if is_forward(sidecar)]
+    return sidecars if _is_for_sidecars(service) else [service, *sidecars]
+
+
+def _rollback_obstacle(view: View, members: Sequence[Service], failure: str) -> str:
+    match = _FAILURE.search(failure)
+    failed = view.task(match[1]) if match else None
+    has_previous = any(member.previous_spec is not None for member in members)
+    for member in members:
+        if member.previous_spec is None:
+            if is_sidecar(member) and (not has_previous or (failed is not None and failed.service_id == member.id)):
+                return f"the sidecar {member.spec.name} has no previous spec"
+        elif missing := _missing_dependencies(view, member.previous_spec):
+            return f"the previous spec uses objects that no longer exist: {missing}"
+        elif conflict := route_conflict(view, member.previous_spec, member.spec):
+            return conflict
+    return ""
+
+
+def _for_sidecar(status: UpdateStatus, sidecar: Service) -> UpdateStatus:
+    """Return the main service's status for a sidecar. One of the two may roll back while the other does not."""
+    phase = (_ROLLBACK if status.state in _ROLLBACK else _UPDATE).index(status.state)
+    return replace(status, state=(_UPDATE if is_forward(sidecar) else _ROLLBACK)[phase], is_for_sidecars=False)
+
+
+def write_status(tx: Transaction, service: Service, status: UpdateStatus | None) -> Service:
+    """Store the service with `status`, and return it. Copy the status to the sidecars that take part in the update."""
+    for sidecar in sidecars_of(tx, service.spec.name):
+        if status is not None and is_unfinished(sidecar):
+            tx.update(replace(sidecar, update_status=_for_sidecar(status, sidecar)))
     tx.update(replace(service, update_status=status))
     written = tx.service(service.id)
     assert written is not None

@@ -16,7 +16,7 @@ from core.model import (
     VolumeJobKind,
 )
 from core.volumes import SINCE
-from manager.orchestrator.restart import replace_task
+from manager.orchestrator.restart import move_if_needed
 from manager.sidecars import main_task_of
 from manager.store import Event, EventKind, Transaction, View
 from manager.store.level import level_of
@@ -114,7 +114,7 @@ class VolumeKeeper:
             self._volumes.extend(transfers.protect_writes_of(tx, service, task, now))
         if old is None or service is None or not can_bind(tx, service):
             return
-        if task.desired_state is TaskState.REMOVE is not old.desired_state and size_of(service) == 1:
+        if task.desired_state is TaskState.REMOVE is not old.desired_state and size_of(tx, service) == 1:
             self._services.add(service.id)  # the last replica keeps the volume of its node
         elif not task.volumes and homes.may_have_written(task) and not homes.may_have_written(old):
             self._tasks.add(task.id)
@@ -125,7 +125,7 @@ class VolumeKeeper:
         if service is None:
             return
         has_slots = any(mounted.is_per_slot for mounted in mounted_by(service, 1))
-        for slot in range(1, size_of(service) + 1) if has_slots else (1,):
+        for slot in range(1, size_of(tx, service) + 1) if has_slots else (1,):
             for mounted in mounted_by(service, slot):
                 volume = tx.named(Volume, mounted.name)
                 labels = homes.mount_labels(tx, mounted.name) if volume is not None else None
@@ -157,8 +157,7 @@ class VolumeKeeper:
                 return
         if tuple(claims) != task.volumes:
             task = tx.change(task, volumes=tuple(claims))
-        if must_be_replaced(tx, task):
-            replace_task(tx, service, task, self._ids, now)
+        move_if_needed(tx, task, self._ids, now)
 
     def _check_volume(self, tx: Transaction, volume_id: str, now: int) -> None:
         self._timers.clear(volume_id)

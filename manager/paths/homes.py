@@ -11,7 +11,6 @@ from core.paths import holds_data, may_be_created
 from manager.path_access import (
     Use,
     checks_paths,
-    is_single,
     state_on,
     tasks_using,
     uses_of,
@@ -128,7 +127,7 @@ def _home(view: View, path: HostPath, uses: Sequence[Use], states: _States, foun
     else:
         return None
     in_project = any(use.options.in_project for use in writers)
-    has_one_task = all(is_single(use.service) for use in writers)
+    has_one_task = all(use.is_single for use in writers)
     rivals = (
         [node.id for node in found] if in_project or has_one_task else [key for key in states if states[key].exists]
     )

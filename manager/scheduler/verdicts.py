@@ -2,13 +2,15 @@
 
 from collections.abc import Collection, Iterable
 
-from core.model import Node, NodeVerdict, Objection, Task
+from core.model import MainTask, Node, NodeVerdict, Objection, Task, TaskState
 from manager.path_access import admits_all, uses_of
 from manager.scheduler.advice import name_of
 from manager.scheduler.filters import filters_for
 from manager.scheduler.node_info import NodeInfo
 from manager.scheduler.nodes import Nodes
 from manager.scheduler.requirements import Requirements, RequirementsCache, current_requirements
+from manager.scheduler.sidecars import joint_requirements, unplaced_sidecars
+from manager.sidecars import main_task_of, shares_of, sidecars_of
 from manager.store import View
 
 
@@ -29,7 +31,7 @@ def _verdicts(
         mirror.update_suspect(mirror.put(node))
     for task in tasks:
         mirror.observe(task)
-    requirements = current_requirements(wanted, view)
+    requirements = joint_requirements([current_requirements(task, view) for task in _group_of(view, wanted)])
     return tuple(_verdict(info, wanted.service_id, requirements) for info in sorted(mirror, key=name_of))
 
 
@@ -38,7 +40,7 @@ def could_replace(view: View, task: Task, other: Task, suspects: Collection[str]
     node = view.node(other.node_id)
     if node is None or task.node_id not in ("", node.id):
         return False
-    left = (held for held in view.tasks_of_node(node.id) if held.id != other.id)
+    left = (held for held in view.tasks_of_node(node.id) if main_task_of(view, held).id != other.id)
     (verdict,) = _verdicts([node], left, suspects, task, view)
     return not verdict.objections
 
@@ -49,6 +51,18 @@ def objections_on(view: View, task: Task, node: Node) -> tuple[Objection, ...]:
     if admits_all(uses_of(view, view.service(task.service_id), task.spec), node):
         return verdict.objections
     return (*verdict.objections, Objection("paths", ("lacks a path that the task mounts",)))
+
+
+def _group_of(view: View, task: Task) -> list[Task]:
+    """Return the task, and the tasks that need a node together with it. For an example, they are examples too."""
+    if task.id:
+        main = main_task_of(view, task)
+        return [main, *unplaced_sidecars(view, main)] if main.status.state < TaskState.ASSIGNED else [task]
+    sidecars = (
+        Task(service_id=item.id, service_name=item.spec.name, spec=item.spec.task, main=MainTask("", shares_of(item)))
+        for item in sidecars_of(view, task.service_name)
+    )
+    return [task, *sidecars]
 
 
 def _verdict(info: NodeInfo, service_id: str, requirements: Requirements) -> NodeVerdict:

@@ -19,6 +19,7 @@ from core.model import (
 )
 from core.volumes import MOVE_ON_DRAIN, SINCE, Policy, Sharing, settings_of
 from manager.path_access import is_only_place
+from manager.sidecars import main_of, members_of, tasks_beside
 from manager.store import View
 from manager.store.kinds import TEMPLATED
 from manager.store.level import level_of
@@ -63,13 +64,27 @@ def bindings_of(view: View, service: Service, slot: int, spec: TaskSpec | None =
     return [binding for binding in found if binding is not None]
 
 
+def group_bindings(view: View, service: Service, slot: int) -> list[Binding]:
+    """Return the bound volumes of all members of the slot's group."""
+    return [binding for member in _members(view, service) for binding in bindings_of(view, member, slot)]
+
+
+def _leader(view: View, service: Service) -> Service:
+    """Return the service whose number of slots and update order apply."""
+    return main_of(view, service) or service
+
+
+def _members(view: View, service: Service) -> list[Service]:
+    return members_of(view, _leader(view, service))
+
+
 def _binding(view: View, service: Service, slot: int, mounted: Mounted) -> Binding | None:
     volume = view.named(Volume, mounted.name)
     if mounted.options != "" or (volume is None and any(local.options for _, local in present(view, mounted.name))):
         return None
     labels = volume.labels if volume is not None else mounted.labels
     policy, shares = policy_of(view, labels), settings_of(labels).sharing is Sharing.ALL
-    if policy is Policy.ANY or (policy is Policy.PREFER and starts_first(service) and not shares):
+    if policy is Policy.ANY or (policy is Policy.PREFER and starts_first(view, service) and not shares):
         return None
     is_alone = mounted.is_per_slot or _has_one_slot(view, service)
     if not (is_alone or shares) and volume is not None and volume.service_name == service.spec.name:
@@ -83,25 +98,27 @@ def _binding(view: View, service: Service, slot: int, mounted: Mounted) -> Bindi
     return Binding(mounted, volume, policy, is_owner, is_shared=shares or not is_owner)
 
 
-def starts_first(service: Service) -> bool:
-    return service.spec.update is not None and service.spec.update.order is UpdateOrder.START_FIRST
+def starts_first(view: View, service: Service) -> bool:
+    config = _leader(view, service).spec.update
+    return config is not None and config.order is UpdateOrder.START_FIRST
 
 
-def size_of(service: Service) -> int:
+def size_of(view: View, service: Service) -> int:
     """Return the number of slots that the service should have."""
+    service = _leader(view, service)
     return service.spec.completions if service.spec.mode.is_job else replicas_of(service)
 
 
 def _has_one_slot(view: View, service: Service) -> bool:
     """Return false also while the service is being scaled down to one replica."""
-    if size_of(service) > 1:
+    if size_of(view, service) > 1:
         return False
-    filled = (tasks for tasks in view.slots(service.id).values() if any(map(is_wanted, tasks)))
+    filled = (tasks for tasks in view.slots(_leader(view, service).id).values() if any(map(is_wanted, tasks)))
     return len(list(islice(filled, 2))) < 2
 
 
 def _kept_slot(view: View, service: Service, volume: Volume) -> int:
-    exists = volume.slot <= size_of(service) or any(map(is_wanted, view.tasks_of_slot(service.id, volume.slot)))
+    exists = volume.slot <= size_of(view, service) or any(map(is_wanted, view.tasks_of_slot(service.id, volume.slot)))
     return volume.slot if exists else 1
 
 
@@ -142,7 +159,7 @@ def slots_using(view: View, name: str) -> Iterator[tuple[Service, int, Mounted]]
         for slot in slots if service.id in templated else (1,):
             mounted = next((mounted for mounted in mounted_by(service, slot) if mounted.name == name), None)
             if mounted is not None:
-                if not mounted.is_per_slot or slot <= size_of(service):
+                if not mounted.is_per_slot or slot <= size_of(view, service):
                     yield service, slot, mounted
                 break
 
@@ -181,12 +198,12 @@ def claimants(view: View, volume: Volume) -> list[Task]:
 
 
 def group_of(view: View, volume: Volume) -> list[Volume]:
-    """Return the volume, and all volumes of its home that must stay with it because a task uses both."""
+    """Return the volume, and all volumes of its home that must stay with it because a task or a group uses both."""
     group, unchecked = {volume.id: volume}, [volume]
     while unchecked:
         for service, slot, mounted in slots_using(view, unchecked.pop().spec.name):
             for each in {slot} if mounted.is_per_slot else _slots_to_check(view, service):
-                bindings = bindings_of(view, service, each) if can_bind(view, service) else []
+                bindings = group_bindings(view, service, each) if can_bind(view, service) else []
                 if all(binding.mounted.name != mounted.name for binding in bindings):
                     continue
                 for other in (binding.volume for binding in bindings):
@@ -198,7 +215,7 @@ def group_of(view: View, volume: Volume) -> list[Volume]:
 
 def _slots_to_check(view: View, service: Service) -> set[int]:
     if has_slot_volumes(view, service):
-        return set(range(1, size_of(service) + 1))
+        return set(range(1, size_of(view, service) + 1))
     return {1, *own_slots(view, service)}
 
 
@@ -220,18 +237,20 @@ def must_be_replaced(view: View, task: Task) -> bool:
     """Return whether a task must leave its node because the node is down, drained or removed.
 
     A task stays on a node that is down if no other node may take it: the task may still run there. It stays on a
-    drained node until its volumes have moved.
+    drained node until its volumes have moved. The volumes and paths of its sidecars count too.
     """
     node = view.node(task.node_id)
     if not task.node_id or not must_leave(node):
         return False
     if node is None or not is_live(task):
         return True
-    if node.spec.availability is not Availability.DRAIN and is_only_place(view, task):
+    group = [task, *filter(is_wanted, tasks_beside(view, task))]
+    if node.spec.availability is not Availability.DRAIN and any(is_only_place(view, member) for member in group):
         return False
-    if not task.volumes:
+    claims = [claim for member in group for claim in member.volumes]
+    if not claims:
         return True
-    volumes = [volume for claim in task.volumes if (volume := view.get(Volume, claim.volume_id)) is not None]
+    volumes = [volume for claim in claims if (volume := view.get(Volume, claim.volume_id)) is not None]
     if node.spec.availability is Availability.DRAIN and not any(leaves_with_drain(view, each) for each in volumes):
         return True
     is_down = node.status.state is NodeState.DOWN

@@ -201,7 +201,7 @@ def of_spec(view: View, spec: ServiceSpec) -> list[str]:
     if level_of(view) < SINCE:
         return ["volumes do not stay with their tasks until all managers have this version of pyswarm"]
     found = [text for mounted in mounted_by(service, 1) for text in _of_mount(view, service, mounted)]
-    if starts_first(service) and (names := exclusive_volumes(view, service)):
+    if starts_first(view, service) and (names := exclusive_volumes(view, service)):
         found.append(
             f"updates stop the old task first, because two tasks would write to volume {names[0]}. If that is safe, "
             f"give the volume the label {SHARING}=all"
@@ -222,20 +222,20 @@ def _of_mount(view: View, service: Service, mounted: Mounted) -> Iterator[str]:
     if settings.backup is not None and (reason := why_no_target(view, settings.backup.target)):
         yield f"volume {name} gets no backups: {reason}"
     is_plain = mounted.options == "" and not any(local.options for _, local in present(view, name))
-    last_slot = max(size_of(service), 1) if can_bind(view, service) else 0
+    last_slot = max(size_of(view, service), 1) if can_bind(view, service) else 0
     if any(item.mounted.name == name for item in bindings_of(view, service, 1 if mounted.is_per_slot else last_slot)):
         return
     if volume is None and not mounted.is_read_only and (settings.backup or settings.standby):
         yield f"volume {name} gets no backups and no standby copy, because it is not bound to one node"
     if not is_plain or not last_slot or policy is Policy.ANY or mounted.is_read_only:
         return
-    if size_of(service) > 1 and not mounted.is_per_slot:
+    if size_of(view, service) > 1 and not mounted.is_per_slot:
         yield (
             f"volume {name} has separate data on each node, because the service has several replicas. For one volume "
             f"per replica, add {{{{.Task.Slot}}}} to its name; for one volume on one node, give it the label "
             f"{SHARING}=all"
         )
-    elif starts_first(service):
+    elif starts_first(view, service):
         yield (
             f"volume {name} does not stay with its task, because the service starts new tasks first and the placement "
             "is prefer. Set the placement pin, or use the update order stop-first"
@@ -246,7 +246,7 @@ def plan_of(view: View, spec: ServiceSpec) -> list[str]:
     """Describe where the bound volumes of a service with this spec are."""
     service = _as_service(view, spec)
     found: dict[str, str] = {}
-    for slot in range(1, min(size_of(service), _MOST) + 1) if can_bind(view, service) else ():
+    for slot in range(1, min(size_of(view, service), _MOST) + 1) if can_bind(view, service) else ():
         for binding in bindings_of(view, service, slot):
             name, volume = binding.mounted.name, binding.volume
             policy = policy_of(view, {**binding.mounted.labels, **(volume.spec.labels if volume else {})})
@@ -301,7 +301,8 @@ def homed_on(view: View, node_id: str) -> list[Volume]:
 
 def objections_to(view: View, service: Service, task: Task, node_id: str) -> tuple[Objection, ...]:
     """Return why its volumes keep a task from the node. A task without a slot stands for the service's next task."""
-    slot = task.slot or (size_of(service) + 1 if has_slot_volumes(view, service) else max(size_of(service), 1))
+    size = size_of(view, service)
+    slot = task.slot or (size + 1 if has_slot_volumes(view, service) else max(size, 1))
     bindings = bindings_of(view, service, slot, task.spec) if can_bind(view, service) else []
     volumes = (binding.volume for binding in bindings if binding.volume is not None and binding.policy.waits)
     elsewhere = [volume for volume in volumes if volume.has_data and volume.node_id not in ("", node_id)]

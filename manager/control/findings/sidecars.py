@@ -1,0 +1,92 @@
+"""Findings about sidecars, for the sidecar's own service and for its main service."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from core.model import Service, Task, TaskState
+from core.sidecars import NETWORK, valid_sidecar
+from core.words import pluralize
+from manager.control.findings.failures import failures
+from manager.control.findings.finding import Finding, Kind, Severity
+from manager.control.findings.placement import is_waiting, unplaced
+from manager.control.findings.tasks import assigned
+from manager.orchestrator.update_status import is_forward
+from manager.sidecars import main_of, main_task_of, shares_of, sidecars_of, tasks_beside
+from manager.store import View
+from manager.tasks import is_live, is_wanted, newest
+
+
+def in_run_of_main(view: View, service: Service) -> Service:
+    """Return the sidecar of a job with that job's present run, to which its tasks belong. Return others unchanged."""
+    main = main_of(view, service)
+    return service if main is None else replace(service, job_status=main.job_status)
+
+
+def of_sidecar(view: View, service: Service, now: int) -> Iterator[Finding]:
+    """Yield what the main service means for a sidecar's tasks."""
+    name, sidecar, main = service.spec.name, valid_sidecar(service.spec.labels), main_of(view, service)
+    if sidecar is None:
+        return
+    if main is None:
+        message = f"{name} waits for its main service {sidecar.main}, which does not exist"
+        yield Finding(Kind.SIDECAR, Severity.ERROR, message, f"create {sidecar.main}, or remove {name}")
+        return
+    mains, see = _live(view, main), f"see `pyswarm service explain {main.spec.name}`"
+    if not mains:
+        yield Finding(Kind.SIDECAR, Severity.NOTE, f"{name} has no task, because {main.spec.name} has none", see)
+    elif main.wait_reason or main.error:
+        yield from (replace(item, kind=Kind.SIDECAR, remedy=see) for item in unplaced(view, main, mains, now))
+    elif starting := sum(task.status.state < TaskState.RUNNING for task in mains):
+        message = f"{starting} of {len(mains)} main {pluralize(len(mains), 'task')} not running yet"
+        yield Finding(Kind.SIDECAR, Severity.PROGRESS, message, see)
+    yield from _not_restarted(view, service, main, mains)
+
+
+def of_main(view: View, service: Service, now: int) -> Iterator[Finding]:
+    """Yield the problems of the service's sidecars, such as `sidecar proxy: 2 tasks failed ...`."""
+    for sidecar in sidecars_of(view, service.spec.name):
+        # The main service's own findings explain the groups that have no node.
+        live = [task for task in _live(view, sidecar) if not is_waiting(main_task_of(view, task))]
+        found = (
+            *unplaced(view, sidecar, live, now),
+            *failures(view, in_run_of_main(view, sidecar), now),
+            *_not_restarted(view, sidecar, service, _live(view, service)),
+            *assigned(view, [task for task in live if _has_started(main_task_of(view, task))], now),
+        )
+        for item in found:
+            if item.severity is not Severity.NOTE:
+                yield replace(item, kind=Kind.SIDECAR, message=f"sidecar {sidecar.spec.name}: {item.message}")
+
+
+def ways_out_of_pause(view: View, service: Service) -> str:
+    """Return the remedy for a paused update that has changed sidecars of the service; empty for other updates."""
+    return "; ".join(
+        f"correct the sidecar {name}, or "
+        + (f"return to its previous spec: pyswarm service rollback {name}" if sidecar.previous_spec else "remove it")
+        for sidecar in sidecars_of(view, service.spec.name)
+        for name in (sidecar.spec.name,)
+        if is_forward(sidecar)
+    )
+
+
+def _live(view: View, service: Service) -> list[Task]:
+    return [task for task in view.tasks_of_service(service.id) if is_live(task)]
+
+
+def _has_started(task: Task) -> bool:
+    return task.status.state >= TaskState.STARTING
+
+
+def _not_restarted(view: View, sidecar: Service, main: Service, mains: list[Task]) -> Iterator[Finding]:
+    lasts = (newest(other for other in tasks_beside(view, task) if other.service_id == sidecar.id) for task in mains)
+    ended = [task for task in lasts if task is not None and not is_wanted(task)]
+    if not ended:
+        return
+    count = f"{len(ended)} {pluralize(len(ended), 'task')}"
+    message = f"{count} ended and will not be restarted, because of the restart policy"
+    blocks_traffic = NETWORK in shares_of(sidecar) and not main.spec.mode.is_job
+    if blocks_traffic:
+        message += f"; without this sidecar, a task of {main.spec.name} gets no traffic"
+    is_error = blocks_traffic or any(task.status.state is not TaskState.COMPLETE for task in ended)
+    again = f"to start new groups: pyswarm service update --force {main.spec.name}"
+    yield Finding(Kind.NOT_RESTARTED, Severity.ERROR if is_error else Severity.NOTE, message, again)

@@ -28,6 +28,12 @@ def check_sidecar(view: View, spec: ServiceSpec, service: Service | None) -> Non
             f"the label {SIDECAR_OF} of service {spec.name} cannot be added, changed or removed: remove the service, "
             "then create it again"
         )
+    check_group(view, spec)
+
+
+def check_group(view: View, spec: ServiceSpec) -> None:
+    """Raise InvalidArgument if `spec` does not suit its main service or its sidecars. Wrong labels are ignored."""
+    sidecar = valid_sidecar(spec.labels)
     pairs = [(spec, other.spec) for other in sidecars_of(view, spec.name)]
     if sidecar is not None:
         if reason := _obstacle(spec, sidecar):

@@ -70,6 +70,8 @@ class NetworkTable:
         """Ids of nodes with FEATURE."""
         self._encrypting: set[str] = set()
         """Ids of those of them that receive encrypted networks."""
+        self._withheld: set[str] = set()
+        """Tasks that get no connections because of a sidecar. Some nodes may not know this yet when they must stop."""
         self._without_key: set[str] = set()
         """Ids of tasks and attached containers that are in an encrypted network, while their node has no key."""
         self.tunnel_versions: dict[str, int] = {}
@@ -237,10 +239,11 @@ class NetworkTable:
         if not task.addresses and task.id not in self._peers:
             return set()
         node = view.node(task.node_id) if view is not None else None
-        peers = {}
-        if view is not None and node is not None:
-            peers = self._with_tunnel(peers_of(task, node, self._ingress, may_serve(view, task)), node)
+        is_allowed = view is None or may_serve(view, task)
+        peers = self._with_tunnel(peers_of(task, node, self._ingress, is_allowed), node) if node is not None else {}
         self._note_progress(task, self._peers.get(task.id, {}), peers, effect)
+        is_withheld = peers and not is_allowed and task.desired_state < TaskState.SHUTDOWN
+        (self._withheld.add if is_withheld else self._withheld.discard)(task.id)
         return self._set_peers(task.id, task.node_id, peers, version, effect)
 
     def _update_container(
@@ -318,7 +321,8 @@ class NetworkTable:
             if new:
                 effect.starting.setdefault(new, []).append(task.id)
         elif task.status.state is TaskState.RUNNING and task.desired_state >= TaskState.SHUTDOWN:
-            served = tuple(sorted(key for key in peers if key not in old or old[key].serving))
+            withheld = peers.keys() - self._ingress if task.id in self._withheld else ()
+            served = tuple(sorted(key for key in peers if key not in old or old[key].serving or key in withheld))
             if served:
                 effect.stopping.setdefault(served, []).append(task.id)
 

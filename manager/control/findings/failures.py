@@ -78,7 +78,7 @@ def not_restarted(view: View, service: Service, now: int) -> Iterator[Finding]:
     ]
     failed, name = sum(task.status.state is not TaskState.COMPLETE for task in ended), service.spec.name
     if service.spec.mode.is_job:
-        if failed:
+        if failed and service.cron is None:  # `of_cron_job` reports the whole run
             message = f"the job has failed: its restart policy does not retry {failed} {pluralize(failed, 'task')}"
             again = f"to run the job again: pyswarm service update --force {name}"
             yield Finding(Kind.NOT_RESTARTED, Severity.ERROR, message, again)

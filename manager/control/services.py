@@ -31,11 +31,13 @@ from manager.control.proxied_ports import check_proxied_ports
 from manager.control.references import check_references
 from manager.control.router import refuse_router, refuse_router_name
 from manager.control.routes import SpecChange, check_routes, with_route_ports
+from manager.control.sidecars import check_group, check_sidecar
 from manager.orchestrator.canary_status import stop_canaries, store_update
 from manager.orchestrator.start_conditions import wait_reason
-from manager.orchestrator.update_status import HALTED, is_unfinished, state_of
+from manager.orchestrator.update_status import HALTED, REQUESTED_ROLLBACK, is_unfinished, state_of
 from manager.paths.commands import check_limit
 from manager.routing.ports import own_ports
+from manager.sidecars import is_sidecar
 from manager.store import Transaction, View
 
 
@@ -118,11 +120,12 @@ def rollback_service(
     _check_ports(tx, service_id, service.previous_spec)
     check_fixed_addresses(tx, service.previous_spec)
     check_references(tx, service.previous_spec)
+    check_group(tx, service.previous_spec)
     if service.spec.mode.is_job:
         check_cron(tx, service.previous_spec)
         tx.update(updated_job(tx, service, with_spec(service, service.previous_spec, None, by), now, is_rollback=True))
         return
-    status = UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message="manually requested rollback")
+    status = UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message=REQUESTED_ROLLBACK)
     stop_canaries(tx, service)
     spec = with_kept_replicas(service.previous_spec, service.spec)
     tx.update(replace(with_spec(service, spec, status, by), canary=None))
@@ -142,6 +145,8 @@ def rebalance_service(tx: Transaction, ref: str, max_unavailable: int, order: Up
         raise InvalidArgument("max-unavailable must be at least 1: it is the number of tasks to move at a time")
     if service.spec.mode is not ServiceMode.REPLICATED:
         raise InvalidArgument(f"cannot rebalance {service.spec.name}: it is not a replicated service")
+    if is_sidecar(service):
+        raise InvalidArgument(f"cannot rebalance {service.spec.name}: it is a sidecar, so rebalance its main service")
     if is_unfinished(service):
         paused = ", and the update is paused" if state_of(service) in HALTED else ""
         raise FailedPrecondition(f"service {service.spec.name} is being updated{paused}: rebalance it after the update")
@@ -164,6 +169,7 @@ def check_features(view: View, spec: ServiceSpec, current: Service | None) -> No
     check_canary(view, spec, current)
     check_cron(view, spec)
     check_engine_needs(view, spec, current)
+    check_sidecar(view, spec, current)
 
 
 def ingress_bindings(service: Service) -> set[Binding]:

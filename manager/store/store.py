@@ -7,9 +7,12 @@ from functools import lru_cache
 from core.errors import FailedPrecondition
 from core.levels import LEVEL
 from core.model import Cluster, Meta, Node, Service, StoreObject
+from core.sidecars import SIDECAR_OF
+from core.sidecars import SINCE as SIDECARS_SINCE
 from manager.store.entry import decode_entry, with_omitted_data
 from manager.store.events import Commit, Event, EventKind
 from manager.store.fast_replace import changed
+from manager.store.level import level_of
 from manager.store.snapshot import Frozen, thaw
 from manager.store.tables import Tables
 from manager.store.transaction import Change, Transaction
@@ -101,9 +104,28 @@ class Store(View):
         before = self._tables.get(type(item), item.id)
         item = with_omitted_data(item, before)
         created_at = before.meta.created_at if before is not None else now
-        meta = before.meta if before is not None and _is_report(item, before) else _meta(index, created_at, now)
+        if before is not None and (_is_report(item, before) or self._is_group_progress(item, before)):
+            meta = before.meta
+        else:
+            meta = _meta(index, created_at, now)
         stamped = changed(item, meta=meta)
         return Event(change.kind, stamped, self._tables.put(stamped))
+
+    def _is_group_progress(self, item: StoreObject, before: StoreObject) -> bool:
+        """Return whether only the progress of an update has changed, for a sidecar or a service with sidecars.
+
+        Such a change keeps the version, because Docker's client reads all versions before it updates the first member.
+        """
+        if (
+            not (isinstance(item, Service) and isinstance(before, Service))
+            or item.update_status == before.update_status
+        ):
+            return False
+        is_member = SIDECAR_OF in item.spec.labels or self.find(Service, "main", item.spec.name.lower())
+        if not is_member or level_of(self) < SIDECARS_SINCE:
+            return False
+        former = changed(item, meta=before.meta, update_status=before.update_status, spec_version=before.spec_version)
+        return former == before
 
     def _notify(self, commit: Commit) -> None:
         for watcher in tuple(self._watchers):

@@ -2,7 +2,17 @@
 
 from collections.abc import Iterator, Sequence
 
-from core.autoscale import DOWN_AFTER, LABEL, READY_AFTER, Autoscale, Hold, Metric, autoscale_of, describe_load
+from core.autoscale import (
+    DOWN_AFTER,
+    LABEL,
+    READY_AFTER,
+    Autoscale,
+    Hold,
+    Metric,
+    autoscale_of,
+    describe_load,
+    idle_loads,
+)
 from core.label_families import InvalidLabel
 from core.model import Service, ServiceMode
 from core.model.autoscale import AutoscaleStatus
@@ -30,6 +40,10 @@ def of_autoscaler(service: Service, statuses: Sequence[AutoscaleStatus], now: in
         return
     if not replicas_of(service):
         yield Finding(Kind.AUTOSCALE, Severity.NOTE, f"{spec.name} is not autoscaled while it has 0 replicas")
+        return
+    if lacking := [Metric(load.metric).label for load in idle_loads(settings, spec) if not load.target]:
+        message = f"the percentage in {lacking[0]} refers to a reservation, and {spec.name} has none"
+        yield Finding(Kind.AUTOSCALE, Severity.WARNING, message, "add the reservation, or give an absolute target")
         return
     # A decision can be 15 s old, and so from before the service was started again.
     known = (status for status in statuses if status.service_id == service.id and status.hold != Hold.STOPPED)

@@ -44,6 +44,7 @@ _LATE_MODULES = (
     "pyswarm.daemon.metrics.images",
     "pyswarm.daemon.metrics.routes",
     "pyswarm.daemon.metrics.volumes",
+    "pyswarm.daemon.metrics.workloads",
 )
 
 log = logs.logger("node")

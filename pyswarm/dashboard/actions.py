@@ -6,16 +6,22 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from core.autoscale import LABEL as AUTOSCALE
+from core.autoscale import PARSERS
+from core.cron import PAUSED
 from core.errors import FailedPrecondition, InvalidArgument, NotFound
 from core.volumes import Policy, Sharing, settings_of
 from core.words import pluralize, shortened
+from pyswarm.client.workloads import main_of, with_kept_count
 from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.dashboard.views.autoscale import range_of
 from pyswarm.dashboard.views.buttons import digest, fingerprint
 from pyswarm.dashboard.views.canary import errors_text
 from pyswarm.dashboard.views.problems import explanation_of
 from pyswarm.dashboard.views.reasons import with_commands
 from pyswarm.dashboard.views.settings import difference
-from pyswarm.dashboard.views.tasks import counts_of, is_wanted, node_name
+from pyswarm.dashboard.views.sidecars import sidecar_names
+from pyswarm.dashboard.views.tasks import counts_of, is_between_runs, is_wanted, node_name
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_on
 
 _IMAGE = re.compile(r"[a-zA-Z0-9][\w.:/@-]{0,999}", re.ASCII)
@@ -85,7 +91,9 @@ def _scale(cluster: Cluster, service: Json, value: str) -> Plan:
         raise InvalidArgument("give a number of tasks, such as 3")
     wanted, name = int(value), service["Spec"]["Name"]
     now = counts_of(cluster, service).desired
-    if wanted == now:
+    if "Autoscale" in service and wanted:
+        effect = f"Starts the service within its range of {range_of(service)} tasks. The number then follows the load."
+    elif wanted == now:
         effect = "Changes nothing."
     elif wanted == 0:
         stopped = "its task" if now == 1 else f"all {now} tasks"
@@ -95,6 +103,33 @@ def _scale(cluster: Cluster, service: Json, value: str) -> Plan:
     else:
         effect = f"Starts {wanted - now} more {pluralize(wanted - now, 'task')}."
     return Plan(("service", "scale", f"{name}={wanted}"), effect, is_risky=wanted == 0, flags=_DETACH)
+
+
+def _change_range(cluster: Cluster, service: Json, value: str) -> Plan:
+    least, most = PARSERS[AUTOSCALE](value)
+    now = counts_of(cluster, service).desired
+    wanted = min(max(now, least), most)
+    first = f"Keeps {now} {pluralize(now, 'task')}" if wanted == now else f"Goes from {now} to {wanted} tasks"
+    later = "whatever the load" if least == most else "then follows the load"
+    command = ("service", "update", "--label-add", f"{AUTOSCALE}={least}-{most}", service["Spec"]["Name"])
+    return Plan(command, f"{first}, {later}.", flags=_DETACH)
+
+
+def _run_now(cluster: Cluster, service: Json, value: str) -> Plan:
+    is_running = "Cron" in service and not is_between_runs(service)
+    effect = "Stops the current run, and starts a new one." if is_running else "Starts a run now."
+    command = ("service", "update", "--force", service["Spec"]["Name"])
+    return Plan(command, f"{effect} The schedule stays as it is.", is_risky=is_running, flags=_DETACH)
+
+
+def _pause(cluster: Cluster, service: Json, value: str) -> Plan:
+    effect = "Starts no scheduled runs until you resume the job. A current run continues."
+    return Plan(("service", "update", "--label-add", f"{PAUSED}=true", service["Spec"]["Name"]), effect, flags=_DETACH)
+
+
+def _resume(cluster: Cluster, service: Json, value: str) -> Plan:
+    effect = "Runs the job again from its next scheduled time. Times during the pause get no run."
+    return Plan(("service", "update", "--label-rm", PAUSED, service["Spec"]["Name"]), effect, flags=_DETACH)
 
 
 def _change_image(cluster: Cluster, service: Json, value: str) -> Plan:
@@ -112,7 +147,9 @@ def _restart(cluster: Cluster, service: Json, value: str) -> Plan:
 def _roll_back(cluster: Cluster, service: Json, value: str) -> Plan:
     if not service.get("PreviousSpec"):
         raise FailedPrecondition("the service has no previous settings")
-    changed = difference(service["Spec"], service["PreviousSpec"], cluster.network_names)
+    changed = difference(
+        service["Spec"], with_kept_count(service["PreviousSpec"], service["Spec"]), cluster.network_names
+    )
     effect = f"Restores the previous settings: {changed}." if changed else "Replaces the tasks, with the same settings."
     # If somebody changes the service before the command reads it, the command must not undo that change.
     flags = (*_DETACH, f"--if-version={service['Version']['Index']}")
@@ -134,6 +171,8 @@ def _rebalance(cluster: Cluster, service: Json, value: str) -> Plan:
 def _remove(cluster: Cluster, service: Json, value: str) -> Plan:
     now = counts_of(cluster, service).running
     effect = f"Stops {now} {pluralize(now, 'task')} and deletes the service with its settings."
+    if sidecars := sidecar_names(cluster, service):
+        effect += f" The tasks of {', '.join(sidecars)} stop too."
     return Plan(("service", "rm", service["Spec"]["Name"]), effect, is_risky=True)
 
 
@@ -195,6 +234,10 @@ def _availability(cluster: Cluster, node: Json, value: str, effect: str, is_risk
 
 _PLANS: Mapping[tuple[str, str], Callable[[Cluster, Json, str], Plan]] = {
     ("services", "scale"): _scale,
+    ("services", "range"): _change_range,
+    ("services", "run"): _run_now,
+    ("services", "pause"): _pause,
+    ("services", "resume"): _resume,
     ("services", "image"): _change_image,
     ("services", "restart"): _restart,
     ("services", "rollback"): _roll_back,
@@ -208,6 +251,17 @@ _PLANS: Mapping[tuple[str, str], Callable[[Cluster, Json, str], Plan]] = {
 
 def _replacement(cluster: Cluster, service: Json) -> str:
     """Return how an update replaces the tasks."""
+    own = service
+    if main := main_of(own["Spec"]):
+        service = cluster.service_named(main)  # its settings decide how the group is replaced
+    if service is None:
+        return "Replaces no task, because the main service does not exist."
+    if "Cron" in service:
+        return "Applies from the next run. Starts and stops no run."
+    group = [
+        name for name in (service["Spec"]["Name"], *sidecar_names(cluster, service)) if name != own["Spec"]["Name"]
+    ]
+    others = f" The tasks of {', '.join(group)} beside them are replaced too." if group else ""
     config, counts = service["Spec"].get("UpdateConfig") or {}, counts_of(cluster, service)
     at_once = config.get("Parallelism", 1)
     pace = f"{at_once} at a time" if at_once else "all at once"
@@ -215,7 +269,7 @@ def _replacement(cluster: Cluster, service: Json) -> str:
         map(_has_one_writer, volumes_of(cluster, [service]))
     )
     order = ", each new one before the old one stops" if starts_first else ""
-    return f"Replaces {counts.desired} {pluralize(counts.desired, 'task')}, {pace}{order}."
+    return f"Replaces {counts.desired} {pluralize(counts.desired, 'task')}, {pace}{order}.{others}"
 
 
 def _has_one_writer(volume: Json) -> bool:

@@ -35,6 +35,14 @@ class Cluster:
     lost_reason: str = ""
     managers: list[str] = field(default_factory=list)
     """The addresses of managers if this node is a worker."""
+    _ids: dict[str, str] = field(default_factory=dict, init=False, compare=False)
+    """A cache for `service_named`."""
+
+    def service_named(self, name: str) -> Json:
+        """Return the service with this name in any case, or None."""
+        if self._ids.get(name.lower()) not in self.services:
+            self._ids = {item["Spec"]["Name"].lower(): item["ID"] for item in self.services.values()}
+        return self.services.get(self._ids.get(name.lower(), ""))
 
     @property
     def network_names(self) -> dict[str, str]:

@@ -16,6 +16,7 @@ from pyswarm.daemon.metrics.containers import SampleCollector
 from pyswarm.daemon.metrics.images import image_metrics
 from pyswarm.daemon.metrics.routes import RouteCollector, TrafficCollector
 from pyswarm.daemon.metrics.server import NodeCollector
+from pyswarm.daemon.metrics.workloads import WorkloadCollector
 from scripts.reference.markdown import code, escaped, table
 from worker.usage.sample import Machine, Sample
 
@@ -38,6 +39,9 @@ def blocks() -> Iterator[str]:
     yield "## The leader"
     yield "Only the leader serves these metrics, so a sum counts nothing twice. Let Prometheus scrape all managers."
     yield _table([*LeaderCollector(Store(), ()).collect(), *RouteCollector(Store(), NO_REPORTS, 0).collect()])
+    yield "## Cron jobs and autoscaling"
+    yield "Only the leader serves these metrics. The label `metric` is `cpu`, `memory` or `requests`."
+    yield _table(WorkloadCollector((), (), 0).collect())
     yield "## Requests of routes"
     yield (
         "Each manager counts the requests that the routers report while it leads. Sum the rates of all managers, as in "

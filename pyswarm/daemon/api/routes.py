@@ -148,6 +148,7 @@ ROUTES: tuple[Route, ...] = (
     ("GET", "/events", events.events),
     ("GET", "/pyswarm/watch", watch.watch),
     ("GET", "/pyswarm/stats", stats.stats),
+    ("GET", "/pyswarm/stats/autoscale", stats.autoscale_stats),
     ("GET", "/pyswarm/stats/routes", stats.route_stats),
     ("GET", "/networks", networks.list_networks),
     ("GET", "/networks/{ref}", networks.inspect),

@@ -11,13 +11,14 @@ from core.labels import STACK
 from core.model import NodeState, Service, ServiceMode, TaskState, UpdateState
 from manager.control import TaskCounts
 from manager.control.encryption_problems import unreachable_peers
+from manager.sidecars import main_of
 from manager.store import View
 from manager.tasks import is_dead, is_wanted, newest
 from pyswarm.daemon.task_lookup import hostname
 
 _PAUSED = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 _OF_SERVICES = {
-    "swarm_service_replicas_desired": "Tasks that should run now; completed tasks do not count",
+    "swarm_service_replicas_desired": "Tasks that should run now, without completed ones and cron jobs' starting ones",
     "swarm_service_replicas_running": "Tasks that should run and do run, on nodes that are not down",
     "swarm_service_replicas_pending": "Tasks that wait for a node",
     "swarm_service_replicas_completed": "Tasks that have succeeded and are not restarted",
@@ -77,15 +78,18 @@ class LeaderCollector(Collector):
 
 def _values(view: View, service: Service, counts: TaskCounts) -> tuple[int, ...]:
     """Return the values of `_OF_SERVICES`. The service's tasks are read only if `counts` shows that some do not run."""
-    spec, (running, desired, completed), pending = service.spec, counts, 0
+    main = main_of(view, service) or service
+    spec, (running, desired, completed), pending = main.spec, counts, 0
     if spec.mode is ServiceMode.REPLICATED_JOB:
         desired = min(desired, max(0, spec.completions - completed))
     if running < desired:
         tasks = view.tasks_of_service(service.id)
         pending = sum(is_wanted(task) and task.status.state is TaskState.PENDING for task in tasks)
         if spec.mode is ServiceMode.REPLICATED:
-            completed = _completed_slots(view, service)
+            completed = _completed_slots(view, main)
             desired = max(running, desired - completed)
+        if main.cron is not None:
+            desired = running + pending  # else a job that starts at each scrape would seem to be down all the time
     is_paused = service.update_status is not None and service.update_status.state in _PAUSED
     return desired, running, pending, completed, is_paused
 

@@ -116,15 +116,22 @@ async def _from_leader(manager: Manager) -> bytes:
     """Return the metrics of each service and node, or nothing if a quorum does not confirm that they are current."""
     from pyswarm.daemon.metrics.cluster import LeaderCollector
     from pyswarm.daemon.metrics.routes import RouteCollector
+    from pyswarm.daemon.metrics.workloads import WorkloadCollector
 
     try:
         async with asyncio.timeout(_QUORUM_SECONDS):
             services = await manager.control.list_services({})
             routing = await manager.control.routing_status([])
+            autoscaling = await manager.control.autoscale_status([])
     except (PyswarmError, TimeoutError) as error:
         log.info("the metrics of services and nodes are left out", reason=str(error) or "no quorum has answered")
         return b""
-    collectors = LeaderCollector(manager.store, services), RouteCollector(manager.store, routing, time.time_ns())
+    now = time.time_ns()
+    collectors = (
+        LeaderCollector(manager.store, services),
+        RouteCollector(manager.store, routing, now),
+        WorkloadCollector((service for service, _ in services), autoscaling, now),
+    )
     return b"".join([await asyncio.to_thread(generate_latest, collector) for collector in collectors])
 
 

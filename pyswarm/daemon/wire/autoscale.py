@@ -1,8 +1,9 @@
 """The range, the last step and the load of an autoscaled service, in JSON. Docker's API lacks them."""
 
-from core.autoscale import Autoscale
+from core.autoscale import Autoscale, describe_load
 from core.model import AutoscaleStep
-from pyswarm.daemon.wire.json_types import Json, omit_none, show_time
+from core.model.autoscale import AutoscaleStatus
+from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, show_time
 
 
 def show_autoscale(settings: Autoscale, step: AutoscaleStep | None) -> Json:
@@ -17,3 +18,15 @@ def show_autoscale(settings: Autoscale, step: AutoscaleStep | None) -> Json:
 
 def _show_step(step: AutoscaleStep) -> Json:
     return {"Time": show_time(step.at), "From": step.before, "To": step.after, "Reason": step.reason}
+
+
+def show_status(status: AutoscaleStatus) -> Json:
+    loads = [
+        {"Metric": load.metric, "Value": load.value, "Target": load.target, "Text": describe_load(load)}
+        for load in status.loads
+    ]
+    return {
+        "ServiceID": status.service_id,
+        "Loads": loads,
+        **omit_zero(Hold=status.hold, ShrinksAt=status.shrinks_at and show_time(status.shrinks_at)),
+    }

@@ -50,7 +50,7 @@ export function cell(value) {
 }
 
 function plotted(value, plot) {
-  if (clock.isLive) record(value, now());
+  if (clock.isLive) for (const series of [value, value.second]) if (series) record(series, now());
   return plot(value, now());
 }
 
@@ -157,7 +157,8 @@ function plots({ items }) {
     "section",
     { key: "plots", class: "plots" },
     items.map((item) => {
-      const caption = h("figcaption", {}, item.title, " ", h("strong", {}, item.text));
+      const named = ({ title, text }) => [title, " ", h("strong", {}, text)];
+      const caption = h("figcaption", {}, named(item), item.second && h("span", { class: "second" }, named(item.second)));
       return h("figure", { key: item.plot }, caption, plotted(item, largePlot));
     }),
   );

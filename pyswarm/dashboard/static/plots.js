@@ -14,6 +14,7 @@ const series = new Map();
 
 /** Keep the value of a cell. Times are in seconds. A new series takes the place of those that have ended. */
 export function record({ plot: name, value }, now) {
+  if (value === null) return;
   if (!series.has(name)) for (const [other, points] of series) if (points.at(-1)[0] < now - KEPT) series.delete(other);
   const points = series.get(name) ?? [];
   if (points.at(-1)?.[0] > now - 1) return;
@@ -29,14 +30,17 @@ export function smallPlot(item, now) {
   return h("span", { class: "small", title }, drawing(scale, now, 60, 16));
 }
 
-/** Draw the series of a cell with axes. */
+/** Draw the series of a cell with axes. The cell may have a `target` value, and a `second` series with the right axis. */
 export function largePlot(item, now) {
   const scale = scaleOf(item, now);
+  const second = item.second && scaleOf(item.second, now);
+  if (second) scale.span = second.span = Math.max(scale.span, second.span);
   return h(
     "div",
     { class: "plot" },
     h("div", { class: "values" }, [scale.top, scale.top / 2, 0].map((value) => h("span", {}, label(value, item.unit)))),
-    drawing(scale, now, 400, 80),
+    drawing(scale, now, 400, 80, second, item.target),
+    second && h("div", { class: "values second" }, h("span", {}, String(second.top)), h("span", {}, "0")),
     h("div", { class: "times" }, h("span", {}, `${scale.span / 60} min ago`), h("span", {}, "now")),
   );
 }
@@ -63,17 +67,27 @@ function label(value, unit) {
   return `${number < 100 ? Number(number.toPrecision(3)) : Math.round(number)} ${SIZES[power]}`;
 }
 
-function drawing({ points, top, span }, now, width, height) {
+function drawing(scale, now, width, height, second, target) {
+  const level = target ? height * (1 - target / scale.top) : height / 2;
+  return h(
+    "svg",
+    { viewBox: `0 0 ${width} ${height}`, width, height, preserveAspectRatio: "none", "aria-hidden": "true" },
+    h("path", { class: target ? "target" : "grid", d: `M0 ${level}H${width}` }),
+    paths(scale, now, width, height),
+    second && paths(second, now, width, height, "second"),
+  );
+}
+
+function paths({ points, top, span }, now, width, height, kind = "") {
   const x = (at) => ((width * (at - now + span)) / span).toFixed(1);
   const y = (value) => (height * (1 - value / top)).toFixed(1);
-  const paths = withoutGaps(points).map((run) => {
+  return withoutGaps(points).map((run) => {
     const [[first, value], [last]] = [run[0], run.at(-1)];
     const steps = run.map(([at, next]) => `H${x(at)}V${y(next)}`).join("");
     const line = `M${x(first)} ${y(value)}${steps}H${x(now - last <= GAP ? now : last)}`;
+    if (kind) return h("path", { class: kind, d: line });
     return [h("path", { class: "area", d: `${line}V${height}H${x(first)}Z` }), h("path", { class: "line", d: line })];
   });
-  const size = { viewBox: `0 0 ${width} ${height}`, width, height, preserveAspectRatio: "none" };
-  return h("svg", { ...size, "aria-hidden": "true" }, h("path", { class: "grid", d: `M0 ${height / 2}H${width}` }), paths);
 }
 
 /** Split the points where nothing was measured, for example while another page was open. */

@@ -4,8 +4,12 @@ import hashlib
 import json
 from collections.abc import Sequence
 
+from core.autoscale import LABEL as AUTOSCALE
 from core.routes import ROUTER_NAME
+from core.sidecars import SIDECAR_OF
+from pyswarm.client.workloads import main_of
 from pyswarm.dashboard.cluster import Json
+from pyswarm.dashboard.views.autoscale import range_of
 from pyswarm.dashboard.views.tasks import node_name
 
 
@@ -18,6 +22,9 @@ def fingerprint(item: Json) -> str:
 
 
 def digest(spec: Json) -> str:
+    """Return a digest of the settings that users change."""
+    if spec and not {AUTOSCALE, SIDECAR_OF}.isdisjoint(spec.get("Labels") or ()):
+        spec = {**spec, "Mode": None}  # the number of replicas follows the load or the main service
     return hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest()[:16]
 
 
@@ -25,10 +32,9 @@ def service_buttons(service: Json) -> Json:
     """Return the buttons for a service. A button with the key `field` asks the user for a value."""
     mode: Json = service["Spec"]["Mode"]
     image = service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].partition("@")[0]
-    replicas = (mode.get("Replicated") or {}).get("Replicas", 1)
     buttons: list[Json] = [
         _shell(service["Spec"]["Name"]),
-        {"name": "scale", "text": "Scale", "field": {"label": "Tasks", "value": str(replicas), "kind": "number"}},
+        *_count_buttons(service),
         {"name": "image", "text": "Change image", "field": {"label": "Image", "value": image, "kind": "text"}},
         {"name": "restart", "text": "Restart"},
         {"name": "promote", "text": "Promote"},
@@ -36,13 +42,26 @@ def service_buttons(service: Json) -> Json:
         {"name": "rebalance", "text": "Rebalance"},
         {"name": "remove", "text": "Remove"},
     ]
-    left_out = set() if "Replicated" in mode else {"scale", "rebalance"}
+    left_out = set() if "Replicated" in mode and not main_of(service["Spec"]) else {"scale", "rebalance"}
+    left_out |= {"restart"} if "Cron" in service else set()
     left_out |= set() if service.get("PreviousSpec") else {"rollback"}
     left_out |= set() if service.get("Canary") else {"promote"}
     if service["Spec"]["Name"] == ROUTER_NAME:
         buttons = buttons[:1]  # only `pyswarm router update` changes the router
     shown = [button for button in buttons if button["name"] not in left_out]
     return _with_target("services", service["Spec"]["Name"], service, shown)
+
+
+def _count_buttons(service: Json) -> list[Json]:
+    """Return the buttons that decide how many tasks run."""
+    if cron := service.get("Cron"):
+        pause = {"name": "resume", "text": "Resume"} if cron["Paused"] else {"name": "pause", "text": "Pause"}
+        return [{"name": "run", "text": "Run now"}, pause]
+    replicas = (service["Spec"]["Mode"].get("Replicated") or {}).get("Replicas", 1)
+    if "Autoscale" in service and replicas:
+        field = {"label": "Least and most tasks", "value": range_of(service), "kind": "text"}
+        return [{"name": "range", "text": "Change range", "field": field}]
+    return [{"name": "scale", "text": "Scale", "field": {"label": "Tasks", "value": str(replicas), "kind": "number"}}]
 
 
 def node_buttons(node: Json, has_volumes: bool = False) -> Json:

@@ -1,6 +1,6 @@
 """Cells and plots with CPU and memory."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import TypeVar
 
 from core.units import format_size
@@ -41,11 +41,10 @@ def usage_columns(figures: Mapping[str, Json], key: Callable[[T], str]) -> list[
     return [column("CPU", "CPU"), column("Memory", "Memory")]
 
 
-def plots(figures: Json, key: str) -> list[Json]:
-    """Return the plots of one object's CPU and memory, or an empty list if there are no figures."""
-    if not figures:
-        return []
-    return [{"kind": "plots", "items": [{"title": name, **_plotted(figures, name, key)} for name in ("CPU", "Memory")]}]
+def plots(figures: Json, key: str, first: Sequence[Json] = ()) -> list[Json]:
+    """Return a part with the plots `first`, and those of one object's CPU and memory; no part if there are none."""
+    items = [*first, *({"title": name, **_plotted(figures, name, key)} for name in ("CPU", "Memory") if figures)]
+    return [{"kind": "plots", "items": items}] if items else []
 
 
 def _plotted(figures: Json, name: str, key: str, largest: float = 0) -> Json:

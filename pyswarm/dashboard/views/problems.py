@@ -9,6 +9,7 @@ from pyswarm.client.formatting import natural_sort_key, seconds_of
 from pyswarm.client.texts.findings import WARNING, findings_of, problems_in
 from pyswarm.client.texts.reasons import objections
 from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.dashboard.views.cron import cron_trouble
 from pyswarm.dashboard.views.images import name_of
 from pyswarm.dashboard.views.parts import Page, Tone, cell, link
 from pyswarm.dashboard.views.reasons import split_reason, with_commands
@@ -159,7 +160,7 @@ def _of_services(cluster: Cluster, now: float) -> Iterator[Problem]:
         problems = problems_in(findings_of(response)) if response else []
         if response is None or "Findings" not in response:
             problems = routes.get(service["ID"], [])[:1]
-            lines = [*_unexplained(cluster, service, since), *(item["Message"] for item in problems)]
+            lines = [*_unexplained(cluster, service, since, now), *(item["Message"] for item in problems)]
         else:
             lines = [line for item in problems for line in _lines(item, response)]
         if lines := without_repeats(cluster, service, [*lines, *volume_problems(cluster, service)]):
@@ -191,13 +192,15 @@ def _lines(finding: Json, explanation: Json) -> list[str]:
     return [finding["Message"], *filter(None, [finding.get("Remedy")]), *of_nodes]
 
 
-def _unexplained(cluster: Cluster, service: Json, since: float | None) -> list[str]:
+def _unexplained(cluster: Cluster, service: Json, since: float | None, now: float) -> list[str]:
     """Return what is wrong with a service whose findings were not read."""
     update, counts = service.get("UpdateStatus") or {}, counts_of(cluster, service)
     if paused := _PAUSED.get(update.get("State", "")):
         return [": ".join(filter(None, (paused, update.get("Message", ""))))]
     if error := service.get("Blocked") or service.get("Error"):
         return [error]
+    if trouble := cron_trouble(service, now):
+        return [trouble.text]
     if since is None:
         return []
     is_short = counts.running < counts.desired
@@ -213,9 +216,12 @@ def _is_suspect(cluster: Cluster, service: Json, now: float) -> bool:
 
 def _may_hide_problem(cluster: Cluster, service: Json) -> bool:
     """Return whether the service should be checked before others, although no task is missing."""
+    if "Cron" in service:  # its status shows its problems
+        return False
     tasks = cluster.tasks_of.get(service["ID"], {}).values()
     return (
-        bool((service.get("Endpoint") or {}).get("Ports"))
+        "Autoscale" in service
+        or bool((service.get("Endpoint") or {}).get("Ports"))
         or bool(route_reads([service], with_traffic=False))
         or (service.get("UpdateStatus") or {}).get("State") == "rollback_completed"
         or not tasks
@@ -229,7 +235,14 @@ def _findings_of(service_id: str) -> str:
 
 def _problem_since(cluster: Cluster, service: Json, now: float) -> float | None:
     """Return the time since which tasks of the service fail or do not run; None if all tasks run or are starting."""
-    tasks = cluster.tasks_of.get(service["ID"], {}).values()
+    if trouble := cron_trouble(service, now):
+        return trouble.since
+    # The earlier runs of a cron job say nothing about its present state.
+    tasks = [
+        task
+        for task in cluster.tasks_of.get(service["ID"], {}).values()
+        if "ScheduledAt" not in task or is_wanted(task)
+    ]
     failures = [
         at for task in tasks if task["Status"]["State"] in FAILED and (at := _since(task)) > now - _RECENT_SECONDS
     ]
@@ -242,7 +255,8 @@ def _problem_since(cluster: Cluster, service: Json, now: float) -> float | None:
         return min(lost)
     if starting := [_since(task) for task in tasks if is_wanted(task) and not is_running(cluster, task)]:
         return min((at for at in starting if at < now - _SETTLING_SECONDS), default=None)
-    updated_at = seconds_of(service["UpdatedAt"])
+    run, step = service.get("JobStatus", {}), service.get("Autoscale", {}).get("LastStep", {})
+    updated_at = max(map(seconds_of, (service["UpdatedAt"], run.get("LastExecution", ""), step.get("Time", ""))))
     return max(map(_since, tasks), default=updated_at) if updated_at < now - _SETTLING_SECONDS else None
 
 

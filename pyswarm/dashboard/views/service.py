@@ -5,8 +5,10 @@ import shlex
 from core.labels import STACK
 from pyswarm.client.formatting import seconds_of
 from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.dashboard.views.autoscale import autoscale_facts, autoscale_reads, load_plots
 from pyswarm.dashboard.views.buttons import service_buttons
 from pyswarm.dashboard.views.canary import canary_parts
+from pyswarm.dashboard.views.cron import cron_facts, runs_tables
 from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
 from pyswarm.dashboard.views.home import show_problems
@@ -18,8 +20,9 @@ from pyswarm.dashboard.views.reasons import with_commands
 from pyswarm.dashboard.views.routes import route_links, routes_by_service, routes_tables
 from pyswarm.dashboard.views.services import image_of, pinned_image, row_of, show_count
 from pyswarm.dashboard.views.settings import settings_table
+from pyswarm.dashboard.views.sidecars import sidecar_facts
 from pyswarm.dashboard.views.task_table import tasks_table
-from pyswarm.dashboard.views.tasks import is_wanted, log_part, slots
+from pyswarm.dashboard.views.tasks import Slot, is_between_runs, is_wanted, log_part, slots
 from pyswarm.dashboard.views.volume_problems import volume_reads
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_tables
 
@@ -39,7 +42,7 @@ def service_reads(cluster: Cluster, page: Page) -> list[str]:
     if service is None:
         return []
     reads = {"history": [history_of(service["ID"])], "placement": [explanation_of(service["ID"])]}
-    return reads.get(_tab(page), volume_reads([service]))
+    return reads.get(_tab(page), [*volume_reads([service]), *autoscale_reads(service)])
 
 
 def service_page(context: Context) -> Json:
@@ -67,8 +70,8 @@ def _tab(page: Page) -> str:
 
 def _facts(cluster: Cluster, service: Json) -> list[Json]:
     row, stack = row_of(cluster, service), (service["Spec"].get("Labels") or {}).get(STACK, "")
-    return facts(
-        Running=show_count(row),
+    state = facts(**{"Last run" if is_between_runs(service) else "Running": show_count(row)})
+    others = facts(
         Image=image_of(service),
         Routes=route_links(routes_by_service(cluster).get(service["ID"], ())),
         Ports=service_ports(cluster, service),
@@ -76,17 +79,21 @@ def _facts(cluster: Cluster, service: Json) -> list[Json]:
         Update=row.update,
         Changed=age(seconds_of(service["UpdatedAt"])),
     )
+    return [*state, *cron_facts(service), *autoscale_facts(service), *sidecar_facts(cluster, service), *others]
 
 
 def _tasks(context: Context, service: Json) -> list[Json]:
     tasks = context.cluster.tasks_of.get(service["ID"], {}).values()
     shown = [slot for slot in slots(tasks) if is_wanted(slot.task) or slot.last_failure]
+    if any("ScheduledAt" in task for task in tasks):  # each run of a cron job has its own result and log
+        shown = [Slot(task) for task in tasks]
     return [
         *show_problems(context, problems_of_services(context.cluster, [service], context.now)),
         *_newer_image(context.cluster, service),
         *canary_parts(service),
-        *plots(context.usage.services.get(service["ID"]), service["ID"]),
-        tasks_table(context, shown, title="", empty="The service has no tasks."),
+        *plots(context.usage.services.get(service["ID"]), service["ID"], load_plots(context.cluster, service)),
+        *runs_tables(context, service),
+        tasks_table(context, shown, title="Tasks" if "Cron" in service else "", empty="The service has no tasks."),
         *routes_tables(context, [service]),
         *volumes_tables(context, volumes_of(context.cluster, [service])),
     ]

@@ -5,13 +5,16 @@ from dataclasses import dataclass
 
 from pyswarm.client.formatting import natural_sort_key, seconds_of, short_image_name
 from pyswarm.client.texts.services import mode_and_replicas
+from pyswarm.client.workloads import main_of
 from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.dashboard.views.autoscale import range_of
 from pyswarm.dashboard.views.canary import step_text
+from pyswarm.dashboard.views.cron import cron_state
 from pyswarm.dashboard.views.figures import usage_columns
 from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, link, table
 from pyswarm.dashboard.views.ports import service_ports
 from pyswarm.dashboard.views.routes import route_links, routes_by_service
-from pyswarm.dashboard.views.tasks import Counts, counts_of, is_running
+from pyswarm.dashboard.views.tasks import Counts, counts_of, is_between_runs, is_running
 
 _UPDATES: dict[str, tuple[str, Tone]] = {
     "updating": ("updating", "busy"),
@@ -58,12 +61,22 @@ def services_table(context: Context, services: Iterable[Json], title: str = "Ser
     columns: list[Column[Row]] = [
         Column("Service", lambda row: cell(row.name, to=link("service", row.name)), lambda r: natural_sort_key(r.name)),
         Column("Running", show_count, lambda row: row.counts.running - row.counts.desired),
+        Column("Kind", lambda row: _kind(row.service), is_minor=True),
         *usage_columns(context.usage.services, lambda row: row.id),
         Column("Image", lambda row: image_of(row.service), lambda r: image_of(r.service), is_minor=True, is_long=True),
         Column("Routes and ports" if routes else "Ports", addresses, is_minor=True, is_long=bool(routes)),
         Column("Update", lambda row: row.update, lambda row: row.update["text"], is_minor=True),
     ]
     return table(context.page, columns, rows, lambda row: row.id, title=title, empty=empty)
+
+
+def _kind(service: Json) -> Json:
+    """Return what decides the number of tasks, if this is not the user."""
+    if "Cron" in service:
+        return f"cron {service['Cron']['Schedule']}"
+    if "Autoscale" in service:
+        return f"autoscale {range_of(service)}"
+    return (main := main_of(service["Spec"])) and cell(f"sidecar of {main}", to=link("service", main))
 
 
 def row_of(cluster: Cluster, service: Json) -> Row:
@@ -81,7 +94,9 @@ def row_of(cluster: Cluster, service: Json) -> Row:
 
 
 def show_count(row: Row) -> Json:
-    """Return the cell with the number of running tasks, such as `2/3`."""
+    """Return the cell with the number of running tasks, such as `2/3`; for an idle cron job, its last result."""
+    if is_between_runs(row.service):
+        return cron_state(row.service["Cron"])
     status = {"RunningTasks": row.counts.running, "DesiredTasks": row.counts.desired}
     status["CompletedTasks"] = row.counts.completed
     _, text = mode_and_replicas({**row.service, "ServiceStatus": status})

@@ -8,6 +8,7 @@ from pyswarm.dashboard.views.history import events_table, history_of
 from pyswarm.dashboard.views.parts import Column, Context, Page, age, cell, facts, link, missing, table, tabs
 from pyswarm.dashboard.views.placement import placement_table
 from pyswarm.dashboard.views.ports import task_ports
+from pyswarm.dashboard.views.sidecars import group_facts
 from pyswarm.dashboard.views.task_table import error_of, show_state
 from pyswarm.dashboard.views.tasks import LIVE, is_running, is_wanted, log_part, name_of, node_name, state_since
 
@@ -33,7 +34,7 @@ def task_page(context: Context) -> Json:
         "title": name_of(cluster, task),
         "area": "services",
         "heading": {
-            "facts": _facts(cluster, task),
+            "facts": [*_facts(cluster, task), *group_facts(cluster, task)],
             "tabs": tabs(context.page, ("task", task_id), TABS),
             "actions": task_buttons(name_of(cluster, task)) if has_shell else None,
         },

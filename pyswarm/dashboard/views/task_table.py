@@ -23,7 +23,10 @@ _key = lru_cache(maxsize=4096)(natural_sort_key)
 
 
 def tasks_table(context: Context, slots: Sequence[Slot], title: str = "Tasks", empty: str = "") -> Json:
-    """Return a table of tasks. Tasks that do not run come first, then tasks that replace a failed task."""
+    """Return a table of tasks. Tasks that do not run come first, then tasks that replace a failed task.
+
+    On the page of a cron job, the tasks of newer runs come first.
+    """
     cluster = context.cluster
 
     def node(slot: Slot) -> str:
@@ -53,6 +56,8 @@ def tasks_table(context: Context, slots: Sequence[Slot], title: str = "Tasks", e
         Column("Last error", _show_error, lambda slot: -_failed_at(slot), is_minor=True),
     ]
     rows = sorted(slots, key=lambda slot: (is_running(cluster, slot.task), -_failed_at(slot), order(slot)))
+    if context.page.path[:1] == ("service",):
+        rows.sort(key=lambda slot: -seconds_of(slot.task.get("ScheduledAt", "")))
     return table(context.page, columns, rows, lambda slot: str(slot.task["ID"]), title=title, empty=empty)
 
 

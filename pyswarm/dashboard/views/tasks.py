@@ -1,11 +1,12 @@
 """Groups, counts and names the tasks of a service."""
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pyswarm.client.formatting import seconds_of, short_id
 from pyswarm.client.progress.report import STATES
 from pyswarm.client.texts.services import task_name
+from pyswarm.client.workloads import main_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.parts import Tone
 
@@ -67,7 +68,19 @@ def state_since(cluster: Cluster, task: Json) -> float:
 
 
 def counts_of(cluster: Cluster, service: Json) -> Counts:
-    """Count the service's tasks."""
+    """Count the service's tasks. For a sidecar, only the number of running tasks is its own."""
+    if not (name := main_of(service["Spec"])):
+        return _own_counts(cluster, service)
+    main, tasks = cluster.service_named(name), cluster.tasks_of.get(service["ID"], {}).values()
+    wanted = _own_counts(cluster, main) if main else Counts(0, 0)
+    return replace(wanted, running=sum(is_running(cluster, task) for task in tasks))
+
+
+def is_between_runs(service: Json) -> bool:
+    return "Cron" in service and service["Cron"].get("Run", {}).get("Result") != "running"
+
+
+def _own_counts(cluster: Cluster, service: Json) -> Counts:
     service_id = service["ID"]
     if service_id not in cluster.counts:
         cluster.counts[service_id] = _count(cluster, service)
@@ -93,7 +106,8 @@ def _count_job(cluster: Cluster, service: Json, replicated: Json, tasks: Iterabl
     desired = len(unfinished)
     if replicated is not None:
         desired = min(replicated["MaxConcurrent"], max(0, replicated["TotalCompletions"] - completed))
-    return Counts(sum(is_running(cluster, task) for task in unfinished), desired, completed)
+    running = sum(is_running(cluster, task) for task in unfinished)
+    return Counts(running, 0 if is_between_runs(service) else desired, completed)
 
 
 def slots(tasks: Iterable[Json]) -> list[Slot]:

@@ -195,3 +195,40 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the certificate {{ $labels.certificate }} is not issued or renewed; `pyswarm cert ls` shows why"
+
+      - alert: SwarmCronJobFailed
+        expr: min by (service_name, stack) (min_over_time(swarm_cron_last_run_failed[2m])) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "the last run of {{ $labels.service_name }} has failed; `pyswarm service explain {{ $labels.service_name }}` shows why"
+
+      - alert: SwarmCronJobOverdue
+        expr: min by (service_name, stack) (min_over_time(swarm_cron_overdue[2m])) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.service_name }} has not run at its scheduled time; `pyswarm service explain {{ $labels.service_name }}` shows why"
+
+      - alert: SwarmCronJobNeverEnds
+        # The count returns to 0 when a run ends, so one slow run raises no alert.
+        expr: >-
+          min by (service_name, stack) (min_over_time(swarm_cron_overlaps[2m])) >= 2
+          unless on (service_name) (max_over_time(swarm_cron_paused[2m]) == 1)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "no run of {{ $labels.service_name }} has ended during {{ $value }} scheduled times; see `pyswarm service explain {{ $labels.service_name }}`"
+
+      - alert: SwarmAutoscaleAtMaximum
+        # The autoscaler ignores a load within 10 % of its target. A range such as 5-5 is a fixed number.
+        expr: >-
+          max by (service_name, stack) (
+            max_over_time(swarm_autoscale_load[2m]) / max_over_time(swarm_autoscale_target[2m])
+          ) > 1.1
+          and on (service_name) (
+            max_over_time(swarm_autoscale_replicas[2m]) >= max_over_time(swarm_autoscale_max_replicas[2m])
+            > max_over_time(swarm_autoscale_min_replicas[2m])
+          )
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.service_name }} has its maximum of replicas, and {{ $value | humanizePercentage }} of its target load; see `pyswarm service explain {{ $labels.service_name }}`"

@@ -30,7 +30,11 @@ def _number(title: str, query: str, width: int = 3) -> Panel:
 
 
 def _replicas(kind: str) -> str:
-    return f'max by (service_name) (swarm_service_replicas_{kind}{{service_name=~"$service"}})'
+    return _of_leader(f"service_replicas_{kind}")
+
+
+def _of_leader(metric: str) -> str:
+    return f'max by (service_name) (swarm_{metric}{{service_name=~"$service"}})'
 
 
 def _of_services(metric: str, labels: str = "") -> str:
@@ -126,6 +130,39 @@ PANELS: Sequence[Panel] = (
             )
         ],
         maximum=1,
+    ),
+    Panel(
+        "Time since the last success, by cron job",
+        "s",
+        [(f"topk(20, time() - ({_of_leader('cron_last_success_timestamp_seconds')} > 0))", "{{service_name}}")],
+    ),
+    Panel(
+        "Cron jobs that have failed or are overdue",
+        "none",
+        [
+            (f"{_of_leader(f'cron_{name}')} > 0", f"{{{{service_name}}}} {word}")
+            for name, word in (("last_run_failed", "failed"), ("overdue", "overdue"))
+        ],
+        maximum=1,
+    ),
+    Panel(
+        "Load of autoscaled services, as a share of the target",
+        "percentunit",
+        [
+            (
+                "max by (service_name, metric) "
+                '(swarm_autoscale_load{service_name=~"$service"} / swarm_autoscale_target)',
+                "{{service_name}} {{metric}}",
+            )
+        ],
+    ),
+    Panel(
+        "Replicas of autoscaled services",
+        "none",
+        [
+            (_of_leader("autoscale_replicas"), "{{service_name}}"),
+            (_of_leader("autoscale_max_replicas"), "{{service_name}} maximum"),
+        ],
     ),
     Panel("Size of volumes", "bytes", [("max by (volume) (swarm_volume_size_bytes)", "{{volume}}")]),
     Panel(

@@ -1,4 +1,4 @@
-"""The resources that the cluster's nodes, services and tasks use at the moment, and the traffic of routes."""
+"""The resources that nodes, services and tasks use at the moment, the traffic of routes, and the autoscaler's loads."""
 
 import re
 from contextlib import aclosing
@@ -8,10 +8,12 @@ from aiohttp import web
 from core.errors import InvalidArgument
 from core.logs import logger
 from pyswarm.common.http import JSON, as_json, json_response
+from pyswarm.daemon.api.autoscale_status import autoscaling_of
 from pyswarm.daemon.api.route_status import routing_of
 from pyswarm.daemon.api.usage import ClusterUsage
 from pyswarm.daemon.http.errors import rpc
 from pyswarm.daemon.http.request import NODE, control, filters, flag
+from pyswarm.daemon.wire.autoscale import show_status
 from pyswarm.daemon.wire.usage import show_route_traffic
 
 _LONGEST = 60
@@ -65,3 +67,14 @@ async def route_stats(request: web.Request) -> web.Response:
     named = [await rpc(cluster.get_service(ref)) for ref in chosen.get("service", ())]
     services = {item.id: item for item in named or (await rpc(cluster.read_state())).view.services()}.values()
     return json_response(show_route_traffic(services, await rpc(routing_of(cluster, services))))
+
+
+async def autoscale_stats(request: web.Request) -> web.Response:
+    """List the `Loads` that the autoscaler has last measured for each `ServiceID`.
+
+    Each load has a `Metric`, and the `Value` and `Target` for one task, in CPUs, bytes or requests per second. `Hold`
+    tells why the number of replicas does not follow the load.
+    """
+    cluster = control(request)
+    services = (await rpc(cluster.read_state())).view.services()
+    return json_response([show_status(status) for status in await rpc(autoscaling_of(cluster, services))])

@@ -53,7 +53,30 @@ def of_route(service, up, requests, errors):
     }
 
 
+def of_workload(name, more="", **metrics):
+    """Return the series of a cron job or an autoscaled service. Each metric has its values before and after."""
+    labels = f'service_name="{name}",stack="blog"{more}'
+    return {key: values for item in metrics.items() for key, values in of_leaders(item[0], labels, *item[1]).items()}
+
+
+def of_autoscaled(name, least, replicas, load):
+    """Return the series of a service with at most 5 replicas, whose load rises from its target of 0.5."""
+    counts = {"autoscale_min_replicas": (least, least), "autoscale_max_replicas": (5, 5)}
+    return {
+        **of_workload(name, **counts, autoscale_replicas=(least, replicas)),
+        **of_workload(name, ',metric="cpu"', autoscale_load=(0.5, load), autoscale_target=(0.5, 0.5)),
+        **of_workload(name, ',metric="memory"', autoscale_load=(1, 1), autoscale_target=(9, 9)),
+    }
+
+
 SERIES = {
+    **of_workload("blog_dump", cron_last_run_failed=(0, 1), cron_overdue=(0, 1), cron_overlaps=(0, 3)),
+    **of_workload("blog_slow_once", cron_last_run_failed=(0, 0), cron_overdue=(0, 0), cron_overlaps=(0, 1)),
+    **of_workload("blog_paused", cron_paused=(0, 1), cron_overlaps=(0, 3)),
+    **of_autoscaled("blog_web", least=2, replicas=5, load=0.8),
+    **of_autoscaled("blog_just_enough", least=2, replicas=5, load=0.52),
+    **of_autoscaled("blog_growing", least=2, replicas=4, load=0.8),
+    **of_autoscaled("blog_fixed", least=5, replicas=5, load=0.8),
     **of_route("blog_mysql", up=0, requests=1, errors=1),
     **of_route("blog_web", up=1, requests=100, errors=25),
     **of_route("blog_finished", up=0, requests=100, errors=1),
@@ -112,7 +135,11 @@ SERIES = {
 W2 = {"instance": "10.0.0.2:9377", "node_name": "w2"}
 WEB, EXPLAIN = {"service_name": "blog_web", "stack": "blog"}, "`pyswarm service explain blog_web`"
 DISCONNECTED = "has no connection to a manager; see `pyswarm info` there"
+DUMP, WHY = WEB | {"service_name": "blog_dump"}, "`pyswarm service explain blog_dump`"
 LASTING = {
+    "SwarmCronJobFailed": {f"the last run of blog_dump has failed; {WHY} shows why": DUMP},
+    "SwarmCronJobOverdue": {f"blog_dump has not run at its scheduled time; {WHY} shows why": DUMP},
+    "SwarmCronJobNeverEnds": {f"no run of blog_dump has ended during 3 scheduled times; see {WHY}": DUMP},
     "SwarmNodeDown": {
         "node w1 is down; see `pyswarm node inspect --pretty id1`": {"node_id": "id1", "node_name": "w1"}
     },
@@ -159,7 +186,10 @@ LASTING = {
 """Alerts that begin between the minutes 5 and 25, and fire also while the leader changes: their texts and labels."""
 NO_LEADER = "no leader of the cluster answers: tasks run, but nothing can be changed; see `pyswarm info` on a manager"
 RESTARTS = "tasks of loop end again and again; see `pyswarm service explain loop`"
+AT_MAXIMUM = f"blog_web has its maximum of replicas, and 160% of its target load; see {EXPLAIN}"
 EXPECTED = {
+    (25, "SwarmAutoscaleAtMaximum"): {},
+    **{(minute, "SwarmAutoscaleAtMaximum"): {AT_MAXIMUM: WEB} for minute in (27, 30, 31, 32, 35)},
     **{(5, name): {} for name in LASTING},
     **{(minute, name): alerts for name, alerts in LASTING.items() for minute in (25, 30, 31, 32)},
     (20, "SwarmTaskNearMemoryLimit"): {"full on w2 uses 95% of its memory limit": W2 | {"name": "full"}},
@@ -227,6 +257,31 @@ def test_panels_count_services_and_nodes_once_while_the_leader_changes(tmp_path)
     ]
     assert len(cases) == len(expected)
     check(tmp_path, series, promql_expr_test=cases)
+
+
+def test_panels_of_workloads_show_each_service_once_and_no_job_without_a_success(tmp_path):
+    series = of_autoscaled("web", least=2, replicas=4, load=0.75)
+    series |= of_workload("dump", cron_last_success_timestamp_seconds=(0, 600), cron_last_run_failed=(0, 1))
+    series |= of_workload("new", cron_last_success_timestamp_seconds=(0, 0), cron_last_run_failed=(0, 0))
+    expected = {
+        "Time since the last success, by cron job": {'service_name="dump"': 32 * 60 - 600},
+        "Cron jobs that have failed or are overdue": {'service_name="dump"': 1},
+        "Load of autoscaled services, as a share of the target": {
+            'service_name="web",metric="cpu"': 1.5,
+            'service_name="web",metric="memory"': 1 / 9,
+        },
+        "Replicas of autoscaled services": {'service_name="web"': 4},
+    }
+    queries = {panel["title"]: panel["targets"][0]["expr"] for panel in json.loads(printed("grafana"))["panels"]}
+    cases = [
+        {
+            "expr": queries[title].replace("$service", ".+"),
+            "eval_time": "32m",
+            "exp_samples": [{"labels": f"{{{labels}}}", "value": value} for labels, value in samples.items()],
+        }
+        for title, samples in expected.items()
+    ]
+    check(tmp_path, {name: values.removesuffix(" stale") for name, values in series.items()}, promql_expr_test=cases)
 
 
 def test_panels_of_routes_add_up_the_counters_of_all_leaders(tmp_path):

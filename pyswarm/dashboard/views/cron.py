@@ -1,0 +1,120 @@
+"""The schedule and the runs of a cron job."""
+
+from datetime import datetime
+from typing import NamedTuple
+
+from core.clock import SECOND
+from core.cron import OVERDUE, schedule_of
+from core.units import format_duration
+from pyswarm.client.formatting import seconds_of
+from pyswarm.dashboard.cluster import Json
+from pyswarm.dashboard.views.parts import Column, Context, Tone, age, cell, facts, link, table
+from pyswarm.dashboard.views.tasks import FAILED, node_name
+
+_TONES: dict[str, Tone] = {"running": "busy", "succeeded": "good", "replaced": "idle", "skipped": "idle"}
+"""All other results are bad."""
+
+
+class Trouble(NamedTuple):
+    text: str
+    since: float
+    """In seconds since 1970."""
+
+
+def cron_trouble(service: Json, now: float) -> Trouble | None:
+    """Return why a cron job needs attention, as far as its status shows it. Its findings tell more."""
+    if not (cron := service.get("Cron")):
+        return None
+    run, failure, missed = cron.get("Run", {}), cron.get("LastFailure"), cron.get("Missed")
+    if cron["NextTimes"] and (due := seconds_of(cron["NextTimes"][0])) < now - OVERDUE / SECOND:
+        return Trouble("its next run is overdue", due)
+    if failure and failure["Iteration"] > cron.get("LastSuccess", {}).get("Iteration", 0):
+        return Trouble(f"its last run has {_result(failure)}: {failure.get('Message', '')}", _ended(failure))
+    if missed and seconds_of(missed["Last"]) >= seconds_of(run.get("ScheduledAt", "")):
+        return Trouble(f"its last time was missed, because {missed['Reason']}", seconds_of(missed["Last"]))
+    return Trouble("its runs do not end before the next time", 0) if cron["Overlaps"] else None
+
+
+def cron_state(cron: Json) -> Json:
+    """Return the cell that replaces the number of tasks between two runs."""
+    run = cron.get("Run")
+    text, tone = (_result(run), _TONES.get(run["Result"], "bad")) if run else ("no run yet", "idle")
+    if cron["Paused"]:
+        return cell(f"paused, {text}", tone="bad" if tone == "bad" else "idle")
+    return cell(text, tone=tone, at=_ended(run) if run else 0)
+
+
+def cron_facts(service: Json) -> list[Json]:
+    if not (cron := service.get("Cron")):
+        return []
+    success = cron.get("LastSuccess")
+    return facts(
+        Schedule=f"{cron['Schedule']} ({cron['Timezone']})",
+        Next_run=_local(cron["NextTimes"][0], cron) if cron["NextTimes"] else "paused",
+        Last_success=age(_ended(success)) if success else "none",
+    )
+
+
+def runs_tables(context: Context, service: Json) -> list[Json]:
+    """Return a table with a cron job's stored runs and dropped times, the newest first."""
+    if not (cron := service.get("Cron")):
+        return []
+    stored = (cron.get(field) for field in ("Run", "PreviousRun", "LastSuccess", "LastFailure"))
+    runs = list({run["Iteration"]: run for run in stored if run}.values())
+    runs += [
+        {"ScheduledAt": times["Last"], "Result": field.lower(), "Message": _dropped(times)}
+        for field in ("Skipped", "Missed")
+        if (times := cron.get(field))
+    ]
+    runs.sort(key=lambda run: -seconds_of(run["ScheduledAt"]))
+
+    def time(run: Json) -> str:
+        return _local(run["ScheduledAt"], cron) + (" (manual)" if run.get("Manual") else "")
+
+    columns: list[Column[Json]] = [
+        Column("Time", time),
+        Column("Result", lambda run: cell(_result(run), tone=_TONES.get(run["Result"], "bad"))),
+        Column("Took", _took, is_minor=True),
+        Column("Log", lambda run: _log(context, service, run)),
+        Column("Details", lambda run: run.get("Message", ""), is_minor=True),
+    ]
+    title, empty = "Last results", "The job has not run yet."
+    return [
+        table(context.page, columns, runs, lambda run: run["ScheduledAt"] + run["Result"], title=title, empty=empty)
+    ]
+
+
+def _log(context: Context, service: Json, run: Json) -> Json:
+    """Return a link to the log of one of the run's tasks, preferably of one that has failed."""
+    tasks = [
+        task
+        for task in context.cluster.tasks_of.get(service["ID"], {}).values()
+        if task.get("NodeID") and task.get("JobIteration", {}).get("Index", 0) == run.get("Iteration")
+    ]
+    task = max(tasks, key=lambda task: task["Status"]["State"] in FAILED, default=None)
+    if task is None:
+        return ""
+    return cell(f"on {node_name(context.cluster.nodes, task['NodeID'])}", to=link("task", task["ID"], "logs"))
+
+
+def _local(time: str, cron: Json) -> str:
+    zone = schedule_of(cron["Schedule"], cron["Timezone"]).zone
+    return f"{datetime.fromtimestamp(seconds_of(time), zone):%Y-%m-%d %H:%M:%S %Z}"
+
+
+def _dropped(times: Json) -> str:
+    return f"{times['Count']} times: {times['Reason']}" if times["Count"] > 1 else str(times["Reason"])
+
+
+def _took(run: Json) -> str:
+    if "EndedAt" not in run:
+        return ""
+    return format_duration(round(max(0, _ended(run) - seconds_of(run["StartedAt"]))) * SECOND)
+
+
+def _ended(run: Json) -> float:
+    return seconds_of(run.get("EndedAt", ""))
+
+
+def _result(run: Json) -> str:
+    return str(run["Result"]).replace("-", " ")

@@ -1,0 +1,51 @@
+"""Cron jobs, autoscaled services and sidecars in a browser, with a cluster in memory."""
+
+import pytest
+from playwright.async_api import Page, expect
+
+from core.model.autoscale import AutoscaleStatus, Load
+from tests.dashboard.test_pages import MARKUP, open_without_reload
+from tests.dashboard.test_volume_pages import browser, check_accessibility, dashboard, page
+from tests.support.dashboards import Dashboard
+from tests.support.memory_workloads import autoscale, create_autoscaled, create_cron_job, create_sidecar, end_run, named
+
+__all__ = ["browser", "dashboard", "page"]
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
+
+
+async def press(page: Page, button: str, value: str = "") -> None:
+    await page.get_by_role("button", name=button).click()
+    if value:
+        await page.locator("dialog input").fill(value)
+    await page.locator("dialog button[type=submit]").click()
+    await page.get_by_role("dialog").wait_for(state="hidden")
+
+
+async def test_cron_job_runs_on_request_and_its_failure_needs_attention(page: Page, dashboard: Dashboard):
+    await create_cron_job(dashboard.cluster, timezone="Europe/Berlin")
+    await page.get_by_role("link", name="dump").click()
+    await expect(page.locator(".heading")).to_contain_text("02:30:00 CE")
+    await press(page, "Run now")
+    await end_run(dashboard.cluster, error=MARKUP)
+    await expect(page.locator(".problems")).to_contain_text(MARKUP)
+    await expect(page.locator("tbody tr", has_text="(manual)")).to_contain_text("failed")
+    for button, is_paused in (("Pause", True), ("Resume", False)):
+        await press(page, button)
+        assert (named(dashboard.cluster, "dump").cron.next_at == 0) == is_paused
+
+
+async def test_autoscaled_service_plots_load_and_replicas_and_links_its_sidecar(page: Page, dashboard: Dashboard):
+    cluster = dashboard.cluster
+    await create_autoscaled(cluster)
+    await create_sidecar(cluster, "web")
+    cluster.control._autoscaling = lambda _: [AutoscaleStatus(named(cluster, "web").id, (Load("cpu", 0.8, 0.5),))]
+    await open_without_reload(page, "/service/proxy")
+    await page.locator(".heading").get_by_role("link", name="web").click()
+    await expect(page.locator(".heading").get_by_role("link", name="proxy")).to_be_visible()
+    await autoscale(cluster, 5, "CPU 0.8, target 0.5")
+    await expect(page.locator("figcaption").first).to_have_text("Load CPU 0.8, target 0.5Replicas 5")
+    await expect(page.locator("figure").first.locator("path.line, path.second")).to_have_count(2)
+    await expect(page.get_by_role("button", name="Scale")).to_have_count(0)
+    await press(page, "Change range", "2-4")
+    assert named(cluster, "web").spec.replicas == 4
+    await check_accessibility(page)

@@ -1,8 +1,10 @@
 """Looks up nodes, networks and the objects of a stack."""
 
 from core.labels import STACK
+from core.sidecars import SIDECAR_OF
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import OperationFailed
+from pyswarm.client.workloads import main_of
 
 
 def manager_address(client: Client) -> str:
@@ -45,6 +47,12 @@ def services_of(client: Client, stack: str) -> list[Json]:
 
 def services_by_name(client: Client, stack: str) -> dict[str, Json]:
     return {service["Spec"]["Name"]: service for service in objects_of(client, "services", stack)}
+
+
+def sidecars_of(client: Client, main: str) -> list[str]:
+    """Return the names of the sidecars of the service called `main`, sorted."""
+    found = client.get("/services", {"filters": {"label": {SIDECAR_OF: True}}})
+    return sorted(name_of(service) for service in found if main_of(service["Spec"]).lower() == main.lower())
 
 
 def name_of(item: Json) -> str:

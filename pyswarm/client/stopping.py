@@ -10,11 +10,14 @@ from typing import Any
 
 from core.errors import FailedPrecondition
 from core.labels import NO_NODE, STOPPED
+from core.sidecars import SHARES, SIDECAR_OF
 
 Json = Any
 
 _OWN_LABELS = "pyswarm."
 """These labels can refer to published ports, or start the router."""
+_KEPT = (SIDECAR_OF, SHARES)
+"""An existing service cannot become a sidecar, or stop being one. A sidecar stops with its main service."""
 _COUNTS = {"Replicated": "Replicas", "ReplicatedJob": "TotalCompletions"}
 
 
@@ -43,7 +46,7 @@ def stopped(spec: Json, origin: str = "") -> Json:
         "Mode": deepcopy(spec["Mode"]),
         "Origin": origin,
         "Ports": (spec.get("EndpointSpec") or {}).pop("Ports", None),
-        "Labels": {key: value for key, value in labels.items() if key.startswith(_OWN_LABELS)},
+        "Labels": {key: value for key, value in labels.items() if key.startswith(_OWN_LABELS) and key not in _KEPT},
     }
     text = json.dumps({key: value for key, value in saved.items() if value}, separators=(",", ":"), sort_keys=True)
     spec["Labels"] = {key: value for key, value in labels.items() if key not in saved["Labels"]} | {STOPPED: text}

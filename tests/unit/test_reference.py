@@ -6,6 +6,7 @@ import pytest
 
 from core import canary, proxy_protocol, routes, socket_mounts, volumes
 from manager.orchestrator.ordered import ORDERED
+from pyswarm.client.inputs.workloads import FAMILIES
 from scripts.reference import compose
 from scripts.reference.__main__ import FOLDER, PAGES, page
 
@@ -27,6 +28,7 @@ def test_every_key_of_the_schema_has_a_treatment() -> None:
     assert [key for key in keys if key not in found and not key.startswith(whole)] == []
     own = {key for key in found if key.startswith("services.*.x-")}
     assert {f"services.*.x-routes.{key}" for key in routes.KEYS} <= own
+    assert {f"services.*.{family.key}.{key}" for family in FAMILIES for key in family.labels} <= own
     assert found.keys() - keys - own == {"services.*.cgroupns_mode"}, "only Docker's command has this key"
 
 
@@ -46,4 +48,5 @@ def test_page_of_labels_has_exactly_the_labels_of_the_code() -> None:
     assert {ORDERED, proxy_protocol.LABEL, socket_mounts.LABEL, volumes.BACKUP} <= labels
     shown = re.findall(r"`((?:io\.pyswarm|com\.docker|pyswarm)\.[\w.-]*\w)`", (FOLDER / "labels.md").read_text())
     labels |= {canary.PREFIX + key for key in canary.KEYS}
+    labels |= {label for family in FAMILIES for label in family.labels.values()}
     assert set(shown) == labels - {volumes.PREFIX} | {f"{routes.PREFIX}NAME.KEY"}

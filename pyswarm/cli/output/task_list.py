@@ -20,6 +20,7 @@ from pyswarm.client.formatting import (
     short_image_name,
 )
 from pyswarm.client.texts.services import task_name
+from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.common.durations import duration_in_words
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -133,18 +134,27 @@ def task_rows(
 ) -> list[Row]:
     """Return rows for (name, task) pairs, sorted by name and then from new to old.
 
-    With `indent`, the names of a slot's older tasks begin with ` \\_ `, and canaries are marked. With `whole`, ids,
-    images and errors are not shortened. `now` is in seconds since 1970.
+    With `indent`, the names of a slot's older tasks begin with ` \\_ `, canaries are marked, and cron runs have their
+    scheduled time. With `whole`, ids, images and errors are not shortened. `now` is in seconds since 1970.
     """
     rows: list[Row] = []
     before = None
     if indent:
         named = [(f"{name} (canary)" if task.get("Canary") else name, task) for name, task in named]
-    for name, task in sorted(named, key=lambda pair: (natural_sort_key(pair[0]), -seconds_of(pair[1]["CreatedAt"]))):
+    for slot, task in sorted(named, key=_position):
+        name = f"{slot} ({zoned_time(task['ScheduledAt'])})" if indent and "ScheduledAt" in task else slot
         mark = " \\_ " if indent and name == before else ""
         before = name
         rows.append(_row(task, mark + name, nodes.get(task.get("NodeID", ""), ""), now, whole))
     return rows
+
+
+def _position(named: tuple[str, Json]) -> tuple[object, ...]:
+    """Return the sort key of a task. The runs of a cron job are sorted from new to old, whatever their nodes."""
+    name, task = named
+    scheduled = seconds_of(task.get("ScheduledAt", ""))
+    group = name.rpartition(".")[0] if scheduled else name
+    return natural_sort_key(group), -scheduled, natural_sort_key(name), -seconds_of(task["CreatedAt"])
 
 
 def _row(task: Json, name: str, node: str, now: float, whole: bool) -> Row:

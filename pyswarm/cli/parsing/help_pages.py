@@ -83,10 +83,13 @@ EXAMPLES = {
         "pyswarm service create --name api --network backend --network name=database,alias=reader example.com/api:2",
         "pyswarm service create --name agent --mode global --env-file agent.env example.com/agent:2",
         "pyswarm service create --mode replicated-job --replicas 5 busybox sh -c 'echo done'",
+        "pyswarm service create --name report --cron '30 2 * * *' --cron-timezone Europe/Berlin example.com/report:2",
+        "pyswarm service create --name proxy --sidecar-of api --sidecar-shares network example.com/proxy:2",
     ],
     "service update": [
         "pyswarm service update --image nginx:1.27 --update-parallelism 2 --update-delay 10s web",
         "pyswarm service update --image shop:2 --canary-steps 10,50 --canary-interval 2m web",
+        "pyswarm service update --autoscale 2-10 --autoscale-cpu 0.5 web",
         "pyswarm service update --publish-rm 80 --publish-add 9090:80 web",
     ],
     "service scale": ["pyswarm service scale web=5 api=2"],

@@ -21,12 +21,15 @@ from pyswarm.cli.service.networks import NETWORK, change_networks
 from pyswarm.cli.service.routes import ROUTE, change_routes
 from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.service.waiting import follow_change
+from pyswarm.cli.service.workloads import check_scalable, sidecar_option
 from pyswarm.cli.volume.notes import print_plan
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.images import pin_image
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
+from pyswarm.client.errors import unless_not_found
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.registry_auth import auth_headers
+from pyswarm.client.workloads import main_of
 
 _ADJECTIVES = "brave calm clever eager fair gentle happy keen kind lively merry nimble proud quick sharp steady wise"
 _NOUNS = "badger crane falcon ferret finch gecko heron ibex koala lemur lynx marten otter owl puffin raven seal wren"
@@ -36,7 +39,12 @@ _NOUNS = "badger crane falcon ferret finch gecko heron ibex koala lemur lynx mar
 @click.argument("image")
 @click.argument("arguments", metavar="[COMMAND] [ARG...]", nargs=-1, type=click.UNPROCESSED)
 @click.option("--name", default="", help="Service name.")
-@click.option("--mode", type=Choice(MODES), default="replicated", show_default=True)
+@click.option(
+    "--mode",
+    type=Choice(MODES),
+    help="Default: replicated; replicated-job with --cron; for a sidecar, its main service's.",
+)
+@sidecar_option
 @click.option("-e", "--env", multiple=True, type=ENV, help="Set environment variables, like KEY=VALUE.")
 @click.option("--env-file", multiple=True, type=ENV_FILE, help="Read environment variables from a file.")
 @click.option("-l", "--label", multiple=True, type=LABEL, help="Service labels, like key=value.")
@@ -70,6 +78,8 @@ def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: A
     name = given["name"] or f"{random.choice(_ADJECTIVES.split())}_{random.choice(_NOUNS.split())}"
     spec = service_spec(name, image, arguments, given)
     check_known_fields(client, spec)
+    if main_of(spec):
+        _follow_main(client, spec, given)
     add_references(client, spec["TaskTemplate"]["ContainerSpec"], given)
     template = spec["TaskTemplate"]
     change_networks(client, spec, given["network"], ())
@@ -86,6 +96,15 @@ def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: A
         print_once(text)
     click.echo(created["ID"])
     follow_change(client, {**created, "Spec": spec}, created["ID"], given["detach"], given["quiet"])
+
+
+def _follow_main(client: Client, spec: Json, given: dict[str, Any]) -> None:
+    """Give a sidecar the mode of its main service, unless the user has chosen one."""
+    if given["replicas"] is not None:
+        check_scalable(spec, given["replicas"])
+    main = unless_not_found(client.get, path_to("/services", main_of(spec)))
+    if main and given["mode"] is None:
+        spec["Mode"] = {kind: {} for kind in main["Spec"]["Mode"]}
 
 
 def service_spec(name: str, image: str, arguments: Sequence[str], given: dict[str, Any]) -> Json:

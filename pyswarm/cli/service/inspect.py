@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterator, Sequence
+from itertools import islice
 
 import click
 
@@ -17,7 +18,10 @@ from pyswarm.cli.service.run_options import pretty_lines
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.formatting import seconds_of
+from pyswarm.client.lookups import sidecars_of
 from pyswarm.client.texts.canary import progress_of
+from pyswarm.client.texts.workloads import pretty_workload
+from pyswarm.client.workloads import main_of
 from pyswarm.common.durations import duration_in_words
 
 
@@ -38,7 +42,8 @@ def inspect(client: Client, services: tuple[str, ...], pretty: bool, template: s
     now = time.time()
 
     def show(service: Json) -> Iterator[str]:
-        return pretty_service(service, network_names(client, service["Spec"]), now, _relaying_nodes(client, service))
+        networks, sidecars = network_names(client, service["Spec"]), sidecars_of(client, service["Spec"]["Name"])
+        return pretty_service(service, networks, now, _relaying_nodes(client, service), sidecars)
 
     inspect_each(services, get, template, show, pretty)
 
@@ -55,11 +60,13 @@ def _is_on_every_node(port: Json) -> bool:
     return bool(port.get("PublishMode", "ingress") == "ingress")
 
 
-def pretty_service(service: Json, networks: Sequence[str], now: float, relays: Sequence[str] = ()) -> Iterator[str]:
+def pretty_service(
+    service: Json, networks: Sequence[str], now: float, relays: Sequence[str] = (), sidecars: Sequence[str] = ()
+) -> Iterator[str]:
     """Yield the lines of --pretty.
 
     `networks` are the names of the service's networks, and `now` is in seconds since 1970. `relays` are the nodes that
-    hide clients' addresses from the tasks.
+    hide clients' addresses from the tasks, and `sidecars` are the names of the service's sidecars.
     """
     spec = service["Spec"]
     yield ""
@@ -68,7 +75,8 @@ def pretty_service(service: Json, networks: Sequence[str], now: float, relays: S
     if spec.get("Labels"):
         yield "Labels:"
         yield from (f" {key}={value}" if value else f" {key}" for key, value in sorted(spec["Labels"].items()))
-    yield from _mode(spec["Mode"])
+    yield from islice(_mode(spec["Mode"]), 1 if main_of(spec) else None)  # a sidecar's own numbers mean nothing
+    yield from pretty_workload(service, sidecars, now)
     yield from _update_status(service.get("UpdateStatus"), now)
     if "Canary" in service:
         yield f" Progress:\t{progress_of(service['Canary'])}"

@@ -15,6 +15,7 @@ from pyswarm.client.connection import Client, Json
 from pyswarm.client.formatting import natural_sort_key, short_id, short_image_name
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.texts.services import mode_and_replicas, port_ranges
+from pyswarm.client.texts.workloads import replicas_remark
 
 LISTING = Listing(
     headings={
@@ -86,10 +87,12 @@ def service_id(reference: str, by_id: Sequence[Json], by_name: Sequence[Json]) -
 
 def _row(found: Json) -> Row:
     mode, replicas = mode_and_replicas(found)
+    if remark := replicas_remark(found):
+        replicas = f"{replicas.partition(' ')[0]} ({remark})"
     return Row(
         ID=short_id(found["ID"]),
         Name=found["Spec"]["Name"],
-        Mode=mode,
+        Mode="cron job" if "Cron" in found else mode,
         Replicas=replicas,
         Image=short_image_name(found["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]),
         Ports=", ".join(port_ranges((found.get("Endpoint") or {}).get("Ports") or [])),

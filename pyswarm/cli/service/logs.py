@@ -17,9 +17,10 @@ from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import no_resolve_option, no_trunc_option, parse_moment
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.errors import NOT_FOUND, ApiError
+from pyswarm.client.errors import NOT_FOUND, ApiError, unless_not_found
 from pyswarm.client.formatting import short_id
 from pyswarm.client.log_lines import Details, split
+from pyswarm.client.texts.workloads import zoned_time
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -161,17 +162,10 @@ class _Prefix:
         return f"{printable(stamp)} ".encode() + line if stamp else line
 
     def _format(self, details: Details) -> str:
-        slot = self._slot(details.task_id)
+        found = unless_not_found(self._client.get, path_to("/tasks", details.task_id)) or {}
+        slot = found.get("Slot", 0)  # tasks of global services have none
+        run = f" ({zoned_time(found['ScheduledAt'])})" if "ScheduledAt" in found else ""
         task = f"{self._names.service(details.service_id)}.{slot}"
         if not self._given["no_task_ids"]:
             task += f".{details.task_id if self._given['no_trunc'] else short_id(details.task_id)}"
-        return f"{task}@{self._names.node(details.node_id)}" + " " * (self._width - len(str(slot)))
-
-    def _slot(self, task_id: str) -> int:
-        """Return the task's slot. It is 0 for tasks of global services and for removed tasks."""
-        try:
-            return int(self._client.get(path_to("/tasks", task_id)).get("Slot", 0))
-        except ApiError as error:
-            if error.status != NOT_FOUND:
-                raise
-            return 0
+        return f"{task}@{self._names.node(details.node_id)}{run}" + " " * (self._width - len(str(slot)))

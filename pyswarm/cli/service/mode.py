@@ -11,7 +11,8 @@ MODES = ("replicated", "global", "replicated-job", "global-job")
 
 def new_mode(given: dict[str, Any]) -> Json:
     """Return the mode of a new service. Raises click.ClickException for a flag that the mode does not support."""
-    mode, replicas, max_concurrent = given["mode"], given["replicas"], given["max_concurrent"]
+    mode = given["mode"] or ("replicated-job" if given["cron"] else "replicated")
+    replicas, max_concurrent = given["replicas"], given["max_concurrent"]
     if mode.startswith("global"):
         if replicas is not None:
             raise click.ClickException("replicas can only be used with replicated or replicated-job mode")

@@ -9,9 +9,11 @@ from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_scale
 from pyswarm.cli.service.flags import detach_option, quiet_progress_option, service_argument, services_argument
 from pyswarm.cli.service.waiting import follow_change
+from pyswarm.cli.service.workloads import check_scalable
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.service_calls import send_update
 from pyswarm.client.errors import ApiError, fail_if
+from pyswarm.client.workloads import with_kept_count
 
 
 @command("scale", "Scale one or multiple replicated services.")
@@ -30,7 +32,8 @@ def scale(client: Client, targets: tuple[str, ...], detach: bool) -> None:
     def scale_one(target: str) -> None:
         name, _, count = target.partition("=")
         scaled[name] = _scale(client, name, count)
-        click.echo(f"{name} scaled to {int(count)}")
+        replicas = scaled[name]["Spec"]["Mode"].get("Replicated", {}).get("Replicas", int(count))
+        click.echo(f"{name} scaled to {replicas}")
 
     def follow(name: str) -> None:
         has_canary = "Canary" in scaled[name]
@@ -51,9 +54,10 @@ def _scale(client: Client, name: str, count: str) -> Json:
         raise click.ClickException(f"{name}: invalid replicas value {count}: write it like {name}=3")
     try:
         current = client.get(path_to("/services", name), {"insertDefaults": False})
-        mode = current["Spec"]["Mode"]
+        spec, mode = current["Spec"], current["Spec"]["Mode"]
+        check_scalable(spec, int(count))
         if "Replicated" in mode:
-            mode["Replicated"] = {"Replicas": int(count)}
+            current["Spec"] = with_kept_count({**spec, "Mode": {"Replicated": {"Replicas": int(count)}}}, spec)
         elif "ReplicatedJob" in mode:
             mode["ReplicatedJob"]["TotalCompletions"] = int(count)
         else:

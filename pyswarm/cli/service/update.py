@@ -16,10 +16,12 @@ from pyswarm.cli.service.networks import NETWORK, change_networks
 from pyswarm.cli.service.routes import ROUTE, ROUTE_KEY
 from pyswarm.cli.service.secrets_configs import CONFIG, SECRET, add_references
 from pyswarm.cli.service.waiting import follow_change
+from pyswarm.cli.service.workloads import check_scalable
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.images import pin_image
 from pyswarm.client.deployment.service_calls import send_update
 from pyswarm.client.registry_auth import auth_headers
+from pyswarm.client.workloads import main_of
 
 _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
 
@@ -42,7 +44,9 @@ _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
 )
 @click.option("--network-rm", "networks_to_remove", multiple=True, type=NETWORK_NAME, help="Remove a network.")
 @update_lists
-@click.option("--force", is_flag=True, help="Replace the tasks even if no setting has changed.")
+@click.option("--force", is_flag=True, help="Replace the tasks even if no setting has changed; run a cron job now.")
+@click.option("--no-cron", is_flag=True, help="Remove the schedule. The job then runs once, now.")
+@click.option("--no-autoscale", is_flag=True, help="Remove the autoscaling, and keep the number of replicas.")
 @click.option("--no-canary", is_flag=True, help="Remove the canary settings, so that updates are rolling updates.")
 @click.option("--rollback", is_flag=True, help="Rollback to previous specification.")
 @shared_flags
@@ -51,6 +55,8 @@ def update(client: Client, /, service: str, **given: Any) -> None:
     if given["rollback"] and any(value for flag, value in given.items() if flag not in _ALLOWED_WITH_ROLLBACK):
         raise click.ClickException("other flags may not be combined with --rollback")
     current = client.get(path_to("/services", service), {"insertDefaults": False})
+    if given["replicas"] is not None and main_of(current["Spec"]):
+        check_scalable(current["Spec"], given["replicas"])
     warnings = list(unmatched_removals(current["Spec"], given))
     change_spec(current["Spec"], given)
     template = current["Spec"]["TaskTemplate"]

@@ -23,6 +23,7 @@ from pyswarm.client.compose.routes import KEY as ROUTES_KEY
 from pyswarm.client.compose.run_options import ignored_namespaces, run_options
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.sidecars import NAMESPACE_KEYS, namespace_owner, stated_replicas
+from pyswarm.client.compose.swarm_cronjob import cronjob_advice
 from pyswarm.client.compose.workloads import mistaken_workload_keys
 from pyswarm.client.inputs.workloads import FAMILIES
 
@@ -78,6 +79,7 @@ def check(stack: Stack) -> Iterator[str]:
         for meant in (ROUTES_KEY, CANARY_KEY, *(family.key for family in FAMILIES)):
             yield from (_ignored(*mistake) for mistake in mistaken_keys(Section(service, f"services.{name}"), meant))
         yield from _ignored_sharing(Section(service, f"services.{name}"), stack, name)
+        yield from cronjob_advice(Section(service, f"services.{name}"))
         yield from _ignored_in_sidecar(Section(service, f"services.{name}"), stack, name)
         yield from _ignored_network_keys(Section(service, f"services.{name}"), stack, name)
     for definition in (definition_of(stack, key) for key in stack.networks):

@@ -14,11 +14,14 @@ from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.rollback import plan_restoration, restore, wait_until_restored
 from pyswarm.client.deployment.routes import removed_routes
 from pyswarm.client.deployment.sending import Headers, prepare_services, send_services
+from pyswarm.client.deployment.service_waiting import report_schedules
 from pyswarm.client.deployment.waiting import wait_for_services
 from pyswarm.client.errors import OperationFailed, fail_if
 from pyswarm.client.lookups import name_of, network_names, objects_of, services_by_name
 from pyswarm.client.progress.stack import ServiceProgress
 from pyswarm.client.project_files.upload import store_archive
+from pyswarm.client.stopping import is_job
+from pyswarm.client.workloads import is_cron_job, main_of
 from pyswarm.common.rights import gained_rights
 from pyswarm.common.spec_changes import changes, other_versions
 
@@ -51,6 +54,8 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
             )
             needs_no_update = before.keys() - earlier.keys() - _affected_without_change(before, headers)
             send_services(client, desired.services, before, headers, reporter, unchanged=needs_no_update)
+            if any(map(is_cron_job, desired.services)):
+                report_schedules(objects_of(client, "services", stack), reporter)
             if options.wait:
                 services = [ServiceProgress(item["Name"], before.get(item["Name"])) for item in desired.services]
                 has_ended = wait_for_services(client, stack, services, reporter, options.timeout)
@@ -160,13 +165,13 @@ def _earlier_specs(client: Client, desired: DesiredStack, existing: Mapping[str,
 def _affected_without_change(existing: Mapping[str, Json], headers: Mapping[str, Headers]) -> set[str]:
     """Return the names of the services for which an update with the same spec has an effect.
 
-    Such an update runs a job again, resumes a paused update, or stores new credentials for a registry.
+    Such an update runs a job without a schedule again, resumes a paused update, or stores a registry's credentials.
     """
     return {
         name
         for name, service in existing.items()
         if headers.get(name)
-        or service["Spec"]["Mode"].keys() & {"ReplicatedJob", "GlobalJob"}
+        or (is_job(service["Spec"]) and not is_cron_job(service["Spec"]) and not main_of(service["Spec"]))
         or (service.get("UpdateStatus") or {}).get("State") in ("paused", "rollback_paused")
     }
 

@@ -3,17 +3,23 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from core.model.network import ENCRYPTED, is_encrypted
+from core.sidecars import SHARES
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
+from pyswarm.client.deployment.history import specs_of
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.sending import prepare_services
 from pyswarm.client.lookups import network_names, objects_of, services_by_name
 from pyswarm.client.stopping import is_job, resumed
 from pyswarm.client.texts.canary import planned_steps
+from pyswarm.client.texts.workloads import planned_effect, planned_role
+from pyswarm.client.workloads import is_cron_job
 from pyswarm.common.rights import gained_rights
 from pyswarm.common.spec_changes import FieldChange, changes, other_versions, route_settings
+
+_SHARES_FIELD = f"Labels.{SHARES}"
 
 
 def plan_stack(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> list[str]:
@@ -51,20 +57,22 @@ def _has_data(client: Client, noun: str, body: Json) -> bool:
 def _services(client: Client, desired: DesiredStack, existing: Mapping[str, Json], prune: bool) -> Iterator[str]:
     names = network_names(client)
     ids = {noun: {item["Spec"]["Name"]: item["ID"] for item in client.get(f"/{noun}s")} for noun in NOUNS}
+    specs = ({} if prune else specs_of(existing)) | {service["Name"]: service for service in desired.services}
     for service in desired.services:
         if service["Name"] not in existing:
             yield f"+ service {service['Name']}"
+            yield from (f"    {line}" for line in planned_role(service, specs_of(existing)))
             yield from (f"    {field}: {settings}" for field, settings in route_settings(service).items())
             yield from _rights(None, service)
             continue
         current = client.get(path_to("/services", existing[service["Name"]]["ID"]), {"insertDefaults": False})["Spec"]
-        if is_job(current):
+        if is_job(current) and not is_cron_job(service):
             current = resumed(current)  # A migration leaves jobs stopped, and every deployment runs them anyway.
         add_ids(service, lambda noun, item: ids[noun].get(item, ""))
         # After a rollback, a service can use an old version of a secret or config, although there is a newer version.
         newer = [f"{noun} {item}: newer data" for noun, item in other_versions(current, service)]
         found = changes(current, service, names)
-        yield from lines_for(service["Name"], found, newer)
+        yield from lines_for(current, service, specs, found, newer)
         if newer or any(change.restarts_tasks for change in found):
             yield from (f"    {line}" for line in planned_steps(current, service))
         yield from _rights(current, service)
@@ -78,17 +86,20 @@ def _rights(current: Json | None, desired: Json) -> Iterator[str]:
     return (f"  ! gains access to its nodes: {text}" for text in gained_rights(current, desired))
 
 
-def lines_for(service: str, found: Sequence[FieldChange], new_data: Sequence[str]) -> Iterator[str]:
+def lines_for(
+    current: Json, desired: Json, specs: Mapping[str, Json], found: Sequence[FieldChange], new_data: Sequence[str]
+) -> Iterator[str]:
     """Yield the lines that describe the changes of a service. Yield nothing if there are no changes.
 
-    `new_data` has a text for each secret or config whose version changes.
+    `specs` has the stack's specs by name. `new_data` has a text for each secret or config whose version changes.
     """
     if found or new_data:
         effect = "restarts no task"
-        if new_data or any(change.restarts_tasks for change in found):
+        restarts = bool(new_data) or any(change.restarts_tasks or change.field == _SHARES_FIELD for change in found)
+        if restarts:
             effect = "restarts its tasks"
         elif any(change.adds_constraints for change in found):
             effect = "stops the tasks on nodes that its new constraints exclude"
-        yield f"~ service {service}: {effect}"
+        yield f"~ service {desired['Name']}: {planned_effect(current, desired, specs, restarts) or effect}"
         yield from (f"    {item.field}: {item.values}" for item in found)
         yield from (f"    {line}" for line in new_data)

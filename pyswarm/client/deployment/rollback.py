@@ -14,15 +14,16 @@ from pyswarm.client.deployment.sending import (
     Headers,
     description,
     image_of,
+    is_same_spec,
     registry_headers,
     send_services,
-    without_restarts,
 )
 from pyswarm.client.deployment.waiting import wait_for_services
 from pyswarm.client.errors import OperationFailed, fail_if, unless_not_found
 from pyswarm.client.lookups import network_names, services_by_name, services_of
 from pyswarm.client.progress.convergence import PAUSED
 from pyswarm.client.progress.stack import ServiceProgress
+from pyswarm.client.workloads import group_of, with_kept_count
 from pyswarm.common.spec_changes import changes, other_versions
 
 
@@ -98,8 +99,11 @@ def restore(client: Client, restoration: Restoration, reporter: Reporter) -> Non
     networks = network_names(client)
     fail_if(remove_objects(client, "services", restoration.removed, reporter))
 
+    removed = {service["Spec"]["Name"] for service in restoration.removed}
+    specs = {name: spec for name, spec in specs_of(restoration.existing).items() if name not in removed}
+
     def describe(service: Json, known: Json | None) -> str:
-        return "\n".join(_lines(known["Spec"], service, networks)) if known else description(service, None)
+        return "\n".join(_lines(known["Spec"], service, specs, networks)) if known else description(service, None)
 
     send_services(
         client, restoration.specs, restoration.existing, restoration.headers, reporter, describe, is_rollback=True
@@ -109,11 +113,13 @@ def restore(client: Client, restoration: Restoration, reporter: Reporter) -> Non
 def wait_until_restored(
     client: Client, stack: str, specs: Specs, before: Mapping[str, Json], reporter: Reporter, timeout: int | None = None
 ) -> None:
-    """Wait for all services in `specs`, even if they already have their earlier specs.
+    """Wait for all services in `specs` and their groups, even if they already have their earlier specs.
 
     The managers may still be replacing the tasks of such a service.
     """
-    services = [ServiceProgress(name, before.get(name), is_rollback=True) for name, spec in specs.items() if spec]
+    restored = {name: spec for name, spec in {**specs_of(before), **specs}.items() if spec}
+    members = (name for spec in filter(None, specs.values()) for name in group_of(spec, restored) if name in restored)
+    services = [ServiceProgress(name, before.get(name), is_rollback=True) for name in dict.fromkeys(members)]
     wait_for_services(client, stack, services, reporter, timeout)
 
 
@@ -124,14 +130,14 @@ def _needs_update(service: Json | None, spec: Json) -> bool:
     """
     if service is None or (service.get("UpdateStatus") or {}).get("State") in PAUSED:
         return True
-    return bool(without_restarts(service["Spec"]) != without_restarts(spec))
+    return not is_same_spec(spec, service["Spec"])
 
 
-def _lines(current: Json, spec: Json, networks: Mapping[str, str]) -> Iterator[str]:
-    """Yield the lines that describe how the service changes."""
-    name = spec["Name"]
+def _lines(current: Json, spec: Json, specs: Specs, networks: Mapping[str, str]) -> Iterator[str]:
+    """Yield the lines that describe how the service changes. `specs` has the services that stay in the stack."""
+    name, spec = spec["Name"], with_kept_count(spec, current)
     previous = [f"{noun} {item}: previous data" for noun, item in other_versions(current, spec)]
-    yield from list(lines_for(name, changes(current, spec, networks), previous)) or [
+    yield from list(lines_for(current, spec, specs, changes(current, spec, networks), previous)) or [
         f"~ service {name}: restarts no task"
     ]
 

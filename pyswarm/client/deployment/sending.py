@@ -15,6 +15,7 @@ from pyswarm.client.deployment.routes import has_routes
 from pyswarm.client.deployment.service_calls import send_update
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.registry_auth import auth_headers
+from pyswarm.client.workloads import with_kept_count
 
 Headers = Mapping[str, str]
 
@@ -83,9 +84,11 @@ def image_of(service: Json) -> str:
     return str(service["TaskTemplate"]["ContainerSpec"]["Image"])
 
 
-def without_restarts(spec: Json) -> Json:
-    """Return the spec without the counter that `service update --force` increases."""
-    return {**spec, "TaskTemplate": {**spec["TaskTemplate"], "ForceUpdate": 0}}
+def is_same_spec(spec: Json, current: Json) -> bool:
+    """Return whether two specs are equal, but for an autoscaled count and the counter of `service update --force`."""
+    specs = (with_kept_count(spec, current), current)
+    one, other = ({**item, "TaskTemplate": {**item["TaskTemplate"], "ForceUpdate": 0}} for item in specs)
+    return bool(one == other)
 
 
 def description(service: Json, known: Json | None) -> str:
@@ -156,8 +159,8 @@ def _send_update(
     client: Client, current: Json, service: Json, headers: Headers, is_rollback: bool, reporter: Reporter
 ) -> None:
     service["TaskTemplate"]["ForceUpdate"] = current["Spec"]["TaskTemplate"].get("ForceUpdate", 0)
-    previous = current.get("PreviousSpec")
-    is_previous = is_rollback and previous is not None and without_restarts(previous) == without_restarts(service)
+    service, previous = with_kept_count(service, current["Spec"]), current.get("PreviousSpec")
+    is_previous = is_rollback and previous is not None and is_same_spec(previous, service)
     send_update(client, {**current, "Spec": service}, reporter, rollback=is_previous, headers=headers)
     if is_rollback and not is_previous and "Canary" not in current and valid_canary(service.get("Labels") or {}):
         # The managers take this for an ordinary update, but the earlier spec has served requests before.

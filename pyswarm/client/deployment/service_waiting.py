@@ -1,16 +1,21 @@
 """Waits until a service has converged."""
 
 import time
-from collections.abc import Callable, Sequence
-from typing import Protocol
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
+from typing import NamedTuple, Protocol
 
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import OperationFailed, unless_not_found
+from pyswarm.client.lookups import sidecars_of
+from pyswarm.client.progress.groups import group_report, with_count_of_main
 from pyswarm.client.progress.report import VERIFY, WARNING, Line, Report
 from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification, url_lines
 from pyswarm.client.retry import INTERVAL, with_retries
 from pyswarm.client.texts.findings import VOLUME, attention, findings_of, labelled
+from pyswarm.client.texts.workloads import schedule_line
+from pyswarm.client.workloads import main_of
 
 
 class Wait(Protocol):
@@ -27,31 +32,88 @@ def wait_until_converged(client: Client, before: Json, reference: str, reporter:
 
     `before` is the service before the change. An interrupt stops the wait, not the update. Raises OperationFailed
     if the update is paused or rolled back, the job fails, or the managers find an error.
+
+    The wait includes the service's main service and sidecars. For a cron job, only report its next times.
     """
     # These imports take a while, and commands that do not wait need neither.
     from pyswarm.client.progress.convergence import Convergence
     from pyswarm.client.progress.job import JobProgress
 
-    def begin(service: Json) -> Wait:
-        return JobProgress() if "JobStatus" in service else Convergence(reference, before)
+    def read(name: str) -> Json:
+        return with_retries(lambda: unless_not_found(client.get, path_to("/services", name)), _hint(reference))
 
-    wait_until_done(client, reference, begin, reporter, verifies=True)
+    service = with_retries(lambda: client.get(path_to("/services", reference)), _hint(reference))
+    name, main = service["Spec"]["Name"], main_of(service["Spec"])
+    if "Cron" in service:
+        report_schedules([service], reporter)
+    elif main and read(main) is None:
+        reporter.status(f"{name} waits for its main service {main}, which does not exist yet")
+    elif main and "JobStatus" in service:
+        reporter.status(f"{name} starts with the next run of {main}")
+    elif "JobStatus" in service:
+        wait_until_done(client, reference, lambda _: JobProgress(), reporter, verifies=True)
+    else:
+        group = {main or name, *with_retries(lambda: sidecars_of(client, main or name), _hint(reference))}
+        others = {other: Convergence(other, read(other)) for other in sorted(group - {name})}
+        wait = _GroupWait(client, Convergence(reference, before), others, _hint(reference))
+        wait_until_done(client, reference, lambda _: wait, reporter, verifies=True, members=list(others))
+
+
+def report_schedules(services: Iterable[Json], reporter: Reporter) -> None:
+    """Report the next times of the cron jobs among `services`."""
+    for service in services:
+        if "Cron" in service:
+            reporter.status(schedule_line(service))
+
+
+class _GroupWait(NamedTuple):
+    """Tracks a service and the `others` of its group, whose states it reads itself."""
+
+    client: Client
+    own: Wait
+    others: Mapping[str, Wait]
+    hint: str
+
+    @property
+    def converged(self) -> bool:
+        return all(wait.converged for wait in (self.own, *self.others.values()))
+
+    def report(self, service: Json, tasks: Sequence[Json], nodes: Sequence[Json], now: float) -> Report:
+        states = {name: with_retries(partial(_read_service, self.client, name), self.hint) for name in self.others}
+        group = {item["Spec"]["Name"]: item for item in (service, *(item for item, _ in states.values()))}
+        reports = {
+            name: self.others[name].report(with_count_of_main(item, group), its_tasks, nodes, now)
+            for name, (item, its_tasks) in states.items()
+        }
+        return group_report(self.own.report(with_count_of_main(service, group), tasks, nodes, now), reports)
+
+
+def _hint(reference: str) -> str:
+    return f"The change was accepted and continues in the cluster. Check it with `pyswarm service ps {reference}`."
 
 
 def wait_until_done(
-    client: Client, reference: str, begin: Callable[[Json], Wait], reporter: Reporter, verifies: bool = False
+    client: Client,
+    reference: str,
+    begin: Callable[[Json], Wait],
+    reporter: Reporter,
+    verifies: bool = False,
+    members: Sequence[str] = (),
 ) -> None:
     """Show the progress of a service until its report is `done`. `begin` creates the object that makes the reports.
 
-    Unless `verifies` is set, only findings about volumes count. Raises OperationFailed for a report with an error,
-    or if the daemon or the leader stays unavailable.
+    Unless `verifies` is set, only findings about volumes count. The findings of the services `members` count too.
+    Raises OperationFailed for a report with an error, or if the daemon or the leader stays unavailable.
     """
     show = reporter.start_progress()
     wait: Wait | None = None
-    hint = f"The change was accepted and continues in the cluster. Check it with `pyswarm service ps {reference}`."
+    hint = _hint(reference)
 
     def read() -> list[Json]:
         found = with_retries(lambda: read_findings(client, reference), hint)
+        for name in members:
+            theirs = with_retries(partial(read_findings, client, name), hint)
+            found += [{**item, "Message": f"{name}: {item['Message']}"} for item in theirs]
         return [item for item in found if verifies or item["Kind"] == VOLUME]
 
     verification = Verification(read, FAILURE_TIMEOUT)
@@ -97,6 +159,10 @@ def _warnings(service: Json) -> list[Line]:
 
 def _read_state(client: Client, reference: str) -> tuple[Json, Sequence[Json], Sequence[Json]]:
     """Return the service, its tasks with the current spec, and the nodes."""
+    return *_read_service(client, reference), client.get("/nodes")
+
+
+def _read_service(client: Client, reference: str) -> tuple[Json, Sequence[Json]]:
     service = client.get(path_to("/services", reference), {"insertDefaults": False})
     filters = {"service": {service["ID"]: True}, "_up-to-date": {"true": True}}
-    return service, client.get("/tasks", {"filters": filters}), client.get("/nodes")
+    return service, client.get("/tasks", {"filters": filters})

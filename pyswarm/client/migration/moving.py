@@ -29,7 +29,7 @@ from pyswarm.client.migration.nodes import hostname, hostnames, is_ready, matchi
 from pyswarm.client.migration.places import Places, places_of
 from pyswarm.client.migration.remnants import Remnant, remnants, tasks_of
 from pyswarm.client.migration.startup import Startup
-from pyswarm.client.migration.state import ClusterState, Phase, State
+from pyswarm.client.migration.state import ClusterState, Phase, State, stack_of
 from pyswarm.client.progress.report import Line, Report
 from pyswarm.client.retry import with_retries
 from pyswarm.client.volumes import VOLUMES
@@ -193,6 +193,11 @@ class _Handover:
         if self._direction == BACK:
             changed = handover.changed_images(self._state, [step.name for step in self._steps if step.is_prepared])
             warnings += [f"Swarm starts {name} with its earlier image {image}" for name, image in changed.items()]
+            warnings += [
+                f"{name} keeps its schedule in pyswarm: stop it with `pyswarm service update --cron-paused {name}`"
+                for name, service in self._state.own.services.items()
+                if "Cron" in service and not service["Cron"]["Paused"] and stack_of(service) in self._request.stacks
+            ]
         else:
             nodes = self._state.swarm.nodes
             alone = [hostname(node) for node in nodes if is_ready(node) and node["ID"] not in self._nodes]

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from core.model.network import ENCRYPTED, MTU, is_encrypted
+from core.sidecars import SIDECAR_OF
 from core.socket_mounts import service_notes
 from core.units import format_size
 from pyswarm.client.migration.copies import node_id_constraints, original, with_assigned_ports
@@ -12,6 +13,7 @@ from pyswarm.client.migration.mounts import data_of
 from pyswarm.client.migration.nodes import hostname, hostnames, matching_nodes
 from pyswarm.client.migration.state import ClusterState, Json, Phase, State, labels_of, stack_of
 from pyswarm.client.migration.tasks import replicas_of, running_tasks
+from pyswarm.client.workloads import main_of
 
 NEVER_COPIED = (
     "These never carry over: ids, addresses in networks, logs, the history of tasks, specs for rollbacks, join tokens "
@@ -143,6 +145,11 @@ def _of_service(state: State, name: str) -> Iterator[str]:
         yield (
             f"service {name} is a job or has finished, so it stays stopped after a move: to run it, deploy its stack, "
             f"or see `pyswarm service explain {name}`"
+        )
+    if main := main_of(spec):
+        yield (
+            f"service {name} has the label {SIDECAR_OF}, which Swarm ignores. In pyswarm it runs beside each task of "
+            f"{main}: give both the same number of replicas before the move, or remove the label and copy again"
         )
     if (update := (service.get("UpdateStatus") or {}).get("State")) in ("updating", "paused", "rollback_paused"):
         yield (

@@ -52,6 +52,8 @@ class Convergence:
     _canary: Json = field(default=None, init=False)
     """The TaskTemplate of the first canary update that was seen."""
     _converged_at: float | None = field(default=None, init=False)
+    _desired: int = field(default=0, init=False)
+    """The desired number of tasks at the last poll. An autoscaler can change it during the wait."""
     _failed: bool = field(default=False, init=False)
     _idle_polls: int = field(default=0, init=False)
     _rejections: Rejections = field(default_factory=Rejections, init=False)
@@ -78,8 +80,10 @@ class Convergence:
             return Report([*lines, Line(OVERALL, "waiting for new tasks")])
         is_earlier = state == "rollback_completed" and update == (self.before or {}).get("UpdateStatus")
         lines += _lines(slots, running, desired, is_rollback=state.startswith("rollback") and not is_earlier)
+        is_scaled = desired != self._desired and "Replicated" in service["Spec"]["Mode"]
+        self._desired = desired
         if running != desired:
-            self._failed = self._failed or self.converged
+            self._failed = self._failed or (self.converged and not is_scaled)
             self._converged_at = None
             failure = [Line(VERIFY, "Detected task failure")] if self._failed else []
             error = self._final_failure(slots, desired) or self._rejections.error(tasks)

@@ -8,10 +8,12 @@ from dataclasses import dataclass, field
 
 from pyswarm.client.connection import Json
 from pyswarm.client.progress.convergence import Convergence
+from pyswarm.client.progress.groups import with_count_of_main
 from pyswarm.client.progress.job import JobProgress
 from pyswarm.client.progress.report import MAX_IDLE_POLLS, Line, Report
 from pyswarm.client.progress.verification import Verification
 from pyswarm.client.texts.findings import attention
+from pyswarm.client.workloads import main_of
 
 _ROLLED_BACK = "rollback_completed"
 
@@ -46,6 +48,9 @@ class ServiceProgress:
 
     def line(self, service: Json, tasks: Sequence[Json], nodes: Sequence[Json], now: float) -> Line:
         """Update the progress, and return the line to show. `now` is in seconds of a monotonic clock."""
+        if runs_later := _runs_later(service):
+            self.done, self.text = True, runs_later
+            return Line(self.name, self.text)
         if self._wait is None:
             self._wait = JobProgress() if "JobStatus" in service else Convergence(self.name, self.before)
         report = self.verification.checked(self._wait.report(service, tasks, nodes, now), now)
@@ -86,6 +91,14 @@ class ServiceProgress:
         return "the update was rolled back" if is_new and not self.is_rollback else ""
 
 
+def _runs_later(service: Json) -> str:
+    """Return the text for a service that a change does not start; else an empty string."""
+    if "Cron" in service:
+        return "paused" if service["Cron"]["Paused"] else "scheduled"
+    main = main_of(service["Spec"])
+    return f"runs with {main}" if main and "JobStatus" in service else ""
+
+
 def _waits_for_health_check(service: Json, tasks: Sequence[Json]) -> bool:
     """Return whether the service has a health check, and one of its tasks has started but is not healthy yet."""
     check = service["Spec"].get("TaskTemplate", {}).get("ContainerSpec", {}).get("Healthcheck")
@@ -110,6 +123,7 @@ def report_of(
     lines = []
     for progress in services:
         if service := found.get(progress.name):
+            service = with_count_of_main(service, found)
             lines.append(progress.line(service, by_service.get(service["ID"], ()), nodes, now))
         else:
             progress.error = "the service was removed"

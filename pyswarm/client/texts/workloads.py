@@ -1,0 +1,104 @@
+"""Texts about cron jobs, autoscaled services and sidecars."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import UTC, datetime
+
+from core.autoscale import LABEL as AUTOSCALE
+from core.cron import schedule_of, valid_cron
+from core.units import format_duration
+from pyswarm.client.connection import Json
+from pyswarm.client.formatting import ago, seconds_of
+from pyswarm.client.stopping import is_job
+from pyswarm.client.workloads import group_of, is_cron_job, main_of
+
+
+def zoned_time(moment: str, timezone: str = "UTC") -> str:
+    """Return a time of the API like `2027-01-15 02:30:00 CET`."""
+    zone = UTC if timezone == "UTC" else schedule_of("@daily", timezone).zone
+    return f"{datetime.fromtimestamp(seconds_of(moment), zone):%Y-%m-%d %H:%M:%S %Z}"
+
+
+def schedule_line(service: Json) -> str:
+    """Return the next three times of a cron job. It ends a command in place of a wait."""
+    cron, name = service["Cron"], service["Spec"]["Name"]
+    times = ", ".join(zoned_time(moment, cron["Timezone"]) for moment in cron["NextTimes"])
+    now = f"{name} is running now; see `pyswarm service logs {name}`. " if _is_running(cron) else ""
+    return now + (f"The schedule of {name} is paused" if cron["Paused"] else f"Next runs of {name}: {times}")
+
+
+def replicas_remark(service: Json) -> str:
+    """Return what `service ls` shows after the number of tasks; an empty string for an ordinary service."""
+    if cron := service.get("Cron"):
+        last = f"last run {_result(cron['Run'])}" if "Run" in cron else "no run yet"
+        upcoming = f"next {zoned_time(cron['NextTimes'][0], cron['Timezone'])}" if cron["NextTimes"] else "paused"
+        return f"{'running' if _is_running(cron) else last}, {upcoming}"
+    if autoscale := service.get("Autoscale"):
+        step = autoscale.get("LastStep")
+        last = f", last step {step['From']} -> {step['To']}" if step else ""
+        return f"autoscale {autoscale['Minimum']}-{autoscale['Maximum']}{last}"
+    main = main_of(service["Spec"])
+    return main and f"sidecar of {main}"
+
+
+def pretty_workload(service: Json, sidecars: Sequence[str], now: float) -> Iterator[str]:
+    """Yield the lines of `inspect --pretty`. `sidecars` are the names of the service's sidecars."""
+    if "Cron" in service:
+        yield from _pretty_cron(service["Cron"])
+    if autoscale := service.get("Autoscale"):
+        yield "Autoscale:"
+        yield f" Range:\t\t{autoscale['Minimum']}-{autoscale['Maximum']}"
+        yield f" Down after:\t{format_duration(autoscale['DownAfter'])}"
+        if step := autoscale.get("LastStep"):
+            yield f" Last step:\t{step['From']} -> {step['To']}, {ago(step['Time'], now).lower()}: {step['Reason']}"
+    if main := main_of(service["Spec"]):
+        yield f"Sidecar of:\t{main}"
+    if sidecars:
+        yield f"Sidecars:\t{', '.join(sidecars)}"
+
+
+def planned_role(spec: Json, existing: Mapping[str, Json]) -> Iterator[str]:
+    """Yield the lines of `stack plan` for a new service. `existing` has the stack's present specs by name."""
+    labels, main = spec["Labels"], main_of(spec)
+    if cron := valid_cron(labels):
+        paused = ", paused" if cron.is_paused else ""
+        yield f"cron job: {cron.expression} in {cron.timezone}{paused}; the deployment starts no run"
+    if AUTOSCALE in labels:
+        yield f"autoscaled: {labels[AUTOSCALE]} replicas"
+    if main:
+        is_running = main in existing and not is_job(existing[main])
+        yield f"sidecar of {main}" + (f": restarts the tasks of {main}" if is_running else "")
+
+
+def planned_effect(current: Json, desired: Json, specs: Mapping[str, Json], restarts: bool) -> str:
+    """Return what an update does to tasks, or an empty string for an ordinary service.
+
+    `specs` has the stack's specs after the change. `restarts` is whether an ordinary service's tasks would restart.
+    """
+    if is_cron_job(desired) or (main_of(desired) and is_job(desired)):
+        return "applies from the next run; starts and stops no run"
+    if is_cron_job(current):
+        return "runs it now, as a job without a schedule"
+    others = [name for name in group_of(desired, specs) if name != desired["Name"]]
+    return f"restarts its tasks, and those of {', '.join(others)}" if restarts and others else ""
+
+
+def _pretty_cron(cron: Json) -> Iterator[str]:
+    zone = cron["Timezone"]
+    yield "Cron:"
+    yield f" Schedule:\t{cron['Schedule']} ({zone})"
+    yield f" Next runs:\t{', '.join(zoned_time(moment, zone) for moment in cron['NextTimes']) or 'none, paused'}"
+    for heading, field in (("Last run", "Run"), ("Last success", "LastSuccess"), ("Last failure", "LastFailure")):
+        if run := cron.get(field):
+            message = f": {run['Message']}" if run.get("Message") else ""
+            yield f" {heading}:\t{zoned_time(run['ScheduledAt'], zone)}, {_result(run)}{message}"
+    for field in ("Skipped", "Missed"):
+        if dropped := cron.get(field):
+            yield f" Last {field.lower()}:\t{zoned_time(dropped['Last'], zone)}, because {dropped['Reason']}"
+
+
+def _is_running(cron: Json) -> bool:
+    return bool(cron.get("Run", {}).get("Result") == "running")
+
+
+def _result(run: Json) -> str:
+    return str(run["Result"]).replace("-", " ")

@@ -28,5 +28,22 @@ services:
       WORDPRESS_DB_PASSWORD: wordpress
       WORDPRESS_DB_NAME: wordpress
 
+  dump: # keeps one file for each day of the week
+    image: mariadb
+    x-cron: {schedule: "30 2 * * *", timeout: 1h}
+    volumes:
+      - dumps:/dumps
+    environment:
+      MYSQL_PWD: wordpress
+    entrypoint:
+      - sh
+      - -ec
+      - |
+        file=/dumps/wordpress-$$(date +%a).sql
+        mariadb-dump --host=mysql --user=wordpress --single-transaction wordpress >/dumps/unfinished
+        mv /dumps/unfinished $$file
+        echo "wrote $$file"
+
 volumes:
+  dumps:
   mysql_data:

@@ -26,7 +26,12 @@ def group_of(spec: Json, specs: Mapping[str, Json]) -> list[str]:
 
 
 def with_kept_count(spec: Json, current: Json | None) -> Json:
-    """Return `spec` with the number of replicas that the managers store if it replaces the spec `current`."""
+    """Return `spec` with the number of replicas that the managers store if it replaces the spec `current`.
+
+    For a sidecar, the API shows the numbers of its main service, and ignores those of a request.
+    """
+    if current is not None and main_of(spec) and spec["Mode"].keys() == current["Mode"].keys():
+        return {**spec, "Mode": current["Mode"]}
     settings = valid_autoscale(spec.get("Labels") or {})
     if settings is None or current is None or "Replicated" not in spec["Mode"].keys() & current["Mode"].keys():
         return spec

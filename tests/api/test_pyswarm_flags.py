@@ -47,9 +47,17 @@ ONLY_PYSWARM = {
 """Flags that only pyswarm or newer versions of Docker's command have."""
 RUN_FLAGS = {f"--{option.flag}{end}" for option in OPTIONS for end in ("", "-add", "-rm")} | {"--no-entrypoint"}
 CANARY_FLAGS = {"--canary-steps", "--canary-interval", "--canary-max-errors", "--canary-promote"}
+WORKLOAD_FLAGS = {
+    *(f"--cron{end}" for end in ("", "-timezone", "-overlap", "-deadline", "-timeout", "-paused")),
+    *(f"--autoscale{end}" for end in ("", "-cpu", "-memory", "-requests", "-down-after")),
+    "--sidecar-shares",
+}
 ONLY_PYSWARM_IN = {
-    "service create": RUN_FLAGS | CANARY_FLAGS | {"--route"},
-    "service update": RUN_FLAGS | CANARY_FLAGS | {"--no-canary", "--route-add", "--route-rm"},
+    "service create": RUN_FLAGS | CANARY_FLAGS | WORKLOAD_FLAGS | {"--route", "--sidecar-of"},
+    "service update": RUN_FLAGS
+    | CANARY_FLAGS
+    | WORKLOAD_FLAGS
+    | {"--no-cron", "--no-autoscale", "--no-canary", "--route-add", "--route-rm"},
     "node update": {"--move-volumes", "--detach"},
     "swarm init": {"--ssh", "--package", "--context-name", "--encrypt-networks", "--executor"},
     "swarm join": {"--executor"},

@@ -11,7 +11,7 @@ from scripts.reference import compose
 from scripts.reference.__main__ import FOLDER, PAGES, page
 
 ROOT = FOLDER.parents[1]
-NO_LABELS = {"pyswarm.internal", "pyswarm.invalid", "pyswarm.service"}
+NO_LABELS = {"pyswarm.internal", "pyswarm.invalid", "pyswarm.service", "pyswarm.sidecar"}
 """Constants that look like labels: two DNS domains and a systemd unit."""
 
 

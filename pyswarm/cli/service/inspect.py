@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Iterator, Sequence
-from itertools import islice
 
 import click
 
@@ -21,7 +20,6 @@ from pyswarm.client.formatting import seconds_of
 from pyswarm.client.lookups import sidecars_of
 from pyswarm.client.texts.canary import progress_of
 from pyswarm.client.texts.workloads import pretty_workload
-from pyswarm.client.workloads import main_of
 from pyswarm.common.durations import duration_in_words
 
 
@@ -75,7 +73,7 @@ def pretty_service(
     if spec.get("Labels"):
         yield "Labels:"
         yield from (f" {key}={value}" if value else f" {key}" for key, value in sorted(spec["Labels"].items()))
-    yield from islice(_mode(spec["Mode"]), 1 if main_of(spec) else None)  # a sidecar's own numbers mean nothing
+    yield from _mode(spec["Mode"])
     yield from pretty_workload(service, sidecars, now)
     yield from _update_status(service.get("UpdateStatus"), now)
     if "Canary" in service:

@@ -85,7 +85,7 @@ def image_of(service: Json) -> str:
 
 
 def is_same_spec(spec: Json, current: Json) -> bool:
-    """Return whether two specs are equal, but for an autoscaled count and the counter of `service update --force`."""
+    """Return whether two specs are equal, but for a count that managers own and the counter of `--force`."""
     specs = (with_kept_count(spec, current), current)
     one, other = ({**item, "TaskTemplate": {**item["TaskTemplate"], "ForceUpdate": 0}} for item in specs)
     return bool(one == other)

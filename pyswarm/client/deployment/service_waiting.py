@@ -9,7 +9,7 @@ from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.lookups import sidecars_of
-from pyswarm.client.progress.groups import group_report, with_count_of_main
+from pyswarm.client.progress.groups import group_report
 from pyswarm.client.progress.report import VERIFY, WARNING, Line, Report
 from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification, url_lines
 from pyswarm.client.retry import INTERVAL, with_retries
@@ -80,12 +80,10 @@ class _GroupWait(NamedTuple):
 
     def report(self, service: Json, tasks: Sequence[Json], nodes: Sequence[Json], now: float) -> Report:
         states = {name: with_retries(partial(_read_service, self.client, name), self.hint) for name in self.others}
-        group = {item["Spec"]["Name"]: item for item in (service, *(item for item, _ in states.values()))}
         reports = {
-            name: self.others[name].report(with_count_of_main(item, group), its_tasks, nodes, now)
-            for name, (item, its_tasks) in states.items()
+            name: self.others[name].report(item, its_tasks, nodes, now) for name, (item, its_tasks) in states.items()
         }
-        return group_report(self.own.report(with_count_of_main(service, group), tasks, nodes, now), reports)
+        return group_report(self.own.report(service, tasks, nodes, now), reports)
 
 
 def _hint(reference: str) -> str:

@@ -3,17 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
-from pyswarm.client.connection import Json
 from pyswarm.client.progress.report import VERIFY, Line, Report
-from pyswarm.client.workloads import main_of
-
-
-def with_count_of_main(service: Json, services: Mapping[str, Json]) -> Json:
-    """Return a sidecar with the number of replicas of its main service in `services`, and other services unchanged."""
-    main = services.get(main_of(service["Spec"]))
-    if main is None or main["Spec"]["Mode"].keys() != service["Spec"]["Mode"].keys():
-        return service
-    return {**service, "Spec": {**service["Spec"], "Mode": main["Spec"]["Mode"]}}
 
 
 def group_report(own: Report, others: Mapping[str, Report]) -> Report:

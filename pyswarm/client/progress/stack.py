@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 
 from pyswarm.client.connection import Json
 from pyswarm.client.progress.convergence import Convergence
-from pyswarm.client.progress.groups import with_count_of_main
 from pyswarm.client.progress.job import JobProgress
 from pyswarm.client.progress.report import MAX_IDLE_POLLS, Line, Report
 from pyswarm.client.progress.verification import Verification
@@ -123,7 +122,6 @@ def report_of(
     lines = []
     for progress in services:
         if service := found.get(progress.name):
-            service = with_count_of_main(service, found)
             lines.append(progress.line(service, by_service.get(service["ID"], ()), nodes, now))
         else:
             progress.error = "the service was removed"

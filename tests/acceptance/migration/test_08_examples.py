@@ -34,6 +34,7 @@ def swarm() -> Iterator[Swarm]:
 def for_swarm(file: Path) -> dict[str, Any]:
     """Return the example without the keys that Docker refuses, and without a need for IPVS: each host has each port."""
     project = {**yaml.safe_load(file.read_text()), "version": "3.8"}
+    project["services"] = {name: item for name, item in project["services"].items() if "x-cron" not in item}
     for service in project["services"].values():
         service.pop("depends_on", None)
         service["deploy"] = {**service.get("deploy", {}), "endpoint_mode": "dnsrr"}

@@ -1,0 +1,59 @@
+"""Cron jobs, autoscaling and sidecars in the commands for services and stacks."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+from tests.support.docker_cli import Result
+from tests.support.memory_cluster import MemoryCluster
+from tests.support.pyswarm_cli import PyswarmCli
+
+CREATE = ("service", "create", "--no-resolve-image")
+
+
+async def stack(pyswarm: PyswarmCli, folder: Path, verb: str, *flags: str, **services: Any) -> Result:
+    (folder / "stack.yml").write_text(json.dumps({"services": services}))
+    return await pyswarm.run("stack", verb, "--resolve-image=never", f"-c={folder / 'stack.yml'}", *flags, "shop")
+
+
+async def test_cron_flag_makes_a_job_that_only_force_runs(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:
+    created = await pyswarm(*CREATE, "--name=dump", "--cron=30 2 * * *", "--cron-timezone=Asia/Tokyo", "db")
+    assert created.stdout.count("02:30:00 JST") == 3
+    assert "no run yet, next" in (await pyswarm("service", "ls")).stdout
+    assert "is paused" in (await pyswarm("service", "update", "--cron-paused", "dump")).stdout
+    assert not cluster.tasks
+    await pyswarm("service", "update", "--force", "dump")
+    assert len(cluster.tasks) == 1
+    assert "Last run:" in (await pyswarm("service", "inspect", "--pretty", "dump")).stdout
+    assert " UTC)" in (await pyswarm("service", "ps", "dump")).stdout
+
+
+async def test_deployment_prints_the_times_and_starts_no_run(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
+) -> None:
+    dump = {"image": "db", "x-cron": "@daily"}
+    deployed = await stack(pyswarm, tmp_path, "deploy", "--detach=false", dump=dump)
+    assert (deployed.exit, "Next runs of shop_dump" in deployed.stdout) == (0, True)
+    assert "starts and stops no run" in (await stack(pyswarm, tmp_path, "plan", dump=dump | {"image": "new"})).stdout
+    assert not cluster.tasks
+
+
+async def test_autoscaled_count_is_no_difference_and_cannot_be_scaled(pyswarm: PyswarmCli, tmp_path: Path) -> None:
+    web = {"image": "web", "x-autoscale": "2-10 cpu=0.5"}
+    assert (await stack(pyswarm, tmp_path, "deploy", "-d", web=web)).exit == 0
+    assert "--autoscale 5-5 shop_web" in (await pyswarm.run("service", "scale", "-d", "shop_web=5")).stderr
+    await pyswarm("service", "scale", "-d", "shop_web=0")
+    assert "scaled to 10" in (await pyswarm("service", "scale", "-d", "shop_web=20")).stdout
+    assert (await stack(pyswarm, tmp_path, "plan", web=web)).stdout == "No changes.\n"
+
+
+async def test_sidecar_is_created_first_and_its_plan_names_the_group(pyswarm: PyswarmCli, tmp_path: Path) -> None:
+    vpn = {"image": "vpn", "container_name": "gluetun", "deploy": {"replicas": 2}}
+    app = {"image": "app", "network_mode": "container:gluetun", "depends_on": ["vpn"]}
+    deployed = await stack(pyswarm, tmp_path, "deploy", "-d", vpn=vpn, app=app)
+    assert deployed.stdout.endswith("Creating service shop_app\nCreating service shop_vpn\n")
+    assert (await stack(pyswarm, tmp_path, "plan", vpn=vpn, app=app)).stdout == "No changes.\n"
+    planned = await stack(pyswarm, tmp_path, "plan", vpn=vpn, app=app | {"image": "new"})
+    assert "shop_app: restarts its tasks, and those of shop_vpn" in planned.stdout
+    assert "scale shop_vpn instead" in (await pyswarm.run("service", "scale", "shop_app=5")).stderr
+    assert "Sidecars:\tshop_app" in (await pyswarm("service", "inspect", "--pretty", "shop_vpn")).stdout

@@ -4,10 +4,13 @@ import json
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.support.docker_cli import Result
 from tests.support.memory_cluster import MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli
 
+pytestmark = pytest.mark.usefixtures("cluster")
 CREATE = ("service", "create", "--no-resolve-image")
 
 

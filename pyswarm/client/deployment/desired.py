@@ -185,7 +185,10 @@ def _check_mistaken_keys(service: Section, current: Json, desired: Json) -> None
     """Raise StackError if the service would lose the settings of an `x-` key, and has a mistaken key for them."""
     routes = list(removed_routes([current], [desired]))
     loses_canary = valid_canary(current["Labels"]) and not valid_canary(desired["Labels"])
-    losses = {ROUTES_KEY: routes and f"the route {routes[0]}", CANARY_KEY: loses_canary and "the canary settings"}
+    losses: dict[str, object] = {
+        ROUTES_KEY: routes and f"the route {routes[0]}",
+        CANARY_KEY: loses_canary and "the canary settings",
+    }
     for family in FAMILIES:
         is_lost = family.labels_in(current["Labels"]) and not family.labels_in(desired["Labels"])
         losses[family.key] = is_lost and f"the label {family.labels[family.first]}"

@@ -13,6 +13,11 @@ from manager.autoscaler.decision import Observation, Reading, Window, decide
 from manager.autoscaler.readings import PERIOD
 
 _UNREADY = READY_AFTER // PERIOD + 1
+RECORDED = (0, 0.493, 1.024, 1.004, 1.003, 1.003, 1.342, 1.121, 1.006, 1.065, 0.995, 1.017, 0.967, 0.536, 0.007, 0, 0)
+"""The CPUs that all tasks of a real service used in each period, in the first acceptance test of autoscaling.
+
+The peak is from the time when the service grew from two tasks to four.
+"""
 
 
 def follow(settings: Autoscale, replicas: int, curve: Sequence[float]) -> list[int]:
@@ -80,3 +85,14 @@ def test_peaks_that_return_within_down_after_cause_no_step_down(low: float, high
     settings = Autoscale(1, 100, {Metric.CPU: Target(1)})
     counts = follow(settings, 1, ([high] * on + [low] * off) * 12)
     assert counts == sorted(counts)
+
+
+@given(st.floats(0.05, 1), st.integers(2, 20))
+def test_recorded_load_makes_a_service_grow_and_then_shrink_without_swinging(target: float, wait: int) -> None:
+    settings = Autoscale(1, 30, {Metric.CPU: Target(target)}, wait * PERIOD)
+    counts = follow(settings, 1, [*RECORDED, *[0] * (wait + 2)])
+    growing = [size > 0 for _, size in steps_of(counts)]
+    assert growing == sorted(growing, reverse=True)
+    # The load lasts three minutes. Steps wait for new tasks, so only the first two, to 5 and 10 tasks, are certain.
+    assert max(counts) >= min(10, 1 / (1.101 * target))
+    assert counts[-1] == 1

@@ -9,6 +9,8 @@ from core.model import Service, ServiceMode, Task, UpdateState
 from core.routes import ROUTER_NAME, is_router
 from core.words import pluralize
 from manager.control import ambiguous_names
+from manager.control.findings import sidecars
+from manager.control.findings.cron import of_cron_job
 from manager.control.findings.failures import failures, not_restarted
 from manager.control.findings.finding import Finding, Kind, Severity, in_order, whole_seconds
 from manager.control.findings.images import missing_copies
@@ -16,6 +18,7 @@ from manager.control.findings.nodes import on_nodes
 from manager.control.findings.placement import lost_nodes, unplaced
 from manager.control.findings.tasks import assigned
 from manager.orchestrator.update_status import HALTED, ROLLING, failure_of, state_of
+from manager.sidecars import is_sidecar
 from manager.store import View
 from manager.tasks import host_of, is_dirty, is_live, is_running, replicas_of, service_for, without_canary
 from manager.volumes import problems
@@ -32,22 +35,25 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
     live = [task for task in view.tasks_of_service(service.id) if is_live(task)]
     if not live and (stopped := _stopped_by_migration(service)):
         return [stopped]
-    stable = without_canary(service)
+    stable = sidecars.in_run_of_main(view, without_canary(service))
     found = [
         *_update(view, service, now),
+        *of_cron_job(view, service, now),
         *unplaced(view, service, live, now),
         *lost_nodes(view, service, live),
         *missing_copies(view, service, live),
         *_failing_dependencies(view, service, now),
         *failures(view, stable, now),
-        *not_restarted(view, stable, now),
+        *(sidecars.of_sidecar if is_sidecar(service) else not_restarted)(view, stable, now),
+        *sidecars.of_main(view, service, now),
         *assigned(view, [task for task in live if not is_dirty(view, task, service_for(service, task))], now),
         *on_nodes(view, service, live),
         *(Finding(Kind.NAME, Severity.WARNING, text) for text in ambiguous_names.of_service(view, service)),
         *(Finding(Kind.VOLUME, Severity.WARNING, text) for text in problems.of_service(view, service, now)),
         *(Finding(Kind.VOLUME_TRANSFER, Severity.NOTE, text) for text in problems.progress_in(view, service)),
     ]
-    found += _replicas(view, service, live, found)
+    if not is_sidecar(service):
+        found += _replicas(view, service, live, found)
     if any(item.severity is Severity.ERROR for item in found):
         # The next task of a crash loop is always about to start, or has just started.
         found = [item for item in found if item.severity is not Severity.PROGRESS and item.kind is not Kind.RUNNING]
@@ -91,6 +97,8 @@ def _update(view: View, service: Service, now: int) -> Iterator[Finding]:
         ways = "correct the service and update it again"
         if state is UpdateState.PAUSED and service.previous_spec is not None:
             ways += f", or return to the previous spec: pyswarm service rollback {name}"
+        if of_sidecars := sidecars.ways_out_of_pause(view, service):
+            ways = of_sidecars if status.is_for_sidecars else f"{ways}; {of_sidecars}"
         message = f"the {noun} is paused, because {_failure(view, task, cause)}" if task_id else status.message
         yield Finding(Kind.UPDATE, Severity.ERROR, message, ways)
     elif state is UpdateState.ROLLBACK_COMPLETED and (task_id or cause):
@@ -99,7 +107,9 @@ def _update(view: View, service: Service, now: int) -> Iterator[Finding]:
             Kind.ROLLED_BACK,
             Severity.WARNING if age < _ROLLBACK_WARNING else Severity.NOTE,
             f"the last update was rolled back {whole_seconds(age)} ago, because {reason}",
-            f"{name} runs with its previous spec; to see what the update changed: pyswarm service history {name}",
+            f"the sidecars of {name} run with their previous specs"
+            if status.is_for_sidecars
+            else f"{name} runs with its previous spec; to see what the update changed: pyswarm service history {name}",
             task,
         )
 
@@ -108,7 +118,8 @@ def _failure(view: View, task: Task | None, cause: str) -> str:
     """`task` is None if the failed task was deleted. `cause` is empty if an earlier version has paused the update."""
     place = f" on {host_of(view, task)}" if task is not None and task.node_id else ""
     cause = cause or (task.status.err if task is not None else "")
-    return f"a new task failed{place}" + (f": {cause}" if cause else "")
+    owner = f" of the sidecar {task.service_name}" if task is not None and task.main is not None else ""
+    return f"a new task{owner} failed{place}" + (f": {cause}" if cause else "")
 
 
 def _failing_dependencies(view: View, service: Service, now: int) -> Iterator[Finding]:

@@ -9,7 +9,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
     "core": "acme backup_credentials defaults host_addresses image_cache images newer_values port_table proxy_protocol"
-    " canary engine_needs executors oci task_template"
+    " autoscale canary cron cron_times engine_needs label_families sidecars executors oci task_template"
     " client_addresses engine_swarm routes run_options paths socket_mounts text timing volumes",
     "core/gotemplate": "*",
     "core/model": "secrets_and_configs",
@@ -19,10 +19,11 @@ PURE_MODULES = {
     "ingress/dns": "table wire",
     "manager": "controller_runner encryption ingress_network path_access version_skew",
     "manager/allocator": "*",
+    "manager/autoscaler": "controller decision readings",
     "manager/attachments": "changes",
     "manager/certificates/acme": "addresses failure",
     "manager/control": "address_warnings ambiguous_names canaries encryption_problems explain filters fixed_addresses"
-    " engine_checks kinds lookup networks nodes objects overlaps port_errors proxied_ports references remedies router"
+    " autoscaling engine_checks jobs kinds lookup networks nodes objects overlaps port_errors proxied_ports references remedies router"
     " secrets_and_configs services",
     "manager/control/findings": "*",
     "manager/control/validation": "*",
@@ -47,7 +48,7 @@ PURE_MODULES = {
     "pyswarm/daemon/api/history": "*",
     "pyswarm/daemon/wire": "discovery",
     "pyswarm/tools/monitoring": "*",
-    "pyswarm/client": "log_lines stopping",
+    "pyswarm/client": "log_lines stopping workloads",
     "pyswarm/client/compose": "builds canary dotenv readings templates yaml_events"
     " document fixed_addresses interpolation merge mounts names networks normal output section"
     " services shell_words start_order unsupported",
@@ -67,8 +68,8 @@ PURE_MODULES = {
     "raft/guard": "*",
     "worker": "listeners machine managers payload",
     "worker/engine_calls": "allowed network_names terminal_size",
-    "worker/executor": "labels pull_policy",
-    "worker/executor/docker": "config describe health logs run_options",
+    "worker/executor": "labels pull_policy sharing",
+    "worker/executor/docker": "config describe health logs run_options sidecars",
     "worker/executor/native": "health",
     "worker/executor/native/images": "cleaning names",
     "worker/executor/native/confinement": "config devices facts limits mounts process seccomp security users",

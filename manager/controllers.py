@@ -4,6 +4,8 @@ from collections.abc import Callable, Sequence
 
 from core.ids import IdSource
 from manager.allocator import Allocator
+from manager.autoscaler.controller import Autoscaler
+from manager.autoscaler.readings import Readings
 from manager.ca import RootRotator
 from manager.certificates.keeper import CertificateKeeper
 from manager.dispatcher import Orphans
@@ -35,7 +37,10 @@ from manager.volumes.placement import VolumePlacement
 
 
 def new_controllers(
-    ids: IdSource, is_suspect: Callable[[str], bool], traffic: Traffic = lambda service_id: ServiceTraffic()
+    ids: IdSource,
+    is_suspect: Callable[[str], bool],
+    traffic: Traffic = lambda service_id: ServiceTraffic(),
+    readings: Readings | None = None,
 ) -> Sequence[Controller]:
     """Return new controllers. `is_suspect` returns whether the connection to a node is broken."""
     return (
@@ -45,6 +50,7 @@ def new_controllers(
         VolumeKeeper(ids),
         PathKeeper(ids),
         RouterKeeper(ids),
+        Autoscaler(readings or Readings(), traffic, is_suspect),
         CanarySupervisor(ids, traffic),
         ReplicatedOrchestrator(ids),
         GlobalOrchestrator(ids),

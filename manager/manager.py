@@ -21,6 +21,8 @@ from identity.channels import SERVER_OPTIONS, listen, with_longer_timeouts
 from identity.credentials import Credentials
 from identity.model import NodeIdentity
 from manager.attachments import AttachmentsServicer
+from manager.autoscaler.readings import Readings
+from manager.autoscaler.sampler import UsageSampler
 from manager.backup import BlobData, write_copy
 from manager.ca import Authority, NodeCAService, authorize, bootstrap_server, only_root
 from manager.certificates.acme.issuer import AcmeIssuer
@@ -92,6 +94,7 @@ class Manager:
         replicator = Replicator(self.store, self._raft, clock)
         self._replicator = replicator
         self.traffic = TrafficTable(self.store)
+        self._readings = Readings()
         self._dispatcher = Dispatcher(
             self.store,
             replicator,
@@ -110,13 +113,14 @@ class Manager:
         self._local_control = self._new_control(clock)
         self.control = RoutedControl(self._local_control, self._raft, credentials)
         self.streams = Streams(self.store, self.control.invite_node, config.addr)
+        self._sampler = UsageSampler(self.store, self.streams.open, clock, self._readings)
         self.authority = Authority(self.store, replicator, self._raft, credentials, WallClock(), new_id)
         self._roles = RoleManager(self.store, replicator, self._raft, self._dispatcher.is_worker)
         self._loop = LeaderLoop(
             self.store,
             replicator,
             clock,
-            lambda: new_controllers(new_id, self._dispatcher.is_suspect, self.traffic.totals),
+            lambda: new_controllers(new_id, self._dispatcher.is_suspect, self.traffic.totals, self._readings),
         )
         self._levels = LevelKeeper(self.store, replicator, self._raft)
         self._servers: list[grpc.aio.Server] = []
@@ -139,6 +143,7 @@ class Manager:
             is_suspect=self._dispatcher.is_suspect,
             invite=self._dispatcher.invite,
             router_images=self._router_images,
+            autoscaling=self._readings.status,
             routing=lambda service_ids: self.traffic.status(
                 service_ids, self._dispatcher.pending_routes(), clock.now()
             ),
@@ -296,6 +301,7 @@ class Manager:
                 group.create_task(self._dispatcher.run())
                 group.create_task(self._logs.run())
                 group.create_task(self._loop.run())
+                group.create_task(self._sampler.run())
                 group.create_task(self._roles.run())
                 group.create_task(self._levels.run())
                 group.create_task(IssuingLoop(self.store, self._replicator, clock, issuers).run())

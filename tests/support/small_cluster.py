@@ -27,6 +27,7 @@ from core.model import (
     TaskStatus,
     UpdateOrder,
 )
+from manager.autoscaler.readings import Readings
 from manager.control import services
 from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
@@ -65,8 +66,9 @@ class SmallCluster:
         """Start a new term with new controllers."""
         self.traffic: dict[str, ServiceTraffic] = defaultdict(ServiceTraffic)
         """The sums of each service's requests, which the routers have reported to this leader."""
+        self.readings = Readings()
         self._runner = ControllerRunner(
-            new_controllers(self.new_id, self.suspects.__contains__, self.traffic.__getitem__)
+            new_controllers(self.new_id, self.suspects.__contains__, self.traffic.__getitem__, self.readings)
         )
         self._events: list[Event] = []
         self._wake_up: int | None = self.now

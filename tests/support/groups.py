@@ -40,7 +40,7 @@ class GroupCluster(SmallCluster):
     def serving(self) -> int:
         """Return the number of slots with a group in which the main task and a proxy run."""
         running = [task for task in self.store.tasks() if is_live(task) and task.status.state is TaskState.RUNNING]
-        proxied = {task.main.id for task in running if task.service_name == "proxy"}
+        proxied = {task.main.id for task in running if task.main and task.service_name == "proxy"}
         return len({task.slot or task.node_id for task in running if task.id in proxied})
 
     def named(self, name: str) -> Service:

@@ -33,7 +33,7 @@ class UsageSampler:
         self._open_stream = open_stream
         self._clock = clock
         self._readings = readings
-        self._readers: dict[str, tuple[frozenset[str], asyncio.Task[None]]] = {}
+        self._readers: dict[str, tuple[set[str], asyncio.Task[None]]] = {}
         """Maps node ids to the ids of the requested services, and to the asyncio task that reads the reports."""
 
     async def run(self) -> None:
@@ -73,7 +73,7 @@ class UsageSampler:
                 self._readings.reports.pop(node_id, None)
         for node_id in wanted.keys() - self._readers.keys():
             request = UsageRequest(service_ids=sorted(wanted[node_id]), each_task=True, interval=PERIOD)
-            self._readers[node_id] = frozenset(wanted[node_id]), group.create_task(self._read(node_id, request))
+            self._readers[node_id] = wanted[node_id], group.create_task(self._read(node_id, request))
 
     async def _read(self, node_id: str, request: UsageRequest) -> None:
         logged = ""

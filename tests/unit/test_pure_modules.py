@@ -23,8 +23,8 @@ PURE_MODULES = {
     "manager/attachments": "changes",
     "manager/certificates/acme": "addresses failure",
     "manager/control": "address_warnings ambiguous_names canaries encryption_problems explain filters fixed_addresses"
-    " autoscaling engine_checks jobs kinds lookup networks nodes objects overlaps port_errors proxied_ports references remedies router"
-    " secrets_and_configs services",
+    " autoscaling engine_checks jobs kinds lookup networks nodes objects overlaps port_errors proxied_ports"
+    " references remedies router secrets_and_configs services",
     "manager/control/findings": "*",
     "manager/control/validation": "*",
     "manager/dispatcher": "assignments images inbox info nodes reports volumes",

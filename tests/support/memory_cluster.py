@@ -35,6 +35,7 @@ from core.model import (
     TaskStatus,
 )
 from identity.certificates import root_fingerprint
+from manager.autoscaler.controller import Autoscaler
 from manager.ca import signing
 from manager.control import Control
 from manager.controller_runner import ControllerRunner
@@ -199,7 +200,8 @@ class _Settling(LoneConsensus):
         super().__init__(store)
         self._clock = clock
         canaries = _CanariesWithoutTimer(new_id, lambda _: ServiceTraffic())
-        usual = (item for item in new_controllers(new_id, lambda _: False) if not isinstance(item, ImageKeeper))
+        left_out = (ImageKeeper, Autoscaler)  # the autoscaler's timer never ends, and no node reports a load here
+        usual = (item for item in new_controllers(new_id, lambda _: False) if not isinstance(item, left_out))
         controllers = (canaries if isinstance(item, CanarySupervisor) else item for item in usual)
         controllers = (_CronWithoutTimer(lambda _: False) if isinstance(c, CronScheduler) else c for c in controllers)
         self._runner = ControllerRunner([*controllers, _ImageKeeperWithoutTimer(), agents])

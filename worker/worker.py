@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter
 from collections.abc import Collection, Coroutine, Iterable, Mapping
+from dataclasses import replace
 from typing import Any
 
 from core.clock import Clock
@@ -122,7 +123,8 @@ class Worker:
         await asyncio.gather(*(manager.close() for manager in self._managers.values()))
 
     def _add(self, task: Task, status: TaskStatus) -> None:
-        manager = TaskManager(task, status, self._executor.controller(task), self._clock, self._on_status, self._groups)
+        controller = self._executor.controller(replace(task, status=status))
+        manager = TaskManager(task, status, controller, self._clock, self._on_status, self._groups)
         self._managers[task.id] = manager
         self._task_added.set()
         manager.start()

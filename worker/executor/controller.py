@@ -119,6 +119,8 @@ class ContainerController:
 
     async def wait(self) -> None:
         container = await self._running()
+        if self._observed.container is None and not container.ended.done():  # an earlier daemon has started it
+            self._observed = Observed(self._task.status.container, self._task.status.ports)
         with await self._sockets_checked(container):
             await asyncio.wait((container.unhealthy, container.ended), return_when=FIRST_COMPLETED)
         await self._check(container)

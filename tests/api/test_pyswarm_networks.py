@@ -117,6 +117,7 @@ def test_service_shows_its_endpoint_mode_and_the_names_of_its_networks(daemon, m
     template = {"ContainerSpec": {"Image": "busybox"}, "Networks": attached}
     spec = {"Name": "web", "TaskTemplate": template, "Mode": {"Global": {}}, "EndpointSpec": {"Mode": mode}}
     daemon.responses["GET /services/web"] = {"ID": "w" * 25, "Spec": spec, "Endpoint": {"Spec": {"Mode": mode}}}
+    daemon.responses["GET /services"] = []  # its sidecars
     result = pyswarm("service inspect --pretty web")
     assert result == docker("service inspect --pretty web")
     assert {"Networks: full removed back ", f"Endpoint Mode:\t{mode}"} <= set(result.stdout.splitlines())

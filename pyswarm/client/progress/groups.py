@@ -10,7 +10,8 @@ def group_report(own: Report, others: Mapping[str, Report]) -> Report:
     """Return one service's report, with a line for each other member of its group. It is done when all are."""
     done = own.done and all(report.done for report in others.values())
     errors = [own.error, *(f"{name}: {report.error}" for name, report in others.items() if report.error)]
-    lines = [line for line in own.lines if line.label != VERIFY]
+    end = next((index for index, line in enumerate(own.lines) if line.label == VERIFY), len(own.lines))
+    lines = list(own.lines[:end])
     lines += [Line(name, report.summary) for name, report in others.items() if report.summary]
-    lines += [line for line in own.lines if line.label == VERIFY and (done or not own.done)]
+    lines += own.lines[end:] if done or not own.done else []
     return replace(own, lines=lines, done=done, error=next(filter(None, errors), ""))

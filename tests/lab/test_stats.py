@@ -107,6 +107,9 @@ def add_volume_with_copies(cluster: Cluster) -> None:
 def test_prometheus_answers_all_queries_of_dashboards_and_loads_the_alert_rules(
     cluster: Cluster, prometheus: str
 ) -> None:
+    create = partial(cluster.pyswarm, "m1", "service", "create", "-d", *HOST_NETWORK)
+    create("--autoscale", "1-2", "--autoscale-cpu", "0.5", "busybox", "sleep", "10000")
+    create("--cron", "*/10 * * * * *", "busybox", "true")
     add_volume_with_copies(cluster)
     cluster.host("m1").run("pyswarm", "image", "push", "busybox")
     cluster.pyswarm("m1", "service", "create", "-d", "--route", "a.test:80", "busybox", "sh", "-c", SERVE)
@@ -120,7 +123,7 @@ def test_prometheus_answers_all_queries_of_dashboards_and_loads_the_alert_rules(
     assert len(queries) > len(board["panels"])
     for query in (*queries, *SWARMPROM):
         written = query.replace("$__rate_interval", "1m").replace("$service", ".+").replace("$node", ".+")
-        wait_for(f"a result of {written}", partial(result_of, written))
+        wait_for(f"a result of {written}", partial(result_of, written), timeout=150)  # a task's load counts after 75 s
 
     def loaded() -> list[Any]:
         groups = ask(prometheus, "rules").get("groups", [])

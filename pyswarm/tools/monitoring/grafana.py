@@ -140,7 +140,7 @@ PANELS: Sequence[Panel] = (
         "Cron jobs that have failed or are overdue",
         "none",
         [
-            (f"{_of_leader(f'cron_{name}')} > 0", f"{{{{service_name}}}} {word}")
+            (_of_leader(f"cron_{name}"), f"{{{{service_name}}}} {word}")
             for name, word in (("last_run_failed", "failed"), ("overdue", "overdue"))
         ],
         maximum=1,

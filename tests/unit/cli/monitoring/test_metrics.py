@@ -265,7 +265,7 @@ def test_panels_of_workloads_show_each_service_once_and_no_job_without_a_success
     series |= of_workload("new", cron_last_success_timestamp_seconds=(0, 0), cron_last_run_failed=(0, 0))
     expected = {
         "Time since the last success, by cron job": {'service_name="dump"': 32 * 60 - 600},
-        "Cron jobs that have failed or are overdue": {'service_name="dump"': 1},
+        "Cron jobs that have failed or are overdue": {'service_name="dump"': 1, 'service_name="new"': 0},
         "Load of autoscaled services, as a share of the target": {
             'service_name="web",metric="cpu"': 1.5,
             'service_name="web",metric="memory"': 1 / 9,

@@ -31,7 +31,7 @@ OVERDUE = 60 * SECOND
 
 
 class Overlap(StrEnum):
-    """What happens at a scheduled time while the previous run has not ended."""
+    """The policy for a scheduled time at which the previous run has not ended."""
 
     SKIP = "skip"
     REPLACE = "replace"

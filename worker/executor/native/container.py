@@ -44,7 +44,7 @@ class NativeContainer(Container):
 
     @property
     def mounts(self) -> tuple[Mount, ...]:
-        """Those of its spec, and those of its main container."""
+        """The mounts of the task's spec, and those that a sidecar shares with its main container."""
         return (*self.task.spec.container.mounts, *self.record.inherited)
 
     @property

@@ -22,7 +22,7 @@ _MAIN_ENDED = "its main container does not run"
 
 @dataclass(frozen=True, slots=True)
 class Joined:
-    """What a sidecar gets from its main container, besides the network."""
+    """The parts of its main container that a sidecar shares, except the network."""
 
     namespaces: Mapping[str, Path] = field(default_factory=dict)
     """By their types, `pid` and `ipc`."""

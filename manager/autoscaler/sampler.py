@@ -66,7 +66,8 @@ class UsageSampler:
 
     def _follow(self, group: asyncio.TaskGroup, wanted: Mapping[str, set[str]]) -> None:
         for node_id, (service_ids, reader) in list(self._readers.items()):
-            if service_ids != wanted.get(node_id):
+            # A new stream has no sample for a whole period, so it is not opened only to request fewer services.
+            if node_id not in wanted or not wanted[node_id] <= service_ids:
                 reader.cancel()
                 del self._readers[node_id]
             if node_id not in wanted:

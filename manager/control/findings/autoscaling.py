@@ -41,6 +41,9 @@ def of_autoscaler(service: Service, statuses: Sequence[AutoscaleStatus], now: in
     if not replicas_of(service):
         yield Finding(Kind.AUTOSCALE, Severity.NOTE, f"{spec.name} is not autoscaled while it has 0 replicas")
         return
+    if service.wait_reason:
+        yield Finding(Kind.AUTOSCALE, Severity.NOTE, f"{spec.name} is not autoscaled until its tasks can start")
+        return
     if lacking := [Metric(load.metric).label for load in idle_loads(settings, spec) if not load.target]:
         message = f"the percentage in {lacking[0]} refers to a reservation, and {spec.name} has none"
         yield Finding(Kind.AUTOSCALE, Severity.WARNING, message, "add the reservation, or give an absolute target")

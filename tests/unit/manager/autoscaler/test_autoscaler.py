@@ -15,6 +15,7 @@ from core.model import (
     ResourceRequirements,
     Resources,
     Service,
+    ServiceDependency,
     ServiceSpec,
     Task,
     TaskState,
@@ -174,6 +175,12 @@ def test_full_cluster_does_not_lead_to_the_maximum() -> None:
     assert web.finding.severity is Severity.WARNING
     assert web.finding.message.endswith("it does not grow while tasks wait for a node")
     assert web.run(90)[-1] == 2
+
+
+def test_wait_for_a_dependency_is_not_blamed_on_the_nodes() -> None:
+    web = Web(replace(web_spec(), depends_on=(ServiceDependency("db", required=True),)))
+    web.run(30)
+    assert (web.finding.severity, web.finding.remedy) == (Severity.NOTE, "")
 
 
 def test_service_at_its_maximum_needs_attention() -> None:

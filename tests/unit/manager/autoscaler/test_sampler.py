@@ -9,6 +9,7 @@ import pytest
 
 from core.clock import SECOND
 from core.errors import Unavailable
+from core.model import Task
 from manager.autoscaler import sampler
 from manager.autoscaler.readings import NodeReport, Readings, TaskLoad
 from proto.streams_pb2 import StreamFrame, StreamRequest
@@ -81,6 +82,18 @@ async def test_streams_are_open_only_to_nodes_with_tasks_whose_usage_matters(nod
     for service_id in (api, web):
         await nodes.control.remove_service(service_id)
     await eventually("the stream is closed", lambda: not nodes.streams)
+
+
+async def test_end_of_another_services_task_does_not_interrupt_the_samples(nodes: Nodes) -> None:
+    await nodes.run_task("web", "n1", CPU)
+    await nodes.run_task("crashing", "n1", CPU)
+    await eventually("both are requested", lambda: len(nodes.streams.get("n1", [()])[0]) == 2)
+    await nodes.send("n1", web=9)
+    await nodes.write(lambda tx: tx.delete(Task, "crashing"))
+    await nodes.run_task("api", "n2", CPU)
+    await eventually("the sampler has seen the changes", lambda: "n2" in nodes.streams)
+    await nodes.send("n1", web=0.5)
+    assert "n1" in nodes.readings.reports
 
 
 async def test_short_first_report_of_each_stream_is_no_sample(nodes: Nodes) -> None:

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from core.cron import CRON, SWARM_CRONJOB, cron_of, valid_cron
+from core.cron import CRON, PAUSED, SWARM_CRONJOB, cron_of, valid_cron
 from core.errors import InvalidArgument
 from core.model import CronRun, CronStatus, JobStatus, Service, ServiceSpec
 from core.sidecars import valid_sidecar
@@ -15,10 +15,17 @@ _CRON_SINCE = 5
 _NEVER_COMPLETES = "a cron job starts and completes only at its scheduled times"
 
 
-def check_cron(view: View, spec: ServiceSpec) -> None:
-    """Raise InvalidArgument for wrong cron labels, or for a dependency on a cron job. Raise TooNew."""
-    for dependency in spec.depends_on:
-        other = view.service_by_name(dependency.service)
+def check_cron(view: View, spec: ServiceSpec, service: Service | None) -> None:
+    """Raise InvalidArgument for wrong cron labels, or for a new dependency on a cron job. Raise TooNew.
+
+    `service` is the stored service; None for a new one.
+    """
+    if CRON in spec.task.container.labels:
+        raise InvalidArgument(
+            f"{CRON} is a label of the service, not of its containers: set it with --label, or under deploy.labels"
+        )
+    for name in sorted(_awaited(spec) - (_awaited(service.spec) if service else set())):
+        other = view.service_by_name(name)
         if other is not None and other.cron is not None:
             raise InvalidArgument(
                 f"service {spec.name} cannot depend on {other.spec.name}, because {_NEVER_COMPLETES}: "
@@ -39,6 +46,11 @@ def check_cron(view: View, spec: ServiceSpec) -> None:
             f"service {spec.name} is a sidecar, so it runs whenever its main service does: move the labels {CRON}* to "
             "the main service"
         )
+    if not (spec.completions and spec.concurrency):
+        raise InvalidArgument(
+            f"the runs of {spec.name} would start no task: give it at least 1 replica; to stop its schedule, set the "
+            f"label {PAUSED}=true"
+        )
     if any(label.startswith(SWARM_CRONJOB) for label in spec.labels):
         raise InvalidArgument(
             f"service {spec.name} has the labels of two schedulers, so it would run twice: remove the labels "
@@ -47,11 +59,17 @@ def check_cron(view: View, spec: ServiceSpec) -> None:
     if level_of(view) < _CRON_SINCE:
         raise TooNew("a cron job", _CRON_SINCE)
     for waiting in view.services():
-        if waiting.wait_reason and any(item.service.lower() == spec.name.lower() for item in waiting.spec.depends_on):
+        if waiting.wait_reason and spec.name.lower() in _awaited(waiting.spec):
             raise InvalidArgument(
                 f"service {waiting.spec.name} waits for {spec.name}, but {_NEVER_COMPLETES}: first remove this "
                 f"dependency, or leave out the label {CRON}"
             )
+
+
+def _awaited(spec: ServiceSpec) -> set[str]:
+    """Return the names of the dependencies, in lower case. A sidecar's main service is none: each task waits alone."""
+    sidecar = valid_sidecar(spec.labels)
+    return {item.service.lower() for item in spec.depends_on} - {sidecar.main.lower() if sidecar else ""}
 
 
 def created_job(job: Service, now: int) -> Service:

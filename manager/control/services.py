@@ -122,7 +122,7 @@ def rollback_service(
     check_references(tx, service.previous_spec)
     check_group(tx, service.previous_spec)
     if service.spec.mode.is_job:
-        check_cron(tx, service.previous_spec)
+        check_cron(tx, service.previous_spec, service)
         tx.update(updated_job(tx, service, with_spec(service, service.previous_spec, None, by), now, is_rollback=True))
         return
     status = UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message=REQUESTED_ROLLBACK)
@@ -167,7 +167,7 @@ def check_features(view: View, spec: ServiceSpec, current: Service | None) -> No
     """Raise an error if `spec` asks for a feature that cannot work. `current` is None for a new service."""
     check_autoscale(view, spec, current)
     check_canary(view, spec, current)
-    check_cron(view, spec)
+    check_cron(view, spec, current)
     check_engine_needs(view, spec, current)
     check_sidecar(view, spec, current)
 

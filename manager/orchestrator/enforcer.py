@@ -100,7 +100,12 @@ class _FreeResources:
 
 
 def _is_allowed(tx: Transaction, node: Node, task: Task) -> bool:
-    """Return whether the node satisfies the current constraints of the task's service."""
+    """Return whether the node satisfies the current constraints of the task's service.
+
+    A run of a cron job keeps its constraints, because a deployment must not stop it.
+    """
+    if task.scheduled_at:
+        return satisfies(node, task.spec)
     service = tx.service(task.service_id)
     return service is None or satisfies(node, service_for(service, task).spec.task)
 

@@ -182,7 +182,8 @@ class JobOrchestrator:
             elif (time := restart(tx, service, task, self._ids, now)) is not None:
                 self._timers.set((service.id, slot_of(task)), time)
         elif is_global:
-            if must_leave(node) or node is None or not satisfies(node, service.spec.task):
+            spec = service.spec.task if service.cron is None else task.spec  # a deployment must not stop a cron run
+            if must_leave(node) or node is None or not satisfies(node, spec):
                 want(tx, task, TaskState.SHUTDOWN)
         elif must_be_replaced(tx, task):
             replace_task(tx, service, task, self._ids, now)

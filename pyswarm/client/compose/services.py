@@ -276,6 +276,9 @@ def _mode(service: Section, stack: Stack, key: str) -> Json:
             deploy.fail("replicas", f"a service with the mode {mode} has one task on each node: remove `replicas`")
         return {"Global" if mode == "global" else "GlobalJob": {}}
     if mode == "replicated-job":
+        if replicas == 0 and family_labels(service, CRON):
+            section, count = (deploy, "replicas") if "replicas" in deploy else (service, "scale")
+            section.fail(count, "the runs would start no task: remove this key; to stop the schedule, set `paused`")
         return {"ReplicatedJob": _present({"MaxConcurrent": replicas, "TotalCompletions": replicas})}
     if mode != "replicated":
         deploy.fail("mode", f"must be replicated, global, replicated-job or global-job, not {mode!r}")

@@ -39,6 +39,7 @@ def test_keys_make_a_sidecar_where_it_can_run(keys: str, shares: tuple[str, ...]
         ("x-cron: '61 * * * *'", "x-cron.schedule: "),
         ("x-cron: {schedule: '@daily', timzone: UTC}", "x-cron.timzone: unknown key; did you mean timezone?"),
         ("x-cron: '@daily', deploy: {mode: global}", "deploy.mode: only a job"),
+        ("x-cron: '@daily', deploy: {replicas: 0}", "deploy.replicas: the runs would start no task"),
         ("x-autoscale: 2-10", "x-autoscale.replicas: it needs a target: write it like"),
         ("deploy: {labels: [pyswarm.cron.timout=1h]}", "deploy.labels.pyswarm.cron.timout: it is unknown; did you"),
         ("network_mode: 'service:wep'", "network_mode: undefined service 'wep': did you mean web?"),

@@ -10,14 +10,17 @@ from core.clock import SECOND
 from core.cron import CRON, MAX_COUNTED
 from core.errors import InvalidArgument
 from core.model import (
+    ContainerSpec,
     CronResult,
     NodeState,
     Placement,
     ServiceDependency,
     ServiceMode,
     ServiceSpec,
+    TaskSpec,
     TaskState,
 )
+from core.sidecars import SIDECAR_OF
 from manager.control.findings.cron import of_cron_job
 from manager.control.findings.finding import Severity
 from manager.recovery import with_first_node
@@ -183,6 +186,21 @@ def test_update_corrects_a_task_that_has_no_node():
     assert job.status.run.result is CronResult.SUCCEEDED
 
 
+@MODES
+def test_new_constraints_apply_from_the_next_run(mode):
+    wanted = cron_job(mode=mode)
+    job = Job(wanted)
+    job.run_once(TaskState.RUNNING)
+    running, placement = job.live, Placement(constraints=("node.id==node-new",))
+    job.cluster.update(job.id, replace(wanted, task=replace(wanted.task, placement=placement)))
+    job.without_leader(1)
+    assert job.live == running
+    job.report(TaskState.COMPLETE)
+    job.cluster.put_node(make_node("node-new"))
+    job.cluster.wait(60)
+    assert [task.node_id for task in job.live] == ["node-new"]
+
+
 def test_end_of_a_pause_and_a_restore_count_from_now():
     job = Job(cron_job(paused="true"))
     job.cluster.wait(150)
@@ -229,6 +247,9 @@ def test_5_daily_job_runs_once_on_each_day_of_a_year(zone, schedule):
         (cron_job(mode=ServiceMode.REPLICATED), "is not a job"),
         (replace(cron_job(), labels={CRON: "@daily", "swarm.cronjob.enable": "true"}), "two schedulers"),
         (replace(cron_job(), labels={f"{CRON}.paused": "true"}), "needs a schedule"),
+        (replace(cron_job(), total_completions=0), "would start no task"),
+        (replace(cron_job(), total_completions=1, max_concurrent=0), "would start no task"),
+        (replace(cron_job(), labels={}, task=TaskSpec(ContainerSpec("x", labels={CRON: "@daily"}))), "its containers"),
     ],
 )
 def test_5_wrong_settings_are_refused(wanted, advice):
@@ -243,6 +264,23 @@ def test_dependency_on_a_cron_job_is_refused_in_both_orders():
         cluster.create(first)
         with pytest.raises(InvalidArgument, match="only at its scheduled times"):
             cluster.create(second)
+
+
+def test_service_can_be_scaled_after_its_dependency_has_got_a_schedule():
+    job = Job(replace(cron_job(), labels={}))
+    job.report(TaskState.RUNNING)
+    web = job.cluster.create(replace(spec(), depends_on=(ServiceDependency("job", required=True),)))
+    job.cluster.update(job.id, cron_job())
+    assert job.cluster.update(web.id, replace(web.spec, replicas=2)).spec.replicas == 2
+
+
+def test_sidecar_may_depend_on_its_own_cron_job_in_both_orders():
+    needs = tuple(ServiceDependency(name, required=True) for name in ("job", "db"))
+    sidecar = replace(cron_job(), name="proxy", labels={SIDECAR_OF: "job"}, depends_on=needs)
+    for first, second in ((sidecar, cron_job()), (cron_job(), sidecar)):
+        cluster = SmallCluster()
+        cluster.create(first)
+        assert cluster.create(second).spec.name == second.name
 
 
 def test_cron_job_needs_its_feature_level():

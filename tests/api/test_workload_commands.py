@@ -1,13 +1,16 @@
 """Cron jobs, autoscaling and sidecars in the commands for services and stacks."""
 
+import asyncio
 import json
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from pyswarm.daemon.api.handlers import services as handlers
 from tests.support.docker_cli import Result
 from tests.support.memory_cluster import MemoryCluster
+from tests.support.memory_workloads import autoscale, named
 from tests.support.pyswarm_cli import PyswarmCli
 
 pytestmark = pytest.mark.usefixtures("cluster")
@@ -39,6 +42,41 @@ async def test_deployment_prints_the_times_and_starts_no_run(
     assert (deployed.exit, "Next runs of shop_dump" in deployed.stdout) == (0, True)
     assert "starts and stops no run" in (await stack(pyswarm, tmp_path, "plan", dump=dump | {"image": "new"})).stdout
     assert not cluster.tasks
+
+
+async def test_inspect_shows_that_a_cron_job_is_not_restarted(pyswarm: PyswarmCli) -> None:
+    """Docker's library for Python sends the defaults back with each update."""
+    await pyswarm(*CREATE, "--name=dump", "--cron=@daily", "db")
+    (service,) = json.loads((await pyswarm("service", "inspect", "dump")).stdout)
+    assert service["Spec"]["TaskTemplate"]["RestartPolicy"]["Condition"] == "none"
+
+
+async def test_deployment_activates_a_schedule_that_an_earlier_version_has_stored(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
+) -> None:
+    dump = {"image": "db", "x-cron": "@daily"}
+    await stack(pyswarm, tmp_path, "deploy", "-d", dump=dump)
+    await cluster.write(lambda tx: tx.change(named(cluster, "shop_dump"), cron=None))
+    assert "Next runs of shop_dump" in (await stack(pyswarm, tmp_path, "deploy", "-d", dump=dump)).stdout
+
+
+async def test_step_during_a_deployment_without_changes_keeps_the_state_for_rollbacks(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    web, check = {"image": "web:2", "x-autoscale": "2-10 cpu=0.5"}, handlers.check_features
+    await stack(pyswarm, tmp_path, "deploy", "-d", web=web | {"image": "web:1"})
+    await stack(pyswarm, tmp_path, "deploy", "-d", web=web)
+    steps = []
+
+    def check_during_a_step(*arguments: Any) -> None:
+        steps.append(asyncio.create_task(autoscale(cluster, 5, "load", "shop_web")))
+        check(*arguments)
+
+    monkeypatch.setattr(handlers, "check_features", check_during_a_step)
+    await stack(pyswarm, tmp_path, "deploy", "-d", web=web)
+    await pyswarm("stack", "rollback", "-d", "shop")
+    spec = named(cluster, "shop_web").spec
+    assert (spec.task.container.image, spec.replicas) == ("web:1", 5)
 
 
 async def test_autoscaled_count_is_no_difference_and_cannot_be_scaled(pyswarm: PyswarmCli, tmp_path: Path) -> None:

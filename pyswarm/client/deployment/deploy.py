@@ -21,7 +21,7 @@ from pyswarm.client.lookups import name_of, network_names, objects_of, services_
 from pyswarm.client.progress.stack import ServiceProgress
 from pyswarm.client.project_files.upload import store_archive
 from pyswarm.client.stopping import is_job
-from pyswarm.client.workloads import is_cron_job, main_of
+from pyswarm.client.workloads import is_cron_job, main_of, with_kept_count
 from pyswarm.common.rights import gained_rights
 from pyswarm.common.spec_changes import changes, other_versions
 
@@ -156,7 +156,7 @@ def _earlier_specs(client: Client, desired: DesiredStack, existing: Mapping[str,
     for service in desired.services:
         name = service["Name"]
         spec = existing[name]["Spec"] if name in existing else None
-        if spec is None or changes(spec, service, networks) or other_versions(spec, service):
+        if spec is None or changes(spec, with_kept_count(service, spec), networks) or other_versions(spec, service):
             specs[name] = spec
     removed = _obsolete_services(desired, existing) if prune else []
     return specs | {service["Spec"]["Name"]: service["Spec"] for service in removed}
@@ -171,7 +171,7 @@ def _affected_without_change(existing: Mapping[str, Json], headers: Mapping[str,
         name
         for name, service in existing.items()
         if headers.get(name)
-        or (is_job(service["Spec"]) and not is_cron_job(service["Spec"]) and not main_of(service["Spec"]))
+        or (is_job(service["Spec"]) and "Cron" not in service and not main_of(service["Spec"]))
         or (service.get("UpdateStatus") or {}).get("State") in ("paused", "rollback_paused")
     }
 

@@ -25,6 +25,7 @@ from core.model import (
     UpdateStatus,
 )
 from manager.control import TaskCounts
+from manager.orchestrator.restart import policy_of
 from manager.orchestrator.start_conditions import is_blocked
 from pyswarm.daemon.wire.autoscale import show_autoscale
 from pyswarm.daemon.wire.cron import show_cron
@@ -91,7 +92,7 @@ def show_service(service: Service, *, defaults: bool = False) -> Json:
     Docker does not have the fields `Canary`, `Cron`, `Autoscale`, `Rebalance`, `Error` and `Blocked`. `Error` tells why
     ports or virtual IPs are missing. `Blocked` tells why a new service cannot start before a user changes something.
     """
-    spec = _with_defaults(service.spec) if defaults else service.spec
+    spec = _with_defaults(service) if defaults else service.spec
     return {
         **show_meta(service.id, service.meta),
         "Spec": show_service_spec(spec),
@@ -181,12 +182,12 @@ def _show_job(status: JobStatus) -> Json:
     }
 
 
-def _with_defaults(spec: ServiceSpec) -> ServiceSpec:
-    """Add Docker's defaults for `?insertDefaults=true`."""
-    container = spec.task.container
+def _with_defaults(service: Service) -> ServiceSpec:
+    """Return the spec with the defaults for `?insertDefaults=true`. Clients may send them back in an update."""
+    spec, container = service.spec, service.spec.task.container
     if container.stop_grace_period is None:
         container = replace(container, stop_grace_period=STOP_GRACE_PERIOD)
-    restart = spec.task.restart or RESTART
+    restart = spec.task.restart or (RESTART if service.cron is None else policy_of(service))
     if restart.delay is None:
         restart = replace(restart, delay=RESTART.delay)
     return replace(

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
@@ -24,6 +25,7 @@ TIMEOUT = f"{CRON}.timeout"
 PAUSED = f"{CRON}.paused"
 SWARM_CRONJOB = "swarm.cronjob."
 """The prefix of the labels of swarm-cronjob, a tool that starts services itself."""
+DEFAULT_DEADLINE = 3600 * SECOND
 MAX_COUNTED = 100
 """Missed times are counted up to this number."""
 OVERDUE = 60 * SECOND
@@ -67,7 +69,7 @@ def cron_of(labels: Mapping[str, str]) -> Cron | None:
         timezone=timezone,
         schedule=schedule,
         overlap=values.get(OVERLAP, Overlap.SKIP),
-        deadline=values.get(DEADLINE, 3600 * SECOND),
+        deadline=values.get(DEADLINE, DEFAULT_DEADLINE),
         timeout=values.get(TIMEOUT),
         is_paused=values.get(PAUSED, False),
     )
@@ -90,6 +92,12 @@ def schedule_of(expression: str, timezone: str) -> "Schedule":
     from core.cron_times import parse_schedule, parse_zone  # most commands need neither cronsim nor zoneinfo
 
     return parse_schedule(expression, parse_zone(timezone))
+
+
+def time_in_zone(time: int, timezone: str) -> str:
+    """Return a time (ns) like `2027-01-15 02:30:00 CET`. Raise InvalidArgument for an unknown zone."""
+    zone = UTC if timezone == "UTC" else schedule_of("@daily", timezone).zone
+    return f"{datetime.fromtimestamp(time // SECOND, zone):%Y-%m-%d %H:%M:%S %Z}"
 
 
 def _timezone(text: str) -> str:

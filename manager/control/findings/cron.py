@@ -1,10 +1,8 @@
 """Finds what keeps a cron job from running at its times, and reports its failed runs."""
 
 from collections.abc import Iterator
-from datetime import datetime
 
-from core.clock import SECOND
-from core.cron import CRON, MAX_COUNTED, PAUSED, TIMEOUT, Cron, cron_of, is_overdue
+from core.cron import CRON, MAX_COUNTED, PAUSED, TIMEOUT, Cron, cron_of, is_overdue, time_in_zone
 from core.errors import InvalidArgument
 from core.model import CronResult, CronStatus, Service
 from core.words import pluralize
@@ -114,4 +112,4 @@ def _stopping(view: View, job: Service, status: CronStatus, now: int) -> Iterato
 
 
 def _shown(time: int, cron: Cron) -> str:
-    return f"{datetime.fromtimestamp(time // SECOND, cron.schedule.zone):%Y-%m-%d %H:%M:%S %Z}"
+    return time_in_zone(time, cron.timezone)

@@ -1,10 +1,10 @@
 """Texts about cron jobs, autoscaled services and sidecars."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import UTC, datetime
 
 from core.autoscale import LABEL as AUTOSCALE
-from core.cron import schedule_of, valid_cron
+from core.clock import SECOND
+from core.cron import time_in_zone, valid_cron
 from core.units import format_duration
 from pyswarm.client.connection import Json
 from pyswarm.client.formatting import ago, seconds_of
@@ -14,8 +14,7 @@ from pyswarm.client.workloads import group_of, is_cron_job, main_of
 
 def zoned_time(moment: str, timezone: str = "UTC") -> str:
     """Return a time of the API like `2027-01-15 02:30:00 CET`."""
-    zone = UTC if timezone == "UTC" else schedule_of("@daily", timezone).zone
-    return f"{datetime.fromtimestamp(seconds_of(moment), zone):%Y-%m-%d %H:%M:%S %Z}"
+    return time_in_zone(int(seconds_of(moment)) * SECOND, timezone)
 
 
 def schedule_line(service: Json) -> str:

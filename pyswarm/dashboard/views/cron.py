@@ -1,12 +1,12 @@
 """The schedule and the runs of a cron job."""
 
-from datetime import datetime
 from typing import NamedTuple
 
 from core.clock import SECOND
-from core.cron import OVERDUE, schedule_of
+from core.cron import OVERDUE
 from core.units import format_duration
 from pyswarm.client.formatting import seconds_of
+from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.dashboard.cluster import Json
 from pyswarm.dashboard.views.parts import Column, Context, Tone, age, cell, facts, link, table
 from pyswarm.dashboard.views.tasks import FAILED, node_name
@@ -50,7 +50,7 @@ def cron_facts(service: Json) -> list[Json]:
     success = cron.get("LastSuccess")
     return facts(
         Schedule=f"{cron['Schedule']} ({cron['Timezone']})",
-        Next_run=_local(cron["NextTimes"][0], cron) if cron["NextTimes"] else "paused",
+        Next_run=zoned_time(cron["NextTimes"][0], cron["Timezone"]) if cron["NextTimes"] else "paused",
         Last_success=age(_ended(success)) if success else "none",
     )
 
@@ -69,7 +69,7 @@ def runs_tables(context: Context, service: Json) -> list[Json]:
     runs.sort(key=lambda run: -seconds_of(run["ScheduledAt"]))
 
     def time(run: Json) -> str:
-        return _local(run["ScheduledAt"], cron) + (" (manual)" if run.get("Manual") else "")
+        return zoned_time(run["ScheduledAt"], cron["Timezone"]) + (" (manual)" if run.get("Manual") else "")
 
     columns: list[Column[Json]] = [
         Column("Time", time),
@@ -95,11 +95,6 @@ def _log(context: Context, service: Json, run: Json) -> Json:
     if task is None:
         return ""
     return cell(f"on {node_name(context.cluster.nodes, task['NodeID'])}", to=link("task", task["ID"], "logs"))
-
-
-def _local(time: str, cron: Json) -> str:
-    zone = schedule_of(cron["Schedule"], cron["Timezone"]).zone
-    return f"{datetime.fromtimestamp(seconds_of(time), zone):%Y-%m-%d %H:%M:%S %Z}"
 
 
 def _dropped(times: Json) -> str:

@@ -1,9 +1,7 @@
 """Describes what the cluster does to a service by itself: the runs of a cron job, and the steps of the autoscaler."""
 
-from datetime import UTC, datetime, tzinfo
-
 from core.clock import SECOND
-from core.cron import MAX_COUNTED, valid_cron
+from core.cron import MAX_COUNTED, time_in_zone, valid_cron
 from core.model import AutoscaleStep, CronResult, CronRun, DroppedTimes, Service
 from core.units import format_duration
 from pyswarm.daemon.api.history.service_changes import Step
@@ -50,22 +48,18 @@ def record_step(service: Service, record: Record) -> Step:
     if isinstance(item, AutoscaleStep):
         return Step(event, f"{item.before} -> {item.after}: {item.reason}")
     settings = valid_cron(service.spec.labels)
-    zone = settings.schedule.zone if settings else UTC
+    zone = settings.timezone if settings else "UTC"
     return Step(event, _run_text(item, zone) if isinstance(item, CronRun) else _dropped_text(item, zone))
 
 
-def _run_text(run: CronRun, zone: tzinfo) -> str:
-    name = f"the {'manual ' * run.is_manual}run of {_local(run.scheduled_at, zone)}"
+def _run_text(run: CronRun, zone: str) -> str:
+    name = f"the {'manual ' * run.is_manual}run of {time_in_zone(run.scheduled_at, zone)}"
     took = format_duration(round(max(0, run.ended_at - run.started_at) / SECOND) * SECOND)
     return ": ".join(filter(None, (f"{name} {_RESULTS[run.result]} after {took}", run.message)))
 
 
-def _dropped_text(times: DroppedTimes, zone: tzinfo) -> str:
-    first, last = _local(times.first, zone), _local(times.last, zone)
+def _dropped_text(times: DroppedTimes, zone: str) -> str:
+    first, last = time_in_zone(times.first, zone), time_in_zone(times.last, zone)
     count = f"{times.count} or more" if times.count >= MAX_COUNTED else times.count
     runs = f"the run of {last}" if times.count == 1 else f"{count} runs from {first} to {last}"
     return f"{runs}, because {times.reason}"
-
-
-def _local(time: int, zone: tzinfo) -> str:
-    return f"{datetime.fromtimestamp(time // SECOND, zone):%Y-%m-%d %H:%M:%S %Z}"

@@ -84,7 +84,7 @@ def _facts(cluster: Cluster, service: Json) -> list[Json]:
 
 def _tasks(context: Context, service: Json) -> list[Json]:
     tasks = context.cluster.tasks_of.get(service["ID"], {}).values()
-    shown = [slot for slot in slots(tasks) if is_wanted(slot.task) or slot.last_failure]
+    shown = [slot for slot in slots(service, tasks) if is_wanted(slot.task) or slot.last_failure]
     if any("ScheduledAt" in task for task in tasks):  # each run of a cron job has its own result and log
         shown = [Slot(task) for task in tasks]
     return [

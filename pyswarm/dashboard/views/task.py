@@ -10,7 +10,16 @@ from pyswarm.dashboard.views.placement import placement_table
 from pyswarm.dashboard.views.ports import task_ports
 from pyswarm.dashboard.views.sidecars import group_facts
 from pyswarm.dashboard.views.task_table import error_of, show_state
-from pyswarm.dashboard.views.tasks import LIVE, is_running, is_wanted, log_part, name_of, node_name, state_since
+from pyswarm.dashboard.views.tasks import (
+    LIVE,
+    is_running,
+    is_wanted,
+    log_part,
+    name_of,
+    node_name,
+    place_of,
+    state_since,
+)
 
 TABS = {"": "Task", "logs": "Logs"}
 
@@ -78,8 +87,8 @@ def _state(context: Context, task: Json) -> list[Json]:
 
 def _others(context: Context, task: Json) -> list[Json]:
     """Return a list with a table of the slot's other tasks, from new to old, or an empty list if there are none."""
-    place = _place(task)
-    same = [other for other in context.cluster.tasks_of[task["ServiceID"]].values() if _place(other) == place]
+    service, tasks = context.cluster.services.get(task["ServiceID"]), context.cluster.tasks_of[task["ServiceID"]]
+    same = [other for other in tasks.values() if place_of(service, other) == place_of(service, task)]
     others = sorted((o for o in same if o is not task), key=lambda other: -seconds_of(other["CreatedAt"]))
     if not others:
         return []
@@ -92,12 +101,6 @@ def _others(context: Context, task: Json) -> list[Json]:
         Column("Error", error_of),
     ]
     return [table(context.page, columns, others, lambda other: str(other["ID"]), title="Other tasks in this place")]
-
-
-def _place(task: Json) -> tuple[int, str]:
-    """Return the task's slot. In a global service, each node is a slot."""
-    slot = task.get("Slot", 0)
-    return slot, "" if slot else task.get("NodeID", "")
 
 
 def _waits(task: Json) -> bool:

@@ -110,16 +110,22 @@ def _count_job(cluster: Cluster, service: Json, replicated: Json, tasks: Iterabl
     return Counts(running, 0 if is_between_runs(service) else desired, completed)
 
 
-def slots(tasks: Iterable[Json]) -> list[Slot]:
-    """Group the tasks of one service by slot. In a global service, each node is a slot.
+def place_of(service: Json, task: Json) -> tuple[int, str]:
+    """Return the task's slot. In a global service, each node is a slot. `service` is None if it was removed."""
+    slot = task.get("Slot", 0)
+    is_replicated_job = service is not None and "ReplicatedJob" in service["Spec"]["Mode"]  # its first slot is 0
+    return slot, "" if slot or is_replicated_job else task.get("NodeID", "")
+
+
+def slots(service: Json, tasks: Iterable[Json]) -> list[Slot]:
+    """Group the tasks of one service by slot.
 
     A canary runs beside the old task of its slot, so it has a group of its own.
     """
     grouped: dict[tuple[int, str, bool], list[Json]] = {}
     for task in tasks:
-        number = task.get("Slot", 0)
         is_canary = bool(task.get("Canary")) and is_wanted(task)
-        grouped.setdefault((number, "" if number else task.get("NodeID", ""), is_canary), []).append(task)
+        grouped.setdefault((*place_of(service, task), is_canary), []).append(task)
     found = []
     for group in grouped.values():
         if len(group) > 1:
@@ -138,11 +144,11 @@ def tone_of(task: Json) -> Tone:
 
 
 def name_of(cluster: Cluster, task: Json) -> str:
-    """Return a name such as `web.3`, or `web.w1` for a task of a global service."""
+    """Return the name that `service ps` shows, but with the hostname for a task of a global service: `web.w1`."""
     service = cluster.services.get(task["ServiceID"])
     name = service["Spec"]["Name"] if service else short_id(task["ServiceID"])
-    node = "" if task.get("Slot") else node_name(cluster.nodes, task.get("NodeID", ""))
-    return f"{name}.{node}" if node else task_name(task, name)
+    _, node_id = place_of(service, task)
+    return f"{name}.{node_name(cluster.nodes, node_id)}" if node_id else task_name(task, name)
 
 
 def node_name(nodes: Mapping[str, Json], node_id: str) -> str:

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from pyswarm.client.texts.services import task_name
 from pyswarm.common.http import as_json
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.usage import Usage
@@ -98,6 +99,23 @@ def test_finished_job_is_no_problem(mode: Json):
     shown = view(found, "/")
     assert [part["kind"] for part in shown["parts"]] == ["table"]
     assert rows(shown, "Services")["report"]["Running"] == {"text": "0/0 (2/2 completed)", "tone": "good"}
+
+
+@pytest.mark.parametrize(
+    ("mode", "names"),
+    [
+        ({"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}}, ["report.id-w2"]),
+        ({"GlobalJob": {}}, ["report.w1", "report.w2"]),
+    ],
+    ids=["replicated", "global"],
+)
+def test_slot_0_of_a_replicated_job_is_one_slot_with_the_name_that_service_ps_shows(mode: Json, names: list[str]):
+    job = service("report")
+    job["Spec"]["Mode"] = mode
+    retry = task("report", 0, node_name="w2")
+    found = cluster([job], [node("w1"), node("w2")], [failed("report", 0), retry])
+    assert list(rows(view(found, "/service/report"))) == names
+    assert (task_name(retry, "report") in names) == ("ReplicatedJob" in mode)
 
 
 def test_unreachable_manager_and_lost_node_need_attention():

@@ -8,12 +8,16 @@ from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from enum import StrEnum
 from functools import lru_cache
-from typing import TypeVar
+from itertools import islice, pairwise
+from typing import TYPE_CHECKING, TypeVar
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.model import Mount, TaskSpec
 from core.units import parse_duration
+
+if TYPE_CHECKING:
+    from core.cron_times import Schedule
 
 SINCE = 5
 """The first feature level (core.levels) with volumes."""
@@ -38,10 +42,11 @@ HOMES, RSYNC, RESTIC = "homes", "rsync", "restic"
 SHORTEST_INTERVAL = 10 * SECOND
 _DAY = 24 * 3600 * SECOND
 _OFF = "off"
+_OPTION_START = re.compile(r" (?=[^ =]*=)")
 _DAYS = re.compile(r"([0-9]{1,4})([dw])")
 _KEEP = re.compile(r"([0-9]{1,6})([hdwmy]?)")
 _PERIODS = {"": "last", "h": "hourly", "d": "daily", "w": "weekly", "m": "monthly", "y": "yearly"}
-_BACKUP_EXAMPLE = "write it like `offsite every=1h keep=24h,7d,4w`, or `off`"
+_BACKUP_EXAMPLE = "write it like `offsite every=1h keep=24h,7d,4w`, `offsite cron=30 2 * * * timezone=UTC`, or `off`"
 _STANDBY_EXAMPLE = "write it like `5m` or `5m node=w2`, or `off`"
 
 E = TypeVar("E", bound=StrEnum)
@@ -81,6 +86,17 @@ class BackupPlan:
     every: int = _DAY
     keep: Mapping[str, int] = field(default_factory=dict)
     """Maps restic's periods, such as `last` and `daily`, to numbers of snapshots. If empty, all snapshots are kept."""
+    cron: str = ""
+    """A cron expression, which takes the place of `every`."""
+    timezone: str = "UTC"
+
+    @property
+    def schedule(self) -> "Schedule | None":
+        if not self.cron:
+            return None
+        from core.cron import schedule_of  # workers and most commands do not need it
+
+        return schedule_of(self.cron, self.timezone)
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,9 +209,19 @@ def _choice(kind: type[E], text: str) -> E:
 def _backup(text: str) -> BackupPlan | None:
     if _is_off(text):
         return None
-    target, options = _words(text, ("every", "keep"), _BACKUP_EXAMPLE)
+    target, options = _words(text, ("every", "keep", "cron", "timezone"), _BACKUP_EXAMPLE)
+    if "every" in options and "cron" in options:
+        raise InvalidArgument("give either every or cron, not both")
+    if "timezone" in options and "cron" not in options:
+        raise InvalidArgument("timezone needs a schedule, such as cron=30 2 * * *")
     every = _interval(options["every"]) if "every" in options else _DAY
-    return BackupPlan(target, every, _retention(options["keep"]) if "keep" in options else {})
+    keep = _retention(options["keep"]) if "keep" in options else {}
+    plan = BackupPlan(target, every, keep, options.get("cron", ""), options.get("timezone", "UTC"))
+    if (schedule := plan.schedule) is not None:
+        times = islice(schedule.times_after(0), 7)  # more than fit into a minute
+        if any(later - earlier < SHORTEST_INTERVAL for earlier, later in pairwise(times)):
+            raise InvalidArgument("the scheduled times must be at least 10s apart")
+    return plan
 
 
 def _standby(text: str) -> StandbyPlan | None:
@@ -210,10 +236,15 @@ def _is_off(text: str) -> bool:
 
 
 def _words(text: str, keys: tuple[str, ...], example: str) -> tuple[str, dict[str, str]]:
-    """Split `FIRST KEY=VALUE ...`."""
-    first, *rest = re.sub(r"\s*,\s*", ",", text).split() or [""]
+    """Split `FIRST KEY=VALUE ...`. Only the value of `cron` can have spaces, and quotes around it."""
+    first, *rest = _OPTION_START.split(" ".join(re.sub(r"\s*,\s*", ",", text).split()))
     options = {key.lower(): value for key, _, value in (word.partition("=") for word in rest)}
-    if not first or "=" in first or len(options) < len(rest) or options.keys() - keys or not all(options.values()):
+    if "cron" in options:
+        options["cron"] = options["cron"].strip("\"' ")
+    words = [first, *(value for key, value in options.items() if key != "cron")]
+    if "=" in first or len(options) < len(rest) or options.keys() - keys:
+        raise InvalidArgument(example)
+    if not first or not all(options.values()) or any(" " in word for word in words):
         raise InvalidArgument(example)
     return first, options
 

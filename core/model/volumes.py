@@ -122,11 +122,13 @@ class VolumeRuns:
     data_at: int = 0
     """The time of the data in the newest complete copy."""
     enabled_at: int = 0
-    """When the first run began."""
+    """When the runs were switched on, or got their present `schedule`."""
     place: str = ""
     """The name of the backup target, or the id of the standby node."""
     has_stopped: bool = False
     """Whether the tasks were stopped for the run in progress (backup mode `stop`)."""
+    schedule: str = ""
+    """The cron expression with its time zone; empty for an interval."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,8 +38,7 @@ from manager.volumes.binding import (
 )
 from manager.volumes.mounts import Mounted, has_named_volumes, mounted_by
 from manager.volumes.placement import WAITS
-from manager.volumes.runs import is_overdue as is_overdue
-from manager.volumes.runs import why_no_target
+from manager.volumes.runs import Plan, is_overdue, why_no_target
 
 _MOST = 20
 """The maximum number of texts about one service."""
@@ -73,9 +72,9 @@ def _of_data(view: View, volume: Volume, now: int) -> Iterator[str]:
                 f"To end this warning, run `pyswarm volume move {name} --cancel`"
             )
     if settings.backup is not None:
-        yield from _of_runs(f"the backup of volume {name}", volume.backup, settings.backup.every, now)
+        yield from _of_runs(f"the backup of volume {name}", volume.backup, settings.backup, now)
     if settings.standby is not None:
-        yield from _of_runs(f"the standby copy of volume {name}", volume.standby, settings.standby.every, now)
+        yield from _of_runs(f"the standby copy of volume {name}", volume.standby, settings.standby, now)
     if volume.removal_error:
         yield f"data of volume {name} could not be deleted: {volume.removal_error}"
 
@@ -106,11 +105,11 @@ def _on_left(view: View, volume: Volume) -> str:
     return f"{start}. The data is on {left.hostname}, which {why}. {ways}. {keep}"
 
 
-def _of_runs(subject: str, runs: VolumeRuns, every: int, now: int) -> Iterator[str]:
+def _of_runs(subject: str, runs: VolumeRuns, plan: Plan, now: int) -> Iterator[str]:
     newest = f"the last good one is of {advice.time_of(runs.data_at)}" if runs.data_at else "its present data has none"
     if runs.error:
         yield f"{subject} has failed ({newest}): {runs.error}"
-    elif is_overdue(runs, every, now):
+    elif is_overdue(runs, plan, now):
         yield f"{subject} is overdue: {newest}"
 
 

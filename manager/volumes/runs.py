@@ -3,6 +3,8 @@
 from dataclasses import replace
 
 from core.clock import SECOND
+from core.cron import DEFAULT_DEADLINE
+from core.cron_times import Schedule
 from core.errors import FailedPrecondition, PyswarmError
 from core.ids import IdSource
 from core.model import (
@@ -15,7 +17,7 @@ from core.model import (
     VolumeJobStatus,
     VolumeRuns,
 )
-from core.volumes import BACKUP_MODE, RESTIC, RSYNC, StandbyPlan, settings_of
+from core.volumes import BACKUP_MODE, RESTIC, RSYNC, BackupPlan, StandbyPlan, settings_of
 from manager.store import View, lookup
 from manager.tasks import is_live, is_usable, must_leave
 from manager.volumes import advice
@@ -27,11 +29,43 @@ FIRST_RETRY = 30 * SECOND
 """The pause (ns) after a failed run. It doubles with each failure, up to the interval of the runs."""
 MAX_SNAPSHOTS = 200
 _SHORTEST_GRACE = 60 * SECOND
+_CLOCK_TOLERANCE = 60 * SECOND
+"""A copy has its time from the home's clock. It counts for a scheduled time that is up to this much (ns) later."""
+
+Plan = BackupPlan | StandbyPlan
 
 
-def is_overdue(runs: VolumeRuns, every: int, now: int) -> bool:
-    """Return whether the newest copy is older than one and a half intervals, and at least a minute late."""
-    return bool(runs.enabled_at) and now > max(runs.data_at, runs.enabled_at) + every + max(every // 2, _SHORTEST_GRACE)
+def is_overdue(runs: VolumeRuns, plan: Plan, now: int) -> bool:
+    """Return whether a copy is half an interval and at least a minute late, or its scheduled time was missed."""
+    if not runs.enabled_at:
+        return False
+    if (schedule := _schedule_of(plan)) is None:
+        due = max(runs.data_at, runs.enabled_at) + plan.every
+    else:
+        due = schedule.next_after(max(runs.data_at + _CLOCK_TOLERANCE, runs.enabled_at))
+        if runs.started_at < due < now - DEFAULT_DEADLINE:
+            return True
+    return now > due + max(interval_at(plan, due - 1) // 2, _SHORTEST_GRACE)
+
+
+def interval_at(plan: Plan, now: int) -> int:
+    """Return the interval (ns) of the runs. For a cron schedule, this is the distance between its next two times."""
+    if (schedule := _schedule_of(plan)) is None:
+        return plan.every
+    first = schedule.next_after(now)
+    return schedule.next_after(first) - first
+
+
+def next_time(runs: VolumeRuns, schedule: Schedule, now: int) -> int:
+    """Return the first scheduled time (ns) that has had no run, and whose deadline has not passed.
+
+    A run counts for all times before its start, so an outage is followed by one run at most.
+    """
+    return schedule.next_after(max(runs.started_at, runs.enabled_at or now, now - DEFAULT_DEADLINE - 1))
+
+
+def _schedule_of(plan: Plan) -> Schedule | None:
+    return plan.schedule if isinstance(plan, BackupPlan) else None
 
 
 def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[Volume, int | None]:
@@ -42,6 +76,8 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
     if runs.place != plan.target:
         volume, runs = replace(volume, snapshots=()), VolumeRuns(place=plan.target)
     runs = _enabled(runs, now)
+    if runs.schedule != (schedule := plan.cron and f"{plan.cron} {plan.timezone}"):
+        runs = replace(runs, schedule=schedule, enabled_at=now)  # past times of a new schedule are not due
     if runs.run_id:
         status = backup_status(view, volume)
         if status.is_done and status.snapshots:
@@ -49,12 +85,12 @@ def with_backups(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         if status.is_ready and (error := _why_no_stop(view, volume)):
             status = VolumeJobStatus(is_done=True, error=error)
         runs = _continued(view, volume, runs, status, now)
-    due = _due_time(view, volume, runs, plan.every)
+    due = _due_time(view, volume, runs, plan, now)
     if due is not None and due <= now:
         runs = started(runs, ids(), now)
         if error := why_no_backup(view, volume, plan.target):
             runs = _finished(runs, VolumeJobStatus(error=error), now)
-        due = _due_time(view, volume, runs, plan.every)
+        due = _due_time(view, volume, runs, plan, now)
     return replace(volume, backup=runs), due
 
 
@@ -101,7 +137,7 @@ def with_standby(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         if error and not (status.is_done and not status.error):
             status = VolumeJobStatus(is_done=True, error=error)
         runs = _continued(view, volume, runs, status, now)
-    due = _due_time(view, volume, runs, plan.every)
+    due = _due_time(view, volume, runs, plan, now)
     if due is not None and due <= now:
         runs = started(runs, ids(), now)
         try:
@@ -109,7 +145,7 @@ def with_standby(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
             runs = runs if place == runs.place else replace(runs, place=place, data_at=0)
         except PyswarmError as refusal:
             runs = _finished(runs, VolumeJobStatus(error=refusal.message), now)
-        due = _due_time(view, volume, runs, plan.every)
+        due = _due_time(view, volume, runs, plan, now)
     return replace(volume, standby=runs), due
 
 
@@ -135,7 +171,7 @@ def started(runs: VolumeRuns, run_id: str, now: int) -> VolumeRuns:
 
 
 def _enabled(runs: VolumeRuns, now: int) -> VolumeRuns:
-    """Return `runs` with their schedule switched on. After a time without a schedule, the first run is due at once."""
+    """Return `runs` with their schedule switched on. With an interval, the first run is then due at once."""
     if runs.enabled_at:
         return runs
     return replace(runs, enabled_at=now, started_at=runs.started_at if runs.run_id else 0)
@@ -167,16 +203,19 @@ def can_run(view: View, volume: Volume) -> bool:
     return is_ready and volume.is_installed and not is_missing(view, volume) and not is_busy(volume)
 
 
-def _due_time(view: View, volume: Volume, runs: VolumeRuns, every: int) -> int | None:
+def _due_time(view: View, volume: Volume, runs: VolumeRuns, plan: Plan, now: int) -> int | None:
     """Return when (ns) the next run starts; None if it waits for an event."""
     if runs.run_id or not can_run(view, volume):
         return None
+    schedule = _schedule_of(plan)
+    scheduled = next_time(runs, schedule, now) if schedule is not None else None
     if not runs.started_at:
         # A database that is still being set up has nothing to save, and cannot write a dump.
         starts = any(is_live(task) and task.status.state < TaskState.RUNNING for task in claimants(view, volume))
-        return None if starts else 0
+        return None if starts else scheduled or 0
     if runs.finished_at < runs.started_at:  # a move or restore has interrupted the last run
         return 0
     if runs.failures:
-        return runs.finished_at + min(FIRST_RETRY << min(runs.failures - 1, 20), every)
-    return runs.started_at + every
+        retry = runs.finished_at + (FIRST_RETRY << min(runs.failures - 1, 20))
+        return min(retry, scheduled or runs.finished_at + plan.every)
+    return scheduled or runs.started_at + plan.every

@@ -86,6 +86,13 @@ async def test_ls_shows_bound_volumes_and_with_all_the_others(pyswarm, nodes):
     assert (await pyswarm("volume", "ls", "-q", "--filter", "node=w2")).stdout == ""
 
 
+async def test_inspect_shows_the_cron_schedule_of_backups_and_their_next_time(pyswarm, nodes):
+    await add_backups(pyswarm)
+    await pyswarm("volume", "update", "shop_data", "--backup", "nas cron=30 2 1,15 * * timezone=Europe/Berlin")
+    pretty = (await pyswarm("volume", "inspect", "--pretty", "shop_data")).stdout
+    assert " Schedule:\t30 2 1,15 * * (Europe/Berlin)\n Next run:\t2026-12-01 02:30:00 CET\n Newest copy" in pretty
+
+
 async def test_inspect_lists_the_copies_and_rm_deletes_one(pyswarm, nodes):
     await nodes.report("w2", copies=(VolumeCopy("shop_data", "c1", CopyKind.SET_ASIDE, MIB, at=START),))
     pretty = await pyswarm("volume", "inspect", "--pretty", "shop_data")

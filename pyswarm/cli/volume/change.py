@@ -33,7 +33,8 @@ _SETTINGS: dict[str, tuple[click.ParamType[str], str]] = {
     "sharing": (Choice([*map(str, Sharing)]), "With all, a start-first update runs two tasks on the volume."),
     "backup": (
         Parsed("plan", partial(_checked, "backup")),
-        "A backup target with an interval and the snapshots to keep, like 'offsite every=1h keep=24h,7d,4w', or off.",
+        "A backup target with an interval or a cron schedule, and the snapshots to keep, like "
+        "'offsite every=1h keep=24h,7d,4w' or 'offsite cron=30 2 * * * timezone=Europe/Berlin', or off.",
     ),
     "backup-mode": (
         Choice([*map(str, BackupMode)]),

@@ -14,6 +14,7 @@ from pyswarm.cli.volume.calls import read_volume, volumes_argument
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.formatting import ago, local_time
 from pyswarm.client.texts.volumes import status_of
+from pyswarm.client.texts.workloads import zoned_time
 
 
 @command("inspect", "Display detailed information on one or more volumes.")
@@ -61,7 +62,10 @@ def _transfer(transfer: Json) -> Iterator[str]:
 
 
 def _runs(runs: Json, now: float) -> Iterator[str]:
-    if runs["Every"]:
+    if "Schedule" in runs:
+        yield f" Schedule:\t{runs['Schedule']} ({runs['Timezone']})"
+        yield f" Next run:\t{zoned_time(runs['NextAt'], runs['Timezone'])}"
+    elif runs["Every"]:
         yield f" Every:\t\t{format_duration(runs['Every'])}"
     at = runs.get("DataAt")
     yield f" Newest copy:\t{f'{local_time(at)} ({ago(at, now).lower()})' if at else 'none yet'}"

@@ -11,7 +11,7 @@ from core.volumes import Policy, settings_of
 from manager.store import View
 from manager.volumes.binding import policy_of
 from manager.volumes.homes import OTHER_COPY, is_missing, report_of
-from manager.volumes.runs import is_overdue
+from manager.volumes.runs import interval_at, is_overdue
 
 _OF_RUNS = {
     "data_timestamp_seconds": "Time of the data in the newest complete {}; 0 if there is none",
@@ -75,6 +75,6 @@ def _values(view: View, volume: Volume, now: int) -> Iterator[tuple[str, float]]
     for kind, plan, runs in (("backup", settings.backup, volume.backup), ("standby", settings.standby, volume.standby)):
         if plan is not None:
             yield f"{kind}_data_timestamp_seconds", runs.data_at / SECOND
-            yield f"{kind}_interval_seconds", plan.every / SECOND
+            yield f"{kind}_interval_seconds", interval_at(plan, now) / SECOND
             yield f"{kind}_failures", runs.failures
-            yield f"{kind}_overdue", is_overdue(runs, plan.every, now)
+            yield f"{kind}_overdue", is_overdue(runs, plan, now)

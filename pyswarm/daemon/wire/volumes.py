@@ -20,7 +20,7 @@ from core.model import (
 from core.volumes import settings_of
 from manager.store import View
 from manager.volumes import binding, problems, transfers
-from manager.volumes.runs import backup_status
+from manager.volumes.runs import Plan, backup_status, interval_at, is_overdue, next_time
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import Json, omit_none, show_meta, show_time, sorted_by_key
 from pyswarm.daemon.wire.names import api_name
@@ -117,23 +117,26 @@ def _show_schedules(view: View, volume: Volume, now: int) -> Json:
     settings, shown = settings_of(volume.labels), Json()
     if (backup := settings.backup) is not None or volume.backup.place:
         target = backup.target if backup else volume.backup.place
-        shown["Backup"] = {"Target": target, **_show_runs(volume.backup, backup.every if backup else 0, now)}
+        shown["Backup"] = {"Target": target, **_show_runs(volume.backup, backup, now)}
+        if backup is not None and (schedule := backup.schedule) is not None:
+            upcoming = _times(NextAt=next_time(volume.backup, schedule, now))
+            shown["Backup"] |= {"Schedule": backup.cron, "Timezone": backup.timezone, **upcoming}
         if volume.backup.run_id:
             progress = backup_status(view, volume)
             shown["Backup"] |= {"Copied": progress.copied, "Total": progress.total}
     if (standby := settings.standby) is not None or volume.standby.place:
         host = _hostname(view, volume.standby.place or (standby.node if standby else ""))
-        shown["Standby"] = {"Hostname": host, **_show_runs(volume.standby, standby.every if standby else 0, now)}
+        shown["Standby"] = {"Hostname": host, **_show_runs(volume.standby, standby, now)}
     return shown
 
 
-def _show_runs(runs: VolumeRuns, every: int, now: int) -> Json:
+def _show_runs(runs: VolumeRuns, plan: Plan | None, now: int) -> Json:
     return {
-        "Every": every,
+        "Every": interval_at(plan, now) if plan is not None else 0,
         "Running": bool(runs.run_id),
         **_times(StartedAt=runs.started_at, FinishedAt=runs.finished_at, DataAt=runs.data_at),
         "Error": runs.error,
-        "Overdue": every > 0 and problems.is_overdue(runs, every, now),
+        "Overdue": plan is not None and is_overdue(runs, plan, now),
     }
 
 

@@ -4,6 +4,7 @@ import shlex
 
 from core.units import format_duration
 from pyswarm.client.formatting import seconds_of
+from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.home import show_problems
 from pyswarm.dashboard.views.parts import Column, Context, age, cell, facts, missing, table
@@ -69,6 +70,7 @@ def _facts(cluster: Cluster, volume: Json) -> list[Json]:
         Size=show_volume_size(volume),
         Placement=volume["Placement"],
         Backups=backup and _schedule(backup, backup["Target"]),
+        Next_backup=zoned_time(backup["NextAt"], backup["Timezone"]) if backup and "NextAt" in backup else "",
         Last_backup=show_runs(backup),
         Standby=standby and _schedule(standby, standby["Hostname"]),
         Last_copy=show_runs(standby),
@@ -78,6 +80,8 @@ def _facts(cluster: Cluster, volume: Json) -> list[Json]:
 def _schedule(runs: Json, place: str) -> str:
     if not runs["Every"]:
         return "off"
+    if "Schedule" in runs:
+        return f"{runs['Schedule']} ({runs['Timezone']}) to {place}"
     every = format_duration(runs["Every"]).replace("m0s", "m").replace("h0m", "h")
     return f"every {every}" + (f" to {place}" if place else "")
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from core.clock import SECOND
 from core.model import Availability, Node, Task, TaskState, TransferStep, Volume, VolumeJob, VolumeJobKind
-from core.volumes import MOVE_ON_DRAIN, Policy
+from core.volumes import MOVE_ON_DRAIN, Policy, settings_of
 from manager.store import Commit, EventKind, View
 from manager.tasks import is_live
 from manager.volumes import problems
@@ -65,6 +65,17 @@ class VolumeRules:
                     self.reset(volume.spec.name)
             elif not isinstance(old, Volume) or old.generation != volume.generation:
                 self._begin_generation(volume, old if isinstance(old, Volume) else Volume())
+            elif volume.backup.started_at > old.backup.started_at and self._world.cluster.writer is not Writer.USERS:
+                self._check_backup_time(volume, old)
+
+    def _check_backup_time(self, volume: Volume, old: Volume) -> None:
+        """Check that a backup with a cron schedule has a time of its own, unless it repeats a backup."""
+        plan, runs, before = settings_of(volume.labels).backup, volume.backup, old.backup
+        if plan.schedule is None or before.failures or before.run_id or before.finished_at < before.started_at:
+            return
+        time = plan.schedule.next_after(max(before.started_at, runs.enabled_at))
+        assert time <= runs.started_at, f"a backup of {volume.spec.name} starts without a new scheduled time"
+        self.outcomes["backed up by a cron schedule"] += 1
 
     def _check_claims(self, task: Task) -> None:
         for name in set(names_of(task)) - {SOMETIMES_BOUND, *(claim.name for claim in task.volumes)}:

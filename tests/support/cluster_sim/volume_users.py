@@ -186,7 +186,8 @@ class VolumeUsers(Users):
 
     def schedule_copies(self) -> None:
         mode = self._rng.choice(list(BackupMode)).value
-        labels = {BACKUP: f"{_TARGET} every=30s", BACKUP_MODE: mode, STANDBY_LABEL: "20s"}
+        times = self._rng.choice(["every=30s", "cron=10,40 * * * * * timezone=Europe/Berlin"])
+        labels = {BACKUP: f"{_TARGET} {times}", BACKUP_MODE: mode, STANDBY_LABEL: "20s"}
         self._command(VolumeAction.UPDATE, self._name(), labels=labels)
 
     def back_up(self) -> None:

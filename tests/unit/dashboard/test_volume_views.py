@@ -67,6 +67,13 @@ def test_list_shows_the_state_of_a_volume(fields: Json, column: str, expected: J
     assert rows(view(shop(**fields), "/volumes"), "Volumes")["data"][column] == expected
 
 
+def test_page_shows_the_cron_schedule_of_backups_and_their_next_time():
+    cron = {"Schedule": "30 2 * * *", "Timezone": "Europe/Berlin", "NextAt": "2027-07-01T00:30:00Z"}
+    facts = str(view(shop(Backup={**RUNS, **cron, "Target": "nas"}), "/volume/data")["heading"]["facts"])
+    assert "30 2 * * * (Europe/Berlin) to nas" in facts
+    assert "2027-07-01 02:30:00 CEST" in facts
+
+
 def test_task_on_a_node_that_is_down_does_not_count_as_running():
     found = shop("down", NodeState="down", Problems=[DOWN])
     (path,) = [path for path in reads_for(read_page("/"), found, NOW) if path.endswith("/volumes")]

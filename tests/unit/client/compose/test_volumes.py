@@ -36,6 +36,12 @@ def test_invalid_setting_is_refused_with_its_line(labels, message):
         bodies(f"{DATABASE}    labels:\n      {labels}\n")
 
 
+def test_backup_takes_a_cron_schedule_without_quotes():
+    plan = "nas cron=*/30 2,14 * * * timezone=Europe/Berlin"
+    mount = mount_of(f"{DATABASE}    labels:\n      pyswarm.volume.backup: {plan}\n")
+    assert mount["VolumeOptions"]["Labels"]["pyswarm.volume.backup"] == plan
+
+
 def test_setting_of_an_external_volume_is_refused_with_the_command_that_sets_it():
     with pytest.raises(StackError, match="use `pyswarm volume update`"):
         bodies(f"{DATABASE}    external: true\n    labels: {{pyswarm.volume.standby: 5m}}")

@@ -72,3 +72,12 @@ def test_backups_and_standby_copies_show_their_time_interval_and_failures():
         "standby_overdue": 1,
     }
     assert values(cluster, later=7 * HOUR)["backup_overdue"] == 1
+
+
+def test_backup_with_a_cron_schedule_has_the_interval_of_its_next_two_times():
+    cluster = VolumeCluster()  # at 22:13 UTC
+    cluster.add_target()
+    cluster.deploy(using(mount(backup="offsite cron=0 2,8 * * *")))
+    now, later = values(cluster), values(cluster, later=5 * HOUR)
+    assert (now["backup_interval_seconds"], now["backup_overdue"]) == (6 * 3600, 0)
+    assert (later["backup_interval_seconds"], later["backup_overdue"]) == (18 * 3600, 1)

@@ -35,7 +35,7 @@ class Change:
     is_new: bool = False
     """Whether the state has a new version."""
     stopping: tuple[str, ...] = ()
-    """Tasks that are no longer backends and have to stop."""
+    """Tasks that are no longer backends. They have to stop now, or may have to before the nodes know this."""
 
 
 class IngressTable:
@@ -74,7 +74,7 @@ class IngressTable:
                 ports = () if deleted else _ports_of_task(item, view)
                 if self._put(item.id, ports, version):
                     is_new = True
-                    if not ports and item.desired_state >= TaskState.SHUTDOWN:
+                    if not ports and (item.desired_state >= TaskState.SHUTDOWN or not may_serve(view, item)):
                         stopping.append(item.id)
         if is_new:
             self.version = version

@@ -11,6 +11,7 @@ from core.model import (
     Binding,
     IngressChange,
     IngressState,
+    MainTask,
     Node,
     NodeState,
     NodeStatus,
@@ -116,6 +117,13 @@ def test_backend_that_has_to_stop_is_reported_once() -> None:
     assert change == Change(is_new=True, stopping=("a",))
     assert world.put(running("a", desired=TaskState.REMOVE)) == Change()
     assert world.backends() == ["b at 10.0.0.1 -> 172.17.0.2:80"]
+
+
+def test_backend_whose_network_sidecar_fails_is_reported_before_it_has_to_stop() -> None:
+    world, main = web(), MainTask("a", ("network",))
+    world.put(running("a"), replace(running("proxy", ports=()), main=main))
+    change = world.put(replace(make_task("proxy", "n1", TaskState.FAILED), main=main))
+    assert change == Change(is_new=True, stopping=("a",))
 
 
 def test_stopping_task_that_is_not_a_backend_is_not_reported() -> None:

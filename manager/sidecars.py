@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from core.model import Service, Task, TaskState
+from core.model import Service, ServiceSpec, Task, TaskState
 from core.sidecars import NETWORK, SINCE, valid_sidecar
 from manager.store import Event, EventKind, View
 from manager.store.level import level_of
@@ -16,6 +16,12 @@ def shares_of(service: Service) -> tuple[str, ...]:
     """Return what the service shares with its main service; nothing if it is no sidecar."""
     sidecar = valid_sidecar(service.spec.labels)
     return sidecar.shares if sidecar is not None else ()
+
+
+def changes_group(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Return whether a service becomes a sidecar, stops being one, or gets another main service."""
+    before, after = (sidecar and sidecar.main.lower() for sidecar in map(valid_sidecar, (old.labels, new.labels)))
+    return before != after
 
 
 def main_of(view: View, service: Service) -> Service | None:

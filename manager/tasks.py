@@ -156,7 +156,8 @@ def is_dirty(view: View, task: Task, service: Service) -> bool:
 
 def has_old_sidecar(view: View, task: Task, sidecar: Service) -> bool:
     """Return whether a main task has this sidecar with an outdated spec, or has got its node without the sidecar."""
-    own = newest(other for other in tasks_beside(view, task) if other.service_id == sidecar.id)
+    beside = (other for other in tasks_beside(view, task) if other.desired_state < TaskState.REMOVE)
+    own = newest(other for other in beside if other.service_id == sidecar.id)
     return task.status.state >= TaskState.ASSIGNED if own is None else has_old_spec(view, own, sidecar)
 
 

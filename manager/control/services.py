@@ -15,6 +15,7 @@ from core.model import (
     Service,
     ServiceMode,
     ServiceSpec,
+    TaskState,
     UpdateOrder,
     UpdateState,
     UpdateStatus,
@@ -37,8 +38,9 @@ from manager.orchestrator.start_conditions import wait_reason
 from manager.orchestrator.update_status import HALTED, REQUESTED_ROLLBACK, is_unfinished, state_of
 from manager.paths.commands import check_limit
 from manager.routing.ports import own_ports
-from manager.sidecars import is_sidecar
+from manager.sidecars import changes_group, is_sidecar
 from manager.store import Transaction, View
+from manager.tasks import want
 
 
 def create_service(
@@ -93,6 +95,7 @@ def update_service(
     check_references(tx, spec)
     check_limit(tx, spec)
     check_features(tx, spec, service)
+    service = _for_group_of(tx, service, spec)
     if spec.mode.is_job:
         tx.update(updated_job(tx, service, with_spec(service, _with_labels_for_tasks(spec), None, by), now))
     elif spec != service.spec:
@@ -114,22 +117,23 @@ def rollback_service(
     or route in use, an unknown secret or an unknown config.
     """
     service = _at_version(tx, service_id, version)
-    if service.previous_spec is None:
+    if (previous := service.previous_spec) is None:
         raise FailedPrecondition(f"service {service_id} does not have a previous spec")
-    with_network_ids(tx, service.previous_spec)  # raises NotFound if a network has been removed
-    _check_ports(tx, service_id, service.previous_spec)
-    check_fixed_addresses(tx, service.previous_spec)
-    check_references(tx, service.previous_spec)
-    check_group(tx, service.previous_spec)
+    with_network_ids(tx, previous)  # raises NotFound if a network has been removed
+    _check_ports(tx, service_id, previous)
+    check_fixed_addresses(tx, previous)
+    check_references(tx, previous)
+    check_group(tx, previous)
+    service = _for_group_of(tx, service, previous)
     if service.spec.mode.is_job:
-        check_cron(tx, service.previous_spec, service)
-        tx.update(updated_job(tx, service, with_spec(service, service.previous_spec, None, by), now, is_rollback=True))
+        check_cron(tx, previous, service)
+        tx.update(updated_job(tx, service, with_spec(service, previous, None, by), now, is_rollback=True))
         return
     status = UpdateStatus(UpdateState.ROLLBACK_STARTED, started_at=now, message=REQUESTED_ROLLBACK)
     stop_canaries(tx, service)
-    spec = with_kept_replicas(service.previous_spec, service.spec)
+    spec = with_kept_replicas(previous, service.spec)
     tx.update(replace(with_spec(service, spec, status, by), canary=None))
-    check_routes(tx, [SpecChange(service.previous_spec, service.spec)], now, with_stack)
+    check_routes(tx, [SpecChange(previous, service.spec)], now, with_stack)
 
 
 def rebalance_service(tx: Transaction, ref: str, max_unavailable: int, order: UpdateOrder, now: int) -> None:
@@ -169,7 +173,7 @@ def check_features(view: View, spec: ServiceSpec, current: Service | None) -> No
     check_canary(view, spec, current)
     check_cron(view, spec, current)
     check_engine_needs(view, spec, current)
-    check_sidecar(view, spec, current)
+    check_sidecar(view, spec)
 
 
 def ingress_bindings(service: Service) -> set[Binding]:
@@ -185,6 +189,15 @@ def _at_version(tx: Transaction, service_id: str, version: int) -> Service:
     if service.meta.version != version:
         raise OutOfSequence
     return service
+
+
+def _for_group_of(tx: Transaction, service: Service, spec: ServiceSpec) -> Service:
+    """Remove the service's tasks if `spec` changes its group, because a task cannot do that. Return the service."""
+    if not changes_group(service.spec, spec):
+        return service
+    for task in list(tx.tasks_of_service(service.id)):
+        want(tx, task, TaskState.REMOVE)
+    return replace(service, rebalance=None)
 
 
 def with_spec(service: Service, spec: ServiceSpec, status: UpdateStatus | None, by: str) -> Service:

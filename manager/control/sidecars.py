@@ -3,7 +3,7 @@
 from core.canary import valid_canary
 from core.errors import FailedPrecondition, InvalidArgument
 from core.labels import STACK
-from core.model import DependencyCondition, DNSConfig, Placement, RunOptions, Service, ServiceSpec
+from core.model import DependencyCondition, DNSConfig, Placement, RunOptions, ServiceSpec
 from core.routes import ROUTER_NAME, route_fields
 from core.sidecars import IPC, NETWORK, PID, SIDECAR_OF, SINCE, Sidecar, sidecar_of, valid_sidecar
 from manager.orchestrator.ordered import ORDERED, is_ordered
@@ -12,22 +12,14 @@ from manager.store import View
 from manager.store.level import TooNew, level_of
 
 
-def check_sidecar(view: View, spec: ServiceSpec, service: Service | None) -> None:
-    """Raise InvalidArgument if `spec` has wrong sidecar labels, or does not suit its main service or its sidecars.
-
-    `service` is the stored service; None for a new one.
-    """
+def check_sidecar(view: View, spec: ServiceSpec) -> None:
+    """Raise InvalidArgument if `spec` has wrong sidecar labels, or does not suit its main service or its sidecars."""
     try:
         sidecar = sidecar_of(spec.labels)
     except InvalidArgument as error:
         raise InvalidArgument(f"service {spec.name}: {error.message}") from None
     if sidecar is not None and level_of(view) < SINCE:
         raise TooNew(f"the label {SIDECAR_OF}", SINCE)
-    if service is not None and _main_name(spec) != _main_name(service.spec):
-        raise InvalidArgument(
-            f"the label {SIDECAR_OF} of service {spec.name} cannot be added, changed or removed: remove the service, "
-            "then create it again"
-        )
     check_group(view, spec)
 
 
@@ -38,18 +30,15 @@ def check_group(view: View, spec: ServiceSpec) -> None:
     if sidecar is not None:
         if reason := _obstacle(spec, sidecar):
             raise InvalidArgument(f"service {spec.name} cannot be a sidecar of {sidecar.main}, because {reason}")
-        if (main := view.service_by_name(sidecar.main)) is not None:
-            if main.canary is not None:
-                raise FailedPrecondition(f"service {sidecar.main} has a canary: promote it or roll it back first")
+        own_service, main = view.service_by_name(spec.name), view.service_by_name(sidecar.main)
+        for member in (own_service, main):
+            if member is not None and member.canary is not None:
+                raise FailedPrecondition(f"service {member.spec.name} has a canary: promote it or roll it back first")
+        if main is not None:
             pairs.append((main.spec, spec))
     for main_spec, own in pairs:
         if reason := _mismatch(main_spec, own):
             raise InvalidArgument(f"service {own.name} cannot be a sidecar of {main_spec.name}, because {reason}")
-
-
-def _main_name(spec: ServiceSpec) -> str:
-    sidecar = valid_sidecar(spec.labels)
-    return sidecar.main.lower() if sidecar is not None else ""
 
 
 def _obstacle(spec: ServiceSpec, sidecar: Sidecar) -> str:

@@ -75,6 +75,8 @@ class GlobalOrchestrator:
                     self._add_service(tx, item)
             elif spec_changed(event):
                 self._add_service(tx, item)
+                if isinstance(event.old, Service) and (former := main_of(tx, event.old)) is not None:
+                    self._add_service(tx, former)
         elif isinstance(item, Node):
             if node_changed(event) or (self._services and changed_paths(tx, event)):
                 self._pairs.extend((service_id, item.id) for service_id in self._services)
@@ -95,7 +97,9 @@ class GlobalOrchestrator:
             self._services[service.id] = None
             self._pairs.extend((service.id, node.id) for node in tx.nodes())
             self._pairs.extend((service.id, str(slot)) for slot in tx.slots(service.id))
-        elif (main := main_of(tx, service)) is not None and not is_sidecar(main):
+            return
+        self._services.pop(service.id, None)
+        if (main := main_of(tx, service)) is not None and not is_sidecar(main):
             self._add_service(tx, main)
 
     def _process_task(self, tx: Transaction, task_id: str, now: int) -> None:
@@ -112,7 +116,7 @@ class GlobalOrchestrator:
 
     def _reconcile(self, tx: Transaction, service_id: str, node_id: str, now: int) -> None:
         service, node = tx.service(service_id), tx.node(node_id)
-        if service is None:
+        if service is None or service_id not in self._services:
             return
         tasks = in_order(tx.tasks_of_slot(service_id, node_id))
         if node is None:

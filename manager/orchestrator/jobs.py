@@ -117,6 +117,7 @@ class JobOrchestrator:
     def _scan(self, tx: Transaction, service_id: str) -> None:
         service = tx.service(service_id)
         if service is None or not service.spec.mode.is_job or is_sidecar(service):
+            self._runs.pop(service_id, None)
             return
         run = self._runs[service_id] = _Run(service.spec.mode)
         self._slots.extend((service_id, slot) for slot in tx.slots(service_id))

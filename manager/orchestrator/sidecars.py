@@ -92,6 +92,7 @@ class SidecarOrchestrator:
             for task in beside:
                 want(tx, task, TaskState.REMOVE if is_removed else TaskState.SHUTDOWN)
             return
+        beside = [task for task in beside if task.desired_state < TaskState.REMOVE]
         times = [
             self._check_sidecar(tx, service, main, [task for task in beside if task.service_id == service.id], now)
             for service in sidecars_of(tx, main.service_name)

@@ -96,8 +96,11 @@ class UpdateSupervisor:
                 self._rollouts.pop(item.id, None)
                 others = (main_of(tx, item), *sidecars_of(tx, item.spec.name))
                 self._services.extend(other.id for other in others if other is not None)
-            elif spec_changed(event) and (is_sidecar(item) or not self._keeps_tasks(event.old, item)):
-                self._services.add(item.id)
+            elif spec_changed(event):
+                if is_sidecar(item) or not self._keeps_tasks(event.old, item):
+                    self._services.add(item.id)
+                if isinstance(event.old, Service) and (former := main_of(tx, event.old)) is not None:
+                    self._services.add(former.id)
         elif isinstance(item, Node) and node_changed(event):
             self._check_node(tx, item, now)
 
@@ -156,6 +159,7 @@ class UpdateSupervisor:
             self._rollouts.pop(service_id, None)
             return
         if is_sidecar(service):
+            self._rollouts.pop(service_id, None)
             if (main := main_of(tx, service)) is not None and not is_sidecar(main):
                 self._services.add(main.id)
             elif is_unfinished(service):

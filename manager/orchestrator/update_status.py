@@ -19,7 +19,7 @@ from core.model import (
 )
 from core.model.secrets_and_configs import key_of, name_of, noun_of, references_of
 from manager.routing.ownership import route_conflict
-from manager.sidecars import is_sidecar, members_of, sidecars_of
+from manager.sidecars import changes_group, is_sidecar, members_of, sidecars_of
 from manager.store import Transaction, View
 from manager.tasks import is_dirty, is_wanted
 from manager.volumes.binding import exclusive_volumes
@@ -192,6 +192,8 @@ def _rollback_obstacle(view: View, members: Sequence[Service], failure: str) -> 
         if member.previous_spec is None:
             if is_sidecar(member) and (not has_previous or (failed is not None and failed.service_id == member.id)):
                 return f"the sidecar {member.spec.name} has no previous spec"
+        elif changes_group(member.previous_spec, member.spec):
+            return f"that would move {member.spec.name} into or out of a group of sidecars"
         elif missing := _missing_dependencies(view, member.previous_spec):
             return f"the previous spec uses objects that no longer exist: {missing}"
         elif conflict := route_conflict(view, member.previous_spec, member.spec):

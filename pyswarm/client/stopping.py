@@ -17,7 +17,7 @@ Json = Any
 _OWN_LABELS = "pyswarm."
 """These labels can refer to published ports, or start the router."""
 _KEPT = (SIDECAR_OF, SHARES)
-"""An existing service cannot become a sidecar, or stop being one. A sidecar stops with its main service."""
+"""A sidecar stays in its group, and stops with its main service."""
 _COUNTS = {"Replicated": "Replicas", "ReplicatedJob": "TotalCompletions"}
 
 

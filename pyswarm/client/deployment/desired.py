@@ -31,7 +31,7 @@ from pyswarm.client.deployment.service_calls import check_known_fields, check_se
 from pyswarm.client.errors import DAEMON_PREFIX, NOT_FOUND, ApiError
 from pyswarm.client.inputs.workloads import FAMILIES
 from pyswarm.client.project_files.mounts import Copied
-from pyswarm.client.workloads import main_of, with_kept_count
+from pyswarm.client.workloads import with_kept_count
 
 NOUNS = ("secret", "config")
 
@@ -175,10 +175,6 @@ def _check_existing(stack: Stack, desired: DesiredStack, existing: Sequence[Json
         if spec["Mode"].keys() != body["Mode"].keys():
             section.fail("deploy", f"the mode of service {body['Name']} cannot be changed; {remove}")
         _check_mistaken_keys(section, spec, body)
-        if main_of(spec) != main_of(body):
-            role = f"a sidecar of {main_of(body)}" if main_of(body) else "independent of its main service"
-            where = stack.sidecars[key].key if key in stack.sidecars else ""
-            section.fail(where, f"the existing service {body['Name']} cannot become {role}; {remove}")
 
 
 def _check_mistaken_keys(service: Section, current: Json, desired: Json) -> None:

@@ -27,6 +27,7 @@ from core.model import (
     UpdateConfig,
     UpdateOrder,
 )
+from core.sidecars import SIDECAR_OF
 from manager.orchestrator.update_status import is_unfinished
 from manager.store import Commit, EventKind, View
 from tests.support.cluster_sim import images
@@ -111,7 +112,7 @@ class GroupSimulation:
                 placement=Placement((f"node.labels.zone=={rng.choice(ZONES)}",)) if rng.random() < 0.1 else None,
             )
         made = replace(made, task=task)
-        if role:
+        if role and (is_good or rng.random() < 0.85):
             needs = (ServiceDependency(main, DependencyCondition.SERVICE_HEALTHY),) if rng.random() < 0.3 else ()
             return sidecar(of=main, shares=_SHARES[role], base=replace(made, depends_on=needs))
         if made.mode.is_job:
@@ -138,6 +139,9 @@ class GroupSimulation:
             main = store.task(task.main.id)
             assert main is not None, f"{task.name} is left behind by a deleted task"
             assert is_live(main), f"{task.name} is left behind"
+        for task in filter(is_live, store.tasks()):
+            is_sidecar = SIDECAR_OF in store.service(task.service_id).spec.labels
+            assert is_sidecar == (task.main is not None), f"{task.name} has not joined or left its group"
         groups = Counter((task.main.id, task.service_id) for task in live)
         assert max(groups.values(), default=1) == 1, f"a sidecar runs twice in a group: {groups.most_common(1)}"
 
@@ -163,7 +167,8 @@ class GroupSimulation:
         node = store.node(main.node_id)
         held = [task for task in store.tasks_of_node(node.id) if task.status.state >= TaskState.ASSIGNED]
         group = [task for task in held if task is main or (task.main is not None and task.main.id == main.id)]
-        names = {item.spec.name for item in store.services() if item.spec.name.partition("-")[0] == main.service_name}
+        sidecars = (item.spec for item in store.services() if item.spec.labels.get(SIDECAR_OF) == main.service_name)
+        names = {main.service_name, *(item.name for item in sidecars)}
         assert {task.service_name for task in group} == names, f"the group of {main.name} is split"
         for placement in filter(None, (task.spec.placement for task in group)):
             assert placement.constraints == (f"node.labels.zone=={node.spec.labels.get('zone')}",)

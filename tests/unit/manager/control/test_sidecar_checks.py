@@ -70,11 +70,9 @@ def test_services_that_cannot_be_a_group_are_refused_in_either_order(main, error
         cluster.create(sidecar() if main_first else main)
 
 
-def test_a_sidecar_cannot_leave_its_main_service_or_be_rebalanced():
+def test_a_sidecar_cannot_be_rebalanced():
     cluster = GroupCluster()
     proxy = cluster.create(sidecar())
-    with pytest.raises(InvalidArgument, match="remove the service, then create it again"):
-        cluster.update(proxy.id, spec(name="proxy"))
     with pytest.raises(InvalidArgument, match="rebalance its main service"):
         cluster.rebalance(proxy.id, 1, UpdateOrder.STOP_FIRST)
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from core.model import FailureAction, TaskState, UpdateConfig, UpdateOrder, UpdateState
+from core.model import FailureAction, ServiceMode, TaskState, UpdateConfig, UpdateOrder, UpdateState
 from tests.support.groups import GroupCluster, sidecar
 from tests.support.small_cluster import spec
 
@@ -140,3 +140,36 @@ def test_the_update_of_a_sidecar_ends_when_its_main_service_is_removed():
     cluster.run(5)
     assert cluster.state("proxy") is UpdateState.UNKNOWN
     assert not list(cluster.store.tasks())
+
+
+@NEW_LEADERS
+@pytest.mark.parametrize("mode", [ServiceMode.REPLICATED, ServiceMode.GLOBAL])
+def test_an_existing_service_becomes_a_sidecar_and_a_rollback_makes_it_independent(mode, new_leaders):
+    cluster, is_global = GroupCluster(3), mode is ServiceMode.GLOBAL
+    cluster.create(spec(None if is_global else 3, mode=mode))
+    proxy = cluster.create(spec(None if is_global else 1, name="proxy", mode=mode))
+    cluster.run(5)
+    cluster.update(proxy.id, sidecar(base=proxy.spec))
+    cluster.run(30, new_leaders=new_leaders)
+    assert cluster.serving() == len(cluster.live(proxy.id)) == 3
+    assert cluster.state("web") is cluster.state("proxy") is UpdateState.COMPLETED
+    mains = cluster.live(cluster.named("web").id)
+    cluster.roll_back(proxy.id)
+    cluster.run(30, new_leaders=new_leaders)
+    assert [task.main for task in cluster.live(proxy.id)] == [None] * (3 if is_global else 1)
+    assert cluster.live(cluster.named("web").id) == mains
+    assert cluster.state("proxy") is UpdateState.ROLLBACK_COMPLETED
+
+
+def test_a_broken_service_that_becomes_a_sidecar_pauses_the_update_until_it_leaves():
+    cluster = GroupCluster(3)
+    cluster.create(replace(spec(3), update=UpdateConfig(failure_action=FailureAction.ROLLBACK)))
+    proxy = cluster.create(spec(1, name="proxy"))
+    cluster.run(5)
+    cluster.update(proxy.id, sidecar(image="broken"))
+    cluster.run(30)
+    assert "not rolled back, because that would move proxy" in cluster.named("web").update_status.message
+    cluster.roll_back(proxy.id)
+    cluster.run(30)
+    assert cluster.state("web") is not UpdateState.PAUSED
+    assert [task.status.state for task in map(cluster.store.task, cluster.live_ids())] == [TaskState.RUNNING] * 4

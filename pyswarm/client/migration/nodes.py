@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
+from core.executors import EXECUTOR_LABEL, NATIVE
 from pyswarm.client.migration.state import ClusterState, Json, State
 
 
@@ -16,6 +17,11 @@ def hostnames(cluster: ClusterState) -> dict[str, str]:
 
 def is_ready(node: Json) -> bool:
     return bool(node["Status"]["State"] == "ready")
+
+
+def is_native(node: Json) -> bool:
+    labels = ((node.get("Description") or {}).get("Engine") or {}).get("Labels") or {}
+    return bool(labels.get(EXECUTOR_LABEL) == NATIVE)
 
 
 def _address(node: Json) -> str:

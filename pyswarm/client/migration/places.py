@@ -7,7 +7,7 @@ from core.errors import FailedPrecondition
 from core.words import pluralize
 from pyswarm.client.migration.handover import BACK, MOVE, Direction, Step, has_returned, is_active
 from pyswarm.client.migration.mounts import Data, data_of
-from pyswarm.client.migration.nodes import hostnames, is_ready, matching_nodes
+from pyswarm.client.migration.nodes import hostnames, is_native, is_ready, matching_nodes
 from pyswarm.client.migration.pins import Pins, pins_of, pins_to
 from pyswarm.client.migration.state import ClusterState, State
 from pyswarm.client.migration.tasks import running_tasks, wanted_count
@@ -118,6 +118,11 @@ class _Finder:
             self._check_homes(step)
         if step.replicas == 1 and len(nodes) > 1:
             raise FailedPrecondition(f"the data of {name} is on several nodes: use `pyswarm volume move` first")
+        if native := [node["ID"] for node in self._state.own.nodes if node["ID"] in nodes and is_native(node)]:
+            raise FailedPrecondition(
+                f"the data of {name} is on {self._host(native[0])}, where pyswarm has the native executor, which sees "
+                "neither the volumes nor the containers of Swarm: change the executor of that node to docker"
+            )
         usable = {
             node["ID"] for node in self._target.nodes if is_ready(node) and node["Spec"]["Availability"] == "active"
         }

@@ -220,6 +220,13 @@ def test_several_replicas_get_pins_even_if_their_volume_has_a_home() -> None:
     assert places.services["db"].own.constraints == ("node.hostname==b",)
 
 
+def test_data_on_a_native_node_is_refused() -> None:
+    world = World().add("db", "b", volume())
+    world.state.own.nodes[1]["Description"]["Engine"] = {"Labels": {"pyswarm.executor": "native"}}
+    with pytest.raises(FailedPrecondition, match="on b, where pyswarm has the native executor"):
+        world.places()
+
+
 def test_node_with_data_must_be_usable_in_both_clusters() -> None:
     world = World().add("db", "b", volume())
     world.state.own.nodes[1]["Spec"]["Availability"] = "drain"

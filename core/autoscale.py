@@ -25,7 +25,9 @@ MEMORY_WARNING = (
     "memory is a poor signal for autoscaling: many programs never return memory, so the service may never shrink"
 )
 _NUMBER = r"[0-9]{1,9}(?:\.[0-9]{1,9})?|\.[0-9]{1,9}"
+_MOST_CPUS = 16
 _LEAST_MEMORY = 2**20
+"""Numbers beyond these two limits are probably percentages without their sign."""
 _SHORTEST_WAIT = 30 * SECOND
 """For this time after a step, samples can still show the load from before it, and would cause a second step."""
 _LONGEST_WAIT = 24 * 3600 * SECOND
@@ -171,16 +173,16 @@ def _percentage(text: str) -> Target | None:
 
 
 def _cpu(text: str) -> Target:
-    if re.fullmatch(_NUMBER, text) and float(text) >= 0.001:
+    if re.fullmatch(_NUMBER, text) and 0.001 <= float(text) <= _MOST_CPUS:
         return Target(float(text))
     if target := _percentage(text):
         return target
-    raise _invalid("target", text, "give a percentage of the reservation, such as 70%, or CPUs per task, such as 0.5")
+    advice = f"give a percentage of the reservation, such as 70%, or up to {_MOST_CPUS} CPUs per task, such as 0.5"
+    raise _invalid("target", text, advice)
 
 
 def _memory(text: str) -> Target:
     with suppress(InvalidArgument, OverflowError):
-        # A small number is probably a percentage without its sign.
         if (size := parse_size(text)) >= _LEAST_MEMORY:
             return Target(float(size))
     if target := _percentage(text):

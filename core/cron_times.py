@@ -33,6 +33,8 @@ _ALIASES = {
     "@yearly": "0 0 1 1 *",
     "@annually": "0 0 1 1 *",
 }
+_FIELDS = {"second": 60, "minute": 60, "hour": 24, "day of month": 31, "month": 12, "day of week": 7}
+"""The number of values of each field."""
 _MAX_LENGTH = 500
 _SEARCHED_YEARS = 50
 _EXAMPLE_TIME = 1_767_225_600 * SECOND
@@ -128,13 +130,18 @@ def parse_schedule(text: str, zone: tzinfo) -> Schedule:
             f"{invalid}: give minute, hour, day of month, month and day of week, such as '30 2 * * *', optionally "
             "with the second in front; or @hourly, @daily, @weekly, @monthly or @yearly"
         )
+    for (name, size), field in zip(reversed(_FIELDS.items()), reversed(fields.split()), strict=False):
+        # cronsim accepts `*/90` minutes, which then means every hour.
+        if any(int(step) > size for step in re.findall(r"/([0-9]+)", field)):
+            raise InvalidArgument(f"{invalid}: a step counts only within its field; for the {name}, use at most {size}")
     schedule = Schedule(fields, zone)
     try:
         if schedule.next_after(_EXAMPLE_TIME):
             return schedule
     except CronSimError as error:
         field = str(error).removeprefix("Bad ").replace("-", " ")
-        raise InvalidArgument(f"{invalid}: correct the {field}, which is malformed or never occurs") from None
+        hint = "; it has six fields, so it begins with the seconds" if len(fields.split()) == 6 else ""
+        raise InvalidArgument(f"{invalid}: correct the {field}, which is malformed or never occurs{hint}") from None
     except (AssertionError, TypeError, ValueError):  # cronsim's reaction to some mixtures, such as `1#2/3`
         raise InvalidArgument(f"{invalid}: use numbers, names, lists, ranges and steps, such as 1,5-20/5") from None
     raise InvalidArgument(f"{invalid}: it never occurs; choose other days or hours")

@@ -27,8 +27,9 @@ def read_family(labels: Mapping[str, str], prefix: str, parsers: Parsers) -> dic
         if not label.lower().startswith(prefix):
             continue
         if label not in parsers:
-            similar = get_close_matches(label.lower(), parsers, 1, cutoff=0.8)
-            advice = f"did you mean {similar[0]}?" if similar else f"use {', '.join(parsers)}"
+            # With their common prefix, all labels would be similar.
+            similar = get_close_matches(label.lower()[len(prefix) :], [known[len(prefix) :] for known in parsers], 1)
+            advice = f"did you mean {prefix}{similar[0]}?" if similar else f"use {', '.join(parsers)}"
             raise InvalidLabel(label, f"it is unknown; {advice}")
         try:
             values[label] = parsers[label](text.strip())

@@ -25,6 +25,11 @@ def test_unknown_label_gets_a_suggestion(label):
     assert raised.value.label == label
 
 
+def test_common_prefix_causes_no_suggestion():
+    with pytest.raises(InvalidLabel, match=r"use pyswarm\.size, pyswarm\.size\.maximum$"):
+        read({"pyswarm.size.top": "3"})
+
+
 def test_wrong_value_names_its_label():
     with pytest.raises(InvalidLabel, match=r"^label pyswarm\.size: give a number$"):
         read({"pyswarm.size": "many"})

@@ -38,6 +38,7 @@ def mounting(source: str, **fields: object) -> TaskSpec:
         (LABELS | {REQUESTS: "10%"}, {}, "invalid target"),
         *((LABELS | {RANGE + ".down-after": text}, {}, "from 30s to 24h") for text in ("29s", "25h", "5", "9" * 5000)),
         (LABELS | {CPU: "70%"}, {}, "--reserve-cpu"),
+        (LABELS | {CPU: "70"}, {}, "such as 70%, or up to 16 CPUs"),
         (LABELS | {MEMORY: "70%"}, {}, "--reserve-memory"),
         (LABELS | {REQUESTS: "10"}, {}, "add a route"),
         (LABELS | {"pyswarm.sidecar-of": "app"}, {}, "autoscale the main service"),

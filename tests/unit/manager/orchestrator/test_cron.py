@@ -239,6 +239,9 @@ def test_5_daily_job_runs_once_on_each_day_of_a_year(zone, schedule):
     [
         (cron_job("0 0 30 2 *"), "correct the day of month"),
         (cron_job("* 2 25-31 3 */7", timezone="Europe/Berlin"), "never occurs"),
+        (cron_job("*/90 * * * *"), "for the minute, use at most 60"),
+        (cron_job("0 0 */36 * * *"), "for the hour, use at most 24"),
+        (cron_job("0 2 * * MON, FRI"), "it has six fields"),
         (cron_job("@every 5m"), "give minute, hour"),
         (cron_job(timezone="Europe/Atlantis"), "unknown time zone"),
         (cron_job(timezone="localtime"), "unknown time zone"),

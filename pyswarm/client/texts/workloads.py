@@ -73,7 +73,12 @@ def planned_effect(current: Json, desired: Json, specs: Mapping[str, Json], rest
 
     `specs` has the stack's specs after the change. `restarts` is whether an ordinary service's tasks would restart.
     """
-    if is_cron_job(desired) or (main_of(desired) and is_job(desired)):
+    main = main_of(desired)
+    if main != main_of(current):
+        role = f"as a sidecar of {main}" if main else f"independent of {main_of(current)}"
+        restarts_main = main in specs and not is_job(desired)
+        return f"stops all its tasks, then runs {role}" + (f"; restarts the tasks of {main}" if restarts_main else "")
+    if is_cron_job(desired) or (main and is_job(desired)):
         return "applies from the next run; starts and stops no run"
     if is_cron_job(current):
         return "runs it now, as a job without a schedule"

@@ -62,3 +62,14 @@ class CronStatus:
     @property
     def is_running(self) -> bool:
         return self.run is not None and self.run.result is CronResult.RUNNING
+
+    @property
+    def recent_failure(self) -> CronRun | None:
+        """`last_failure`, unless a later run has succeeded."""
+        failure, success = self.last_failure, self.last_success
+        return None if failure and success and success.iteration > failure.iteration else failure
+
+    @property
+    def recently_missed(self) -> DroppedTimes | None:
+        """`missed`, unless a later run has started."""
+        return None if self.missed and self.run and self.run.scheduled_at > self.missed.last else self.missed

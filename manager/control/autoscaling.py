@@ -24,10 +24,6 @@ def check_autoscale(view: View, spec: ServiceSpec, service: Service | None) -> N
 
     Raise TooNew while a manager would ignore the labels. `service` is the stored service; None for a new one.
     """
-    if LABEL in spec.task.container.labels:
-        raise InvalidArgument(
-            f"{LABEL} is a label of the service, not of its containers: set it with --label, or under deploy.labels"
-        )
     try:
         settings = autoscale_of(spec.labels)
     except InvalidLabel as error:

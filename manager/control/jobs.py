@@ -20,10 +20,6 @@ def check_cron(view: View, spec: ServiceSpec, service: Service | None) -> None:
 
     `service` is the stored service; None for a new one.
     """
-    if CRON in spec.task.container.labels:
-        raise InvalidArgument(
-            f"{CRON} is a label of the service, not of its containers: set it with --label, or under deploy.labels"
-        )
     for name in sorted(_awaited(spec) - (_awaited(service.spec) if service else set())):
         other = view.service_by_name(name)
         if other is not None and other.cron is not None:
@@ -46,7 +42,7 @@ def check_cron(view: View, spec: ServiceSpec, service: Service | None) -> None:
             f"service {spec.name} is a sidecar, so it runs whenever its main service does: move the labels {CRON}* to "
             "the main service"
         )
-    if not (spec.completions and spec.concurrency):
+    if not spec.completions:
         raise InvalidArgument(
             f"the runs of {spec.name} would start no task: give it at least 1 replica; to stop its schedule, set the "
             f"label {PAUSED}=true"

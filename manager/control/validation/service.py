@@ -3,7 +3,7 @@
 import re
 from collections.abc import Sequence
 
-from core import paths, socket_mounts
+from core import autoscale, cron, paths, socket_mounts
 from core.errors import InvalidArgument
 from core.model import FailureAction, MountType, ServiceDependency, ServiceMode, ServiceSpec, UpdateConfig
 from manager.control.validation.checks import check_count, check_duration, check_size
@@ -54,6 +54,11 @@ def validate_service_spec(spec: ServiceSpec) -> None:
             f"only a replicated service with one replica can have the fixed address {address}: leave the address out"
         )
     _validate_dependencies(spec.name, spec.depends_on)
+    for label in (ORDERED, cron.CRON, autoscale.LABEL):
+        if label in spec.task.container.labels:
+            raise InvalidArgument(
+                f"{label} is a label of the service, not of its containers: set it with --label, or under deploy.labels"
+            )
     _validate_order(spec)
     _validate_socket_label(spec)
     paths.check_labels(spec.labels, [item.target for item in spec.task.container.mounts if item.type is MountType.BIND])
@@ -84,10 +89,6 @@ def _validate_dependencies(name: str, dependencies: Sequence[ServiceDependency])
 
 
 def _validate_order(spec: ServiceSpec) -> None:
-    if ORDERED in spec.task.container.labels:
-        raise InvalidArgument(
-            f"{ORDERED} is a label of the service, not of its containers: set it with --label, or under deploy.labels"
-        )
     value = spec.labels.get(ORDERED, "false")
     if value.lower() not in ("true", "false"):
         raise InvalidArgument(f"invalid label {ORDERED}={value!r}: use true or false")

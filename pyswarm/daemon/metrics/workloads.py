@@ -63,19 +63,18 @@ class WorkloadCollector(Collector):
 
 
 def _of_cron(service: Service, status: CronStatus, now: int) -> _Values:
-    run, success, failure, missed = status.run, status.last_success, status.last_failure, status.missed
+    success = status.last_success
     if status.next_at:
         yield "next_run_timestamp_seconds", status.next_at / SECOND
     yield "paused", not status.next_at
     yield "running", status.is_running
     # A new leader drops the times that are past their deadline at once, so they are never late for long.
-    is_missed = missed is not None and (run is None or run.scheduled_at <= missed.last)
-    yield "overdue", is_overdue(service, now) or (is_missed and status.next_at != 0)
+    yield "overdue", is_overdue(service, now) or (status.recently_missed is not None and status.next_at != 0)
     yield "overlaps", status.overlaps
     yield "last_success_timestamp_seconds", success.ended_at / SECOND if success else 0
     if success is not None:
         yield "last_success_duration_seconds", (success.ended_at - success.started_at) / SECOND
-    yield "last_run_failed", failure is not None and (success is None or success.iteration < failure.iteration)
+    yield "last_run_failed", status.recent_failure is not None
 
 
 def _of_autoscale(

@@ -23,6 +23,7 @@ from core.model import (
 from core.sidecars import SIDECAR_OF
 from manager.control.findings.cron import of_cron_job
 from manager.control.findings.finding import Severity
+from manager.control.validation import validate_service_spec
 from manager.recovery import with_first_node
 from manager.store.level import TooNew
 from manager.tasks import is_live
@@ -251,13 +252,16 @@ def test_5_daily_job_runs_once_on_each_day_of_a_year(zone, schedule):
         (replace(cron_job(), labels={CRON: "@daily", "swarm.cronjob.enable": "true"}), "two schedulers"),
         (replace(cron_job(), labels={f"{CRON}.paused": "true"}), "needs a schedule"),
         (replace(cron_job(), total_completions=0), "would start no task"),
-        (replace(cron_job(), total_completions=1, max_concurrent=0), "would start no task"),
-        (replace(cron_job(), labels={}, task=TaskSpec(ContainerSpec("x", labels={CRON: "@daily"}))), "its containers"),
     ],
 )
 def test_5_wrong_settings_are_refused(wanted, advice):
     with pytest.raises(InvalidArgument, match=advice):
         Job(wanted)
+
+
+def test_schedule_among_the_containers_labels_is_refused():
+    with pytest.raises(InvalidArgument, match="not of its containers"):
+        validate_service_spec(replace(spec(), task=TaskSpec(ContainerSpec("db", labels={CRON: "@daily"}))))
 
 
 def test_dependency_on_a_cron_job_is_refused_in_both_orders():

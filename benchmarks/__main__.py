@@ -54,6 +54,7 @@ RUNS = {
     "stacks": "stacks",
     "images": "images --rounds 3",
     "routes": "routes",
+    "cron": "cron",
     "migration": "migration",
     "execs": "execs",
     "logs": "logs --rounds 3 --lines 200000",

@@ -98,3 +98,16 @@ async def test_sidecar_is_created_first_and_its_plan_names_the_group(pyswarm: Py
     assert "shop_app: restarts its tasks, and those of shop_vpn" in planned.stdout
     assert "scale shop_vpn instead" in (await pyswarm.run("service", "scale", "shop_app=5")).stderr
     assert "Sidecars:\tshop_app" in (await pyswarm("service", "inspect", "--pretty", "shop_vpn")).stdout
+
+
+async def test_deployed_service_becomes_a_sidecar_and_stack_rollback_undoes_that(
+    pyswarm: PyswarmCli, tmp_path: Path
+) -> None:
+    web, proxy = {"image": "web"}, {"image": "proxy", "network_mode": "service:web"}
+    assert (await stack(pyswarm, tmp_path, "deploy", "-d", web=web, proxy={"image": "proxy"})).exit == 0
+    planned = (await stack(pyswarm, tmp_path, "plan", web=web, proxy=proxy)).stdout
+    assert "stops all its tasks, then runs as a sidecar of shop_web; restarts the tasks of shop_web" in planned
+    assert (await stack(pyswarm, tmp_path, "deploy", "-d", web=web, proxy=proxy)).exit == 0
+    assert "Sidecars:\tshop_proxy" in (await pyswarm("service", "inspect", "--pretty", "shop_web")).stdout
+    await pyswarm("stack", "rollback", "-d", "shop")
+    assert "Sidecars:" not in (await pyswarm("service", "inspect", "--pretty", "shop_web")).stdout

@@ -115,7 +115,9 @@ def _duration(text: str) -> int:
     with suppress(InvalidArgument, ValueError):  # int() refuses thousands of digits
         if (duration := parse_duration(text)) >= SECOND:
             return duration
-    raise InvalidArgument(f"invalid duration {shortened(text, 80)!r}: give at least 1s, such as 30s or 2h")
+    raise InvalidArgument(
+        f"invalid duration {shortened(text, 80)!r}: give at least 1s, in s, m or h, such as 90m or 48h"
+    )
 
 
 def _boolean(text: str) -> bool:

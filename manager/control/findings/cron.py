@@ -54,8 +54,8 @@ def _next_time(job: Service, status: CronStatus, cron: Cron, now: int) -> Findin
 
 
 def _results(name: str, status: CronStatus, cron: Cron) -> Iterator[Finding]:
-    success, failure = status.last_success, status.last_failure
-    if failure is not None and (success is None or success.iteration < failure.iteration):
+    success, failure = status.last_success, status.recent_failure
+    if failure is not None:
         verb = "timed out" if failure.result is CronResult.TIMED_OUT else "failed"
         yield Finding(
             Kind.CRON,
@@ -89,9 +89,7 @@ def _overlaps(name: str, status: CronStatus, cron: Cron, now: int) -> Iterator[F
 
 
 def _missed(name: str, status: CronStatus, cron: Cron) -> Iterator[Finding]:
-    """Yield the missed times, unless a later run has started."""
-    missed = status.missed
-    if missed is None or (status.run is not None and status.run.scheduled_at > missed.last):
+    if (missed := status.recently_missed) is None:
         return
     times = f"the time {_shown(missed.last, cron)} was"
     if missed.count > 1:

@@ -1,8 +1,12 @@
 """Cron jobs, autoscaled services and sidecars in a browser, with a cluster in memory."""
 
+import re
+
 import pytest
 from playwright.async_api import Page, expect
 
+from core.clock import SECOND
+from core.model import LogLine
 from core.model.autoscale import AutoscaleStatus, Load
 from tests.dashboard.test_pages import MARKUP, open_without_reload
 from tests.dashboard.test_volume_pages import browser, check_accessibility, dashboard, page
@@ -25,10 +29,14 @@ async def test_cron_job_runs_on_request_and_its_failure_needs_attention(page: Pa
     await create_cron_job(dashboard.cluster, timezone="Europe/Berlin")
     await page.get_by_role("link", name="dump").click()
     await expect(page.locator(".heading")).to_contain_text("02:30:00 CE")
+    await expect(page.get_by_role("button", name="Shell")).to_have_count(0)
     await press(page, "Run now")
+    await expect(page.get_by_role("button", name="Shell")).to_be_visible()
     await end_run(dashboard.cluster, error=MARKUP)
     await expect(page.locator(".problems")).to_contain_text(MARKUP)
     await expect(page.locator("tbody tr", has_text="(manual)")).to_contain_text("failed")
+    await expect(page.locator(".problems")).not_to_contain_text("`")
+    await expect(page.locator("tbody tr", has_text="dump.")).to_contain_text(re.compile(r":\d\d CES?T"))
     for button, is_paused in (("Pause", True), ("Resume", False)):
         await press(page, button)
         assert (named(dashboard.cluster, "dump").cron.next_at == 0) == is_paused
@@ -49,3 +57,13 @@ async def test_autoscaled_service_plots_load_and_replicas_and_links_its_sidecar(
     await press(page, "Change range", "2-4")
     assert named(cluster, "web").spec.replicas == 4
     await check_accessibility(page)
+
+
+async def test_log_of_several_runs_is_in_the_order_of_time(page: Page, dashboard: Dashboard):
+    cluster = dashboard.cluster
+    await create_cron_job(cluster)
+    job, now = named(cluster, "dump"), cluster.clock.now()
+    for age, text in ((1, "d"), (3, "a"), (2, "b"), (2, "c")):
+        cluster.lines.append(LogLine(job.id, "", "removed", now - age * SECOND, data=f"{text}\n".encode()))
+    await open_without_reload(page, "/service/dump/logs")
+    await expect(page.locator(".log li .text")).to_have_text(["a", "b", "c", "d"])

@@ -37,9 +37,20 @@ export function add({ first, lines }) {
     if (lines[0].at > before.newest) list.append(line({ text: "Lines may be missing here.", error: true }));
     before.newest = 0;
   }
-  list.append(...lines.filter((item) => !item.at || (item.at >= before.oldest && !before.lines.has(id(item)))).map(line));
+  insert(lines.filter((item) => !item.at || (item.at >= before.oldest && !before.lines.has(id(item)))));
   while (list.childElementCount > KEPT) list.firstElementChild.remove();
   if (atEnd) toEnd();
+}
+
+/** Insert lines by their time, because the old lines of several tasks arrive in any order. Lines without a time go last. */
+function insert(lines) {
+  const time = ({ at }) => at || Number.MAX_VALUE;
+  let above = list.lastElementChild;
+  for (const item of lines.sort((a, b) => time(a) - time(b)).reverse()) {
+    while (above?.source.at > time(item)) above = above.previousElementSibling;
+    if (above) above.after(line(item));
+    else list.prepend(line(item));
+  }
 }
 
 function remember() {

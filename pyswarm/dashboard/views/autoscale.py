@@ -19,7 +19,7 @@ def autoscale_facts(service: Json) -> list[Json]:
     if "Autoscale" not in service:
         return []
     step = service["Autoscale"].get("LastStep")
-    last = step and cell(f"{step['From']} -> {step['To']}: {step['Reason']}", at=seconds_of(step["Time"]))
+    last = step and cell(f"{step['From']} -> {step['To']} ({step['Reason']})", at=seconds_of(step["Time"]))
     return facts(Autoscale=range_of(service), Last_step=last)
 
 

@@ -10,7 +10,7 @@ from core.sidecars import SIDECAR_OF
 from pyswarm.client.workloads import main_of
 from pyswarm.dashboard.cluster import Json
 from pyswarm.dashboard.views.autoscale import range_of
-from pyswarm.dashboard.views.tasks import node_name
+from pyswarm.dashboard.views.tasks import is_between_runs, node_name
 
 
 def fingerprint(item: Json) -> str:
@@ -44,6 +44,7 @@ def service_buttons(service: Json) -> Json:
     ]
     left_out = set() if "Replicated" in mode and not main_of(service["Spec"]) else {"scale", "rebalance"}
     left_out |= {"restart"} if "Cron" in service else set()
+    left_out |= {"shell"} if is_between_runs(service) else set()
     left_out |= set() if service.get("PreviousSpec") else {"rollback"}
     left_out |= set() if service.get("Canary") else {"promote"}
     if service["Spec"]["Name"] == ROUTER_NAME:

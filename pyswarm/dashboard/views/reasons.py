@@ -12,7 +12,7 @@ _QUOTED = re.compile(r"`((?:pyswarm|docker) [^`]+)`")
 def split_reason(reason: str) -> Json:
     """Split the reason into its text and the command that helps, so that the user can copy the command."""
     text, found, command = reason.rpartition(_COMMAND)
-    return cell(text, command=f"pyswarm {command}") if found else with_commands(reason)
+    return {**with_commands(text), "command": f"pyswarm {command}"} if found else with_commands(reason)
 
 
 def with_commands(text: str) -> Json:

@@ -18,6 +18,7 @@ from pyswarm.dashboard.views.tasks import (
     name_of,
     node_name,
     place_of,
+    run_of,
     state_since,
 )
 
@@ -61,6 +62,7 @@ def _facts(cluster: Cluster, task: Json) -> list[Json]:
     return facts(
         State=show_state(cluster, task),
         Since=age(state_since(cluster, task)),
+        Run=run_of(cluster, task),
         Service=cell(name, to=link("service", name)) if name else "",
         Node=cell(node, to=link("node", task["NodeID"])) if node else "",
         Image=short_image_name(task["Image"]),

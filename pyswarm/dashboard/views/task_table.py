@@ -15,6 +15,7 @@ from pyswarm.dashboard.views.tasks import (
     is_wanted,
     name_of,
     node_name,
+    run_of,
     state_since,
     tone_of,
 )
@@ -44,6 +45,7 @@ def tasks_table(context: Context, slots: Sequence[Slot], title: str = "Tasks", e
 
     columns: list[Column[Slot]] = [
         Column("Task", show_name, order),
+        Column("Run", lambda slot: run_of(cluster, slot.task), _newest_run_first, is_minor=True),
         Column("State", lambda slot: show_state(cluster, slot.task), lambda s: show_state(cluster, s.task)["text"]),
         Column("Since", lambda slot: age(state_since(cluster, slot.task)), lambda s: -state_since(cluster, s.task)),
         *(
@@ -57,7 +59,7 @@ def tasks_table(context: Context, slots: Sequence[Slot], title: str = "Tasks", e
     ]
     rows = sorted(slots, key=lambda slot: (is_running(cluster, slot.task), -_failed_at(slot), order(slot)))
     if context.page.path[:1] == ("service",):
-        rows.sort(key=lambda slot: -seconds_of(slot.task.get("ScheduledAt", "")))
+        rows.sort(key=_newest_run_first)
     return table(context.page, columns, rows, lambda slot: str(slot.task["ID"]), title=title, empty=empty)
 
 
@@ -78,6 +80,10 @@ def _show_error(slot: Slot) -> Json:
     if error or failed is None:
         return error
     return cell(error_of(failed) or failed["Status"]["State"], at=_since(failed), to=link("task", failed["ID"]))
+
+
+def _newest_run_first(slot: Slot) -> float:
+    return -seconds_of(slot.task.get("ScheduledAt", ""))
 
 
 def _since(task: Json) -> float:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from pyswarm.client.formatting import seconds_of, short_id
 from pyswarm.client.progress.report import STATES
 from pyswarm.client.texts.services import task_name
+from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.client.workloads import main_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.parts import Tone
@@ -149,6 +150,15 @@ def name_of(cluster: Cluster, task: Json) -> str:
     name = service["Spec"]["Name"] if service else short_id(task["ServiceID"])
     _, node_id = place_of(service, task)
     return f"{name}.{node_name(cluster.nodes, node_id)}" if node_id else task_name(task, name)
+
+
+def run_of(cluster: Cluster, task: Json) -> str:
+    """Return the scheduled time of a cron job's task in the job's time zone; empty for other tasks."""
+    if "ScheduledAt" not in task:
+        return ""
+    service = cluster.services.get(task["ServiceID"], {})
+    job = cluster.service_named(main) if service and (main := main_of(service["Spec"])) else service
+    return zoned_time(task["ScheduledAt"], (job or {}).get("Cron", {}).get("Timezone", "UTC"))
 
 
 def node_name(nodes: Mapping[str, Json], node_id: str) -> str:

@@ -133,7 +133,7 @@ class JobOrchestrator:
             return
         self._timers.clear((service_id, slot))
         for task in tx.tasks_of_slot(service_id, slot):
-            if isinstance(slot, str) and tx.node(slot) is None:
+            if isinstance(slot, str) and tx.node(slot) is None and service.cron is None:  # a cron run keeps its failure
                 want(tx, task, TaskState.REMOVE)
             elif task.job_iteration != iteration_of(service):
                 want(tx, task, TaskState.SHUTDOWN if is_kept(tx, service, task) else TaskState.REMOVE)

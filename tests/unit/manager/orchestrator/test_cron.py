@@ -12,6 +12,7 @@ from core.errors import InvalidArgument
 from core.model import (
     ContainerSpec,
     CronResult,
+    Node,
     NodeState,
     Placement,
     ServiceDependency,
@@ -162,6 +163,19 @@ def test_task_on_a_down_node_fails_the_run(mode):
     job.set_nodes(NodeState.DOWN)
     job.cluster.settle()
     assert "went down" in job.status.last_failure.message
+
+
+def test_task_on_a_removed_node_fails_a_global_run():
+    job = Job(cron_job(mode=ServiceMode.GLOBAL_JOB))
+    job.run_once(TaskState.RUNNING)
+    job.cluster.write(lambda tx: tx.delete(Node, "node-0"))
+    job.cluster.settle()
+    job.report(TaskState.COMPLETE)
+    assert job.status.run.message.startswith("1 of 2 tasks failed")
+    job.run_once(TaskState.FAILED)
+    for _ in range(4):
+        job.run_once()
+    assert {task.node_id for task in job.cluster.tasks(job.id)} == {"node-1"}
 
 
 def test_only_a_forced_update_starts_or_stops_a_run():

@@ -40,8 +40,10 @@ class ControllerRunner:
         else:
             while self._pass(tx, seen, now) and tx.mark - begin < _MOST_WRITES:
                 pass
+        end = tx.mark
         for number in range(self._begun):
-            self._unseen[number].extend(tx.events_since(seen[number]))
+            if seen[number] < end:
+                self._unseen[number].extend(tx.events_since(seen[number]))
         if not self.started or any(self._unseen):
             return now
         return min((time for time in self._wake_ups if time is not None), default=None)
@@ -51,15 +53,13 @@ class ControllerRunner:
 
         A controller does not receive its own writes as events.
         """
-        begin = tx.mark
-        for number in range(self._begun):
-            events = [*self._unseen[number], *tx.events_since(seen[number])]
-            self._unseen[number].clear()
-            if events or self._is_due(number, now):
+        begin = mark = tx.mark
+        for number, events in enumerate(self._unseen):
+            if seen[number] < mark:
+                events.extend(tx.events_since(seen[number]))
+            if events or ((time := self._wake_ups[number]) is not None and time <= now):
+                self._unseen[number] = []
                 self._wake_ups[number] = self._controllers[number].step(tx, events, now)
-            seen[number] = tx.mark
-        return tx.mark > begin
-
-    def _is_due(self, number: int, now: int) -> bool:
-        time = self._wake_ups[number]
-        return time is not None and time <= now
+                mark = tx.mark
+            seen[number] = mark
+        return mark > begin

@@ -260,17 +260,17 @@ class Allocator:
             self._addresses.reserve(network_id, address)
         held = service.endpoint.ports
         try:
-            updated = replace(service, endpoint=self._new_endpoint(tx, service), error="")
+            endpoint, error = self._new_endpoint(tx, service), ""
         except FailedPrecondition as refusal:
-            updated = replace(service, error=refusal.message)
+            endpoint, error = service.endpoint, refusal.message
             tasks = self._refused.setdefault(service.id, {})
         else:
             tasks = self._refused.pop(service.id, {})
-            if not set(held) <= set(updated.endpoint.ports):
+            if not set(held) <= set(endpoint.ports):
                 self._retry()
-        if updated != service:
+        if (endpoint, error) != (service.endpoint, service.error):
             self._tasks.extend(tasks)
-            tx.update(updated)
+            tx.change(service, endpoint=endpoint, error=error)
 
     def _new_endpoint(self, tx: View, service: Service) -> Endpoint:
         """Allocate missing ports and virtual IPs, and release those that the spec no longer needs.
@@ -376,14 +376,12 @@ def _pass_on(
 ) -> None:
     """Store the task's ports and addresses, and pass the task on to the scheduler."""
     cluster = tx.cluster
-    tx.update(
-        replace(
-            task,
-            status=TaskStatus(now, TaskState.PENDING, "pending task scheduling"),
-            ports=ports,
-            log_driver=cluster.spec.log_driver if cluster is not None and task.spec.log_driver is None else None,
-            addresses=addresses,
-        )
+    tx.change(
+        task,
+        status=TaskStatus(now, TaskState.PENDING, "pending task scheduling"),
+        ports=ports,
+        log_driver=cluster.spec.log_driver if cluster is not None and task.spec.log_driver is None else None,
+        addresses=addresses,
     )
 
 

@@ -47,7 +47,7 @@ def record_statuses(tx: Transaction, node_id: str, statuses: Mapping[str, TaskSt
         if task is None or task.node_id != node_id:
             continue
         if _changes(status, task):
-            tx.update(replace(task, status=status))
+            tx.change(task, status=status)
 
 
 def _changes(status: TaskStatus, task: Task) -> bool:

@@ -347,9 +347,11 @@ def _is_up(tx: Transaction, task: Task, has_rival: bool) -> bool:
     """
     if task.status.state is not TaskState.RUNNING:
         return False
+    if not (sidecars := tasks_beside(tx, task)):
+        return True
     if has_rival:
         return sidecars_run(tx, task)
-    return all(other.status.state is TaskState.RUNNING for other in tasks_beside(tx, task) if is_wanted(other))
+    return all(other.status.state is TaskState.RUNNING for other in sidecars if is_wanted(other))
 
 
 def _is_adopted(tx: Transaction, service: Service, task: Task, sidecar: Task) -> bool:

@@ -1,7 +1,6 @@
 """Starts tasks whose desired state is READY, after the restart delay (see manager.orchestrator.restart)."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from core.model import Node, NodeState, Task, TaskState
 from manager.orchestrator.restart import may_still_run, start_time
@@ -62,7 +61,7 @@ class Starter:
         time = start_time(tx, service, task, now)
         if time <= now:
             self._timers.clear(task_id)
-            tx.update(replace(task, desired_state=target_state_of(service)))
+            tx.change(task, desired_state=target_state_of(service))
         else:
             self._timers.set(task_id, time)
 

@@ -1,7 +1,6 @@
 """Encodes the changes of a transaction as a log entry, and decodes it."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from sys import intern
 from typing import Any
 
@@ -9,6 +8,7 @@ from core.codec import SpecKey, contents, decode, pack_specs, parse, unpack_spec
 from core.model import Config, Secret, Service, StoreObject, Task, TaskSpec
 from core.model.secrets_and_configs import with_data
 from manager.store.events import EventKind
+from manager.store.fast_replace import changed
 from manager.store.kinds import FIELDS, KINDS
 from manager.store.transaction import Change
 from proto import model_pb2, store_pb2
@@ -62,7 +62,7 @@ def with_omitted_data(item: StoreObject, before: StoreObject | None) -> StoreObj
 def read_task(message: model_pb2.Task, specs: Mapping[SpecKey, TaskSpec]) -> Task:
     """Decode a task. Tasks share their specs and common strings, to save memory."""
     task = unpack_task(message, specs)
-    return replace(
+    return changed(
         task,
         service_id=intern(task.service_id),
         service_name=intern(task.service_name),

@@ -15,7 +15,7 @@ from core.linux import netlink
 
 _GET, _DELETE = 1 << 8 | 1, 1 << 8 | 2
 """The messages IPCTNL_MSG_CT_GET and IPCTNL_MSG_CT_DELETE of the subsystem NFNL_SUBSYS_CTNETLINK."""
-_ORIGINAL, _REPLY, _MARK, _ID, _ZONE, _MARK_MASK = 1, 2, 8, 12, 18, 21
+_ORIGINAL, _REPLY, _MARK, _ZONE, _MARK_MASK = 1, 2, 8, 18, 21
 """Attributes of a connection. The first two have the addresses and ports of its packets in each direction."""
 _STATE, _TRANSLATED = 3, 0x30
 """The attribute CTA_STATUS, and its bits for a translated source and destination."""
@@ -26,6 +26,8 @@ _RECEIVER = 2
 """The attribute inside `_ADDRESSES` that holds the receiver's IPv4 address."""
 _TRANSPORT, _PROTOCOL, _PORTS = 2, 1, (2, 3)
 """`_TRANSPORT` is the attribute that holds the protocol of one direction, and the sender's and the receiver's port."""
+_PROTOCOL_INFO, _TCP, _TCP_STATE, _TIME_WAIT = 4, 1, 1, bytes([7])
+"""Three nested attributes that lead to the state of a TCP connection, and the state TCP_CONNTRACK_TIME_WAIT."""
 _HEADER = struct.Struct("=B3x")
 """Each message of netfilter begins with the address family."""
 _NUMBER = struct.Struct("!I")
@@ -62,8 +64,7 @@ class Connections:
             if len(marks) == 1:
                 _delete(sock, socket.AF_INET, _with_mark(*marks))
             else:
-                found = [item for item in _find(sock, socket.AF_INET) if _mark(item) in marks]
-                _delete_each(sock, socket.AF_INET, found)
+                _delete_each(sock, socket.AF_INET, lambda item: _mark(item) in marks)
 
     def delete_forwarded(self, mark: int, destinations: Collection[str]) -> None:
         """Delete the connections with this mark that are forwarded to one of these IPv4 and IPv6 addresses."""
@@ -71,27 +72,26 @@ class Connections:
         for family, size in ((socket.AF_INET, 4), (socket.AF_INET6, 16)):
             if any(len(address) == size for address in addresses):
                 with self._opened() as sock:
-                    marked = _find(sock, family, _with_mark(mark))
-                    _delete_each(sock, family, [item for item in marked if _sender(item[_REPLY]) in addresses])
+                    _delete_each(sock, family, lambda item: _sender(item[_REPLY]) in addresses, _with_mark(mark))
 
     def delete_flows(self, ports: Collection[int], is_selected: Callable[[Flow], bool]) -> None:
         """Delete the selected UDP flows over IPv4 from or to one of these ports."""
         with self._opened() as sock:
-            flows = ((item, _flow(item, ports)) for item in _find(sock, socket.AF_INET))
-            _delete_each(sock, socket.AF_INET, [item for item, flow in flows if flow and is_selected(flow)])
+            _delete_each(
+                sock, socket.AF_INET, lambda item: (flow := _flow(item, ports)) is not None and is_selected(flow)
+            )
 
     def delete_untranslated(self, is_selected: Callable[[bytes, bytes], bool]) -> None:
         """Delete connections whose addresses are not translated. `is_selected` gets the packed addresses of the
         client and the server."""
+
+        def is_concerned(item: _Connection) -> bool:
+            is_translated = _NUMBER.unpack(item[_STATE])[0] & _TRANSLATED
+            return not is_translated and is_selected(_sender(item[_ORIGINAL]), _sender(item[_REPLY]))
+
         for family in (socket.AF_INET, socket.AF_INET6):
             with self._opened() as sock:
-                found = [
-                    item
-                    for item in _find(sock, family)
-                    if not _NUMBER.unpack(item[_STATE])[0] & _TRANSLATED
-                    and is_selected(_sender(item[_ORIGINAL]), _sender(item[_REPLY]))
-                ]
-                _delete_each(sock, family, found)
+                _delete_each(sock, family, is_concerned)
 
     def close(self) -> None:
         if self._socket is not None:
@@ -122,7 +122,11 @@ def _open() -> socket.socket:
 
 def _find(sock: socket.socket, family: int, selection: bytes = b"") -> Iterator[_Connection]:
     """Yield the connections that have all attributes in `selection`."""
-    for body in netlink.request(sock, _GET, netlink.DUMP, _HEADER.pack(family) + selection):
+    return _request(sock, _GET, netlink.DUMP, family, selection)
+
+
+def _request(sock: socket.socket, kind: int, flags: int, family: int, selection: bytes) -> Iterator[_Connection]:
+    for body in netlink.request(sock, kind, flags, _HEADER.pack(family) + selection):
         yield _attributes(body[_HEADER.size :])
 
 
@@ -164,17 +168,32 @@ def _with_mark(mark: int) -> bytes:
     )
 
 
-def _delete_each(sock: socket.socket, family: int, connections: Collection[_Connection]) -> None:
-    for connection in connections:
+def _delete_each(
+    sock: socket.socket, family: int, is_selected: Callable[[_Connection], bool], selection: bytes = b""
+) -> None:
+    """Delete the selected connections among those that have all attributes in `selection`.
+
+    A client can use its port again at any time, and the kernel then often gives the new connection the old one's id. So
+    each connection is checked again right before its deletion. Closed ones stay, because a new one replaces them.
+    """
+    for connection in [item for item in _find(sock, family, selection) if is_selected(item) and not _is_closed(item)]:
         identity = b"".join(
             netlink.pack_attribute(kind | flags, connection[kind])
-            for kind, flags in ((_ORIGINAL, netlink.NESTED), (_ID, 0), (_ZONE, 0))
+            for kind, flags in ((_ORIGINAL, netlink.NESTED), (_ZONE, 0))
             if kind in connection
         )
         with suppress(FileNotFoundError):  # the connection has ended
-            _delete(sock, family, identity)
+            (current,) = _request(sock, _GET, netlink.ACKNOWLEDGE, family, identity)
+            if is_selected(current):
+                _delete(sock, family, identity)
+
+
+def _is_closed(connection: _Connection) -> bool:
+    """Return whether both ends have closed a TCP connection."""
+    tcp = _attributes(connection.get(_PROTOCOL_INFO, b"")).get(_TCP, b"")
+    return _attributes(tcp).get(_TCP_STATE) == _TIME_WAIT
 
 
 def _delete(sock: socket.socket, family: int, selection: bytes) -> None:
-    for _ in netlink.request(sock, _DELETE, netlink.ACKNOWLEDGE, _HEADER.pack(family) + selection):
+    for _ in _request(sock, _DELETE, netlink.ACKNOWLEDGE, family, selection):
         pass

@@ -26,8 +26,6 @@ _RECEIVER = 2
 """The attribute inside `_ADDRESSES` that holds the receiver's IPv4 address."""
 _TRANSPORT, _PROTOCOL, _PORTS = 2, 1, (2, 3)
 """`_TRANSPORT` is the attribute that holds the protocol of one direction, and the sender's and the receiver's port."""
-_PROTOCOL_INFO, _TCP, _TCP_STATE, _TIME_WAIT = 4, 1, 1, bytes([7])
-"""Three nested attributes that lead to the state of a TCP connection, and the state TCP_CONNTRACK_TIME_WAIT."""
 _HEADER = struct.Struct("=B3x")
 """Each message of netfilter begins with the address family."""
 _NUMBER = struct.Struct("!I")
@@ -174,9 +172,9 @@ def _delete_each(
     """Delete the selected connections among those that have all attributes in `selection`.
 
     A client can use its port again at any time, and the kernel then often gives the new connection the old one's id. So
-    each connection is checked again right before its deletion. Closed ones stay, because a new one replaces them.
+    each connection is checked again right before its deletion.
     """
-    for connection in [item for item in _find(sock, family, selection) if is_selected(item) and not _is_closed(item)]:
+    for connection in [item for item in _find(sock, family, selection) if is_selected(item)]:
         identity = b"".join(
             netlink.pack_attribute(kind | flags, connection[kind])
             for kind, flags in ((_ORIGINAL, netlink.NESTED), (_ZONE, 0))
@@ -186,12 +184,6 @@ def _delete_each(
             (current,) = _request(sock, _GET, netlink.ACKNOWLEDGE, family, identity)
             if is_selected(current):
                 _delete(sock, family, identity)
-
-
-def _is_closed(connection: _Connection) -> bool:
-    """Return whether both ends have closed a TCP connection."""
-    tcp = _attributes(connection.get(_PROTOCOL_INFO, b"")).get(_TCP, b"")
-    return _attributes(tcp).get(_TCP_STATE) == _TIME_WAIT
 
 
 def _delete(sock: socket.socket, family: int, selection: bytes) -> None:

@@ -10,6 +10,7 @@ import pytest
 from core.model import Binding, IngressNetwork, NetworkPeer, NetworkService, NetworkSettings, Protocol, Subnet
 from ingress.kernel.ports import KernelPorts
 from tests.support.namespaces import Hosts, Namespace, run, tcp_client
+from tests.support.waiting import wait_for
 from worker.network.kernel import Kernel
 from worker.network.plan import bridge_name, device_name, mac_address
 from worker.network.state import KnownNetwork
@@ -129,3 +130,13 @@ def test_connection_to_a_task_address_continues_when_the_hosts_forget_it(mesh: M
         for host in mesh.hosts.values():
             host.call(run, "conntrack", "--flush")
         assert [arrives(server, client) for client, server in ends] == [True, True]
+
+
+@pytest.mark.parametrize("path", [PATHS[0], PATHS[-1]])
+def test_forwarded_connection_is_forgotten_soon_after_both_ends_have_closed(mesh: Mesh, path: tuple) -> None:
+    host = mesh.hosts["node1" if path[0] == "client" else "node2"]
+    with ExitStack() as stack:
+        port = mesh.connect(stack, path)[0].getsockname()[1]
+        assert host.call(run, "conntrack", "-L", "-p", "tcp", "--sport", str(port))
+    # By default, the kernel keeps the entry for 120 s.
+    wait_for("the entry is gone", lambda: not host.call(run, "conntrack", "-L", "-p", "tcp", "--sport", str(port)), 30)

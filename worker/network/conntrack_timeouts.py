@@ -4,6 +4,10 @@ Unanswered attempts are tracked for a short time. For a connection to a virtual 
 chooses a container and remembers the choice. If the container's node has lost power, nothing answers, and the client
 tries again after a second. By then, the kernel has forgotten its choice, and chooses again.
 
+Such connections are also forgotten a second after their end. When a container stops, the Docker Engine lists its
+connections, and then deletes them one by one. If a client has used its port again in between, the engine deletes the
+new connection instead.
+
 Half-closed connections are tracked as long as open ones. By default, the kernel forgets them after 60 s of silence,
 and then cannot translate the addresses of a late response or route it to the entry node.
 """
@@ -14,7 +18,7 @@ from worker.network.plan import BRIDGE_PREFIX
 _HALF_CLOSED = f"close_wait : {5 * 24 * 3600}"
 _KINDS = {
     # The name, the connections, and their timeouts in seconds. Only the first matching kind applies to a connection.
-    "forwarded": ("ct status dnat ", f"syn_sent : 1, {_HALF_CLOSED}"),
+    "forwarded": ("ct status dnat ", f"syn_sent : 1, time_wait : 1, close : 1, {_HALF_CLOSED}"),
     "direct": ("", _HALF_CLOSED),
 }
 _FAMILIES = {"ipv4": "ip", "ipv6": "ip6"}

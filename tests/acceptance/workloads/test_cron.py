@@ -5,6 +5,7 @@ import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from itertools import pairwise
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -160,7 +161,7 @@ def test_3_runs_never_overlap_and_the_log_of_a_failure_stays(cluster: Cluster) -
         assert "the first run fails" in run(cluster, client, "service", "logs", "flaky")
 
 
-def test_4_deployments_start_and_stop_nothing(cluster: Cluster) -> None:
+def test_4_deployments_start_and_stop_nothing(cluster: Cluster, tmp_path: Path) -> None:
     def service(name: str, schedule: str, script: str, image: str) -> Any:
         deploy = {"mode": "replicated-job", "labels": {"pyswarm.cron": schedule}}
         deploy["placement"] = {"constraints": ["node.role==worker"]}
@@ -174,8 +175,8 @@ def test_4_deployments_start_and_stop_nothing(cluster: Cluster) -> None:
             "long": service("long", "@yearly", f"until [ -e {FOLDER}/end ]; do sleep 1; done", image),
             "busy": service("busy", "*/2 * * * * *", "true", image),
         }
-        cluster.host("m1").path(f"{FOLDER}.json").write_text(json.dumps({"version": "3.9", "services": services}))
-        flags = ("--resolve-image=never", "-c", f"{FOLDER}.json")
+        (tmp_path / "stack.json").write_text(json.dumps({"version": "3.9", "services": services}))
+        flags = ("--resolve-image=never", "-c", str(tmp_path / "stack.json"))
         run(cluster, CLIENTS[number // 2 % 2], "stack", "deploy", *flags, "s")
 
     for number in range(3):

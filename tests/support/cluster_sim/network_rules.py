@@ -50,7 +50,7 @@ class NetworkRules:
             self._starts.setdefault(task.id, wait)
         node = self._world.cluster.store.node(task.node_id)
         if node is None or node.status.state is NodeState.DOWN:
-            return  # The tasks of such a node are lost, and may stop at any time.
+            wait = _Wait(wait.since, set())  # Its tasks are lost, and may stop at any time, also after its return.
         if task.addresses and task.status.state is TaskState.RUNNING and task.desired_state >= TaskState.SHUTDOWN:
             self._stops.setdefault(task.id, wait)
 

@@ -45,6 +45,9 @@ from manager.volumes.binding import bindings_of
 from manager.worklist import Timers
 
 DEFAULT_MONITOR = 5 * SECOND
+GROUP_DELAY = 3 * SECOND
+"""The least delay after a group with sidecars. A sidecar without a health check counts as running even if it ends at
+once, and its agent may hold the failure back (see worker.groups)."""
 PLACEMENT_LIMIT = 600 * SECOND
 """A new task that has found no node for this time counts as failed."""
 
@@ -209,8 +212,10 @@ class Rollout:
             if task not in current:
                 want(tx, task, TaskState.SHUTDOWN)
         if was_replaced and slot not in self._updated:
-            started = self._running_since(slot, (running, *filter(is_live, tasks_beside(tx, running))), now)
-            if not self._wait_until(slot, started + config.delay, now, self.delayed) and not self._wait_until(
+            sidecars = list(filter(is_live, tasks_beside(tx, running)))
+            started = self._running_since(slot, (running, *sidecars), now)
+            delay = max(config.delay, min(GROUP_DELAY, _monitor(config))) if sidecars else config.delay
+            if not self._wait_until(slot, started + delay, now, self.delayed) and not self._wait_until(
                 slot, started + _monitor(config), now, self.monitored
             ):
                 self._updated.add(slot)

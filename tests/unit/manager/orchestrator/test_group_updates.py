@@ -173,3 +173,19 @@ def test_a_broken_service_that_becomes_a_sidecar_pauses_the_update_until_it_leav
     cluster.run(30)
     assert cluster.state("web") is not UpdateState.PAUSED
     assert [task.status.state for task in map(cluster.store.task, cluster.live_ids())] == [TaskState.RUNNING] * 4
+
+
+def test_a_sidecar_that_ends_right_after_its_start_stops_the_update_after_one_slot():
+    cluster = deployed(action=FailureAction.PAUSE)
+    before = cluster.live_ids()
+    cluster.set_image("proxy", "new")
+    while not (new := [task for task in cluster.live(cluster.named("proxy").id) if _runs_new_image(task)]):
+        cluster.run(1)
+    cluster.report(new[0].id, TaskState.FAILED)
+    cluster.wait(1)
+    assert cluster.state("web") is UpdateState.PAUSED
+    assert len(before & cluster.live_ids()) == 4
+
+
+def _runs_new_image(task) -> bool:
+    return task.status.state is TaskState.RUNNING and task.spec.container.image == "new"

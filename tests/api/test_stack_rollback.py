@@ -197,6 +197,17 @@ async def test_deploy_recommends_a_rollback_if_it_cannot_return_to_the_earlier_s
     assert state(cluster.store) == before
 
 
+async def test_plan_says_that_an_unchanged_deployment_resumes_a_paused_update(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, deploy: Deploy, tmp_path: Path
+):
+    assert (await deploy(FIRST, "one", "--detach")).exit == 0
+    paused = UpdateStatus(UpdateState.PAUSED)
+    await cluster.write(lambda tx: tx.update(replace(tx.service_by_name("shop_web"), update_status=paused)))
+    shown = await pyswarm.run("stack", "plan", "--resolve-image=never", "-c", str(tmp_path / "shop.yml"), "shop")
+    assert shown.exit == CHANGES
+    assert "~ service shop_web: resumes its paused update" in shown.stdout
+
+
 async def test_rollback_resumes_a_paused_rollback(pyswarm: PyswarmCli, cluster: MemoryCluster, deploy: Deploy):
     assert (await deploy(FIRST, "one", "--detach")).exit == 0
     before = state(cluster.store)

@@ -20,6 +20,7 @@ from pyswarm.common.rights import gained_rights
 from pyswarm.common.spec_changes import FieldChange, changes, other_versions, route_settings
 
 _SHARES_FIELD = f"Labels.{SHARES}"
+_PAUSED = ("paused", "rollback_paused")
 
 
 def plan_stack(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> list[str]:
@@ -73,6 +74,8 @@ def _services(client: Client, desired: DesiredStack, existing: Mapping[str, Json
         newer = [f"{noun} {item}: newer data" for noun, item in other_versions(current, service)]
         found = changes(current, service, names)
         yield from lines_for(current, service, specs, found, newer)
+        if not (found or newer) and existing[service["Name"]].get("UpdateStatus", {}).get("State") in _PAUSED:
+            yield f"~ service {service['Name']}: resumes its paused update, which replaces more tasks"
         if newer or any(change.restarts_tasks for change in found):
             yield from (f"    {line}" for line in planned_steps(current, service))
         yield from _rights(current, service)

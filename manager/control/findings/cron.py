@@ -10,7 +10,7 @@ from manager.control.findings.finding import Finding, Kind, Severity, severity_o
 from manager.orchestrator.cron_runs import MAX_CLOCK_SKEW
 from manager.orchestrator.restart import may_still_run
 from manager.store import View
-from manager.tasks import host_of
+from manager.tasks import host_of, suits_group
 
 _SHORTER_RUNS = "make the job faster, or its schedule less frequent"
 
@@ -30,6 +30,7 @@ def of_cron_job(view: View, service: Service, now: int) -> Iterator[Finding]:
         return
     if cron is not None:
         yield _next_time(service, status, cron, now)
+        yield from _without_node(view, service, status)
         yield from _results(name, status, cron)
         yield from _overlaps(name, status, cron, now)
         yield from _missed(name, status, cron)
@@ -51,6 +52,13 @@ def _next_time(job: Service, status: CronStatus, cron: Cron, now: int) -> Findin
         restart = f"correct the managers' clocks, then add the label {PAUSED}=true and remove it again"
         return Finding(Kind.CRON, Severity.ERROR, message, restart)
     return Finding(Kind.CRON, Severity.NOTE, f"the next run is at {time}")
+
+
+def _without_node(view: View, job: Service, status: CronStatus) -> Iterator[Finding]:
+    """Warn between the runs. During a run, its waiting tasks have their own findings."""
+    if not status.is_running and not any(suits_group(view, node, job) for node in view.nodes()):
+        message = "no node satisfies the constraints, so the next run cannot start a task"
+        yield Finding(Kind.CRON, Severity.WARNING, message, "correct the constraints, or the nodes' labels")
 
 
 def _results(name: str, status: CronStatus, cron: Cron) -> Iterator[Finding]:

@@ -24,7 +24,7 @@ from pyswarm.client.compose.run_options import ignored_namespaces, run_options
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.sidecars import NAMESPACE_KEYS, namespace_owner, stated_replicas
 from pyswarm.client.compose.swarm_cronjob import cronjob_advice
-from pyswarm.client.compose.workloads import mistaken_workload_keys
+from pyswarm.client.compose.workloads import endless_retries, mistaken_workload_keys
 from pyswarm.client.inputs.workloads import FAMILIES
 
 _IGNORED_BY_REASON = {
@@ -79,6 +79,7 @@ def check(stack: Stack) -> Iterator[str]:
         for meant in (ROUTES_KEY, CANARY_KEY, *(family.key for family in FAMILIES)):
             yield from (_ignored(*mistake) for mistake in mistaken_keys(Section(service, f"services.{name}"), meant))
         yield from _ignored_sharing(Section(service, f"services.{name}"), stack, name)
+        yield from endless_retries(Section(service, f"services.{name}"))
         yield from cronjob_advice(Section(service, f"services.{name}"))
         yield from _ignored_in_sidecar(Section(service, f"services.{name}"), stack, name)
         yield from _ignored_network_keys(Section(service, f"services.{name}"), stack, name)

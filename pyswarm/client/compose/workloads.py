@@ -65,6 +65,19 @@ def mistaken_workload_keys(service: Section, meant: str) -> Iterator[tuple[Secti
         yield service.section("labels"), label, "it belongs under `deploy.labels`"
 
 
+def endless_retries(service: Section) -> Iterator[str]:
+    """Yield a warning if the key `restart` lets a cron job's failing run block all later runs."""
+    if service.text("restart") not in ("always", "unless-stopped", "on-failure"):
+        return
+    labels = family_labels(service, CRON)
+    is_limited = CRON.labels["timeout"] in labels or labels.get(CRON.labels["overlap"]) == "replace"
+    if labels and not is_limited and "restart_policy" not in service.section("deploy"):
+        yield (
+            f"{service.table.place_of('restart')}: {service.path}.restart: a failing run is retried without end, and "
+            "later runs are skipped: remove this key, write on-failure:3, or give the schedule a timeout\n"
+        )
+
+
 def _text(settings: Section, key: str, family: Family) -> str:
     if key not in family.labels:
         similar = get_close_matches(key.lower(), family.labels, 1)

@@ -56,6 +56,7 @@ def test_error_has_the_line(keys: str, error: str) -> None:
     ("keys", "warning"),
     [
         ("x-cronjob: '@daily'", "the key is called x-cron"),
+        ("x-cron: '@daily', restart: unless-stopped", "restart: a failing run is retried without end"),
         ("labels: [pyswarm.cron=@daily]", "it belongs under `deploy.labels`"),
         ("deploy: {labels: {swarm.cronjob.schedule: '0 * * * * *'}}", 'pyswarm.cron: "0 * * * * *"'),
     ],

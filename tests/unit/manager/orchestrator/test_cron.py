@@ -77,6 +77,13 @@ class Job:
         return "\n".join(item.message for item in found if item.severity <= Severity.WARNING)
 
 
+def test_constraints_that_no_node_satisfies_are_reported_before_the_first_run():
+    wanted = cron_job()
+    assert Job(wanted).problems() == ""
+    job = Job(replace(wanted, task=replace(wanted.task, placement=Placement(("node.labels.disk==ssd",)))))
+    assert "no node satisfies the constraints" in job.problems()
+
+
 @MODES
 def test_job_runs_only_at_its_times(mode):
     job = Job(cron_job(mode=mode))

@@ -171,8 +171,8 @@ def _delete_each(
 ) -> None:
     """Delete the selected connections among those that have all attributes in `selection`.
 
-    A client can use its port again at any time, and the kernel then often gives the new connection the old one's id. So
-    each connection is checked again right before its deletion.
+    Each connection is read again right before its deletion, because its client may have opened a new one from the same
+    port. The kernel's id cannot tell the two apart: the new connection often gets the old one's.
     """
     for connection in [item for item in _find(sock, family, selection) if is_selected(item)]:
         identity = b"".join(

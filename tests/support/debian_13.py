@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from pathlib import Path
 
 CACHE = Path("/var/cache/pyswarm-images")
-_SOURCE = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {mirror} trixie main\n"
+_SOURCE = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {mirror} {release} main\n"
 
 
-def debian_13_apt(folder: Path) -> list[str]:
+def debian_13_apt(folder: Path, release: str = "trixie") -> list[str]:
     """Download the lists of packages into `folder`, and return the `apt-get` command that uses them."""
     (folder / "lists/partial").mkdir(parents=True)
-    (folder / "sources.list").write_text(_source())
+    (folder / "sources.list").write_text(_source(release))
     paths = {
         "Cache": folder,
         "Etc::sourcelist": folder / "sources.list",
@@ -38,6 +38,6 @@ def debian_13_system(packages: Sequence[str], setup: Path) -> Path:
     return archive
 
 
-def _source() -> str:
+def _source(release: str = "trixie") -> str:
     listing = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian"]
-    return _SOURCE.format(mirror=subprocess.check_output(listing, text=True).split()[0])
+    return _SOURCE.format(mirror=subprocess.check_output(listing, text=True).split()[0], release=release)

@@ -69,12 +69,13 @@ def adding_commands(path: str, entry: Entry) -> list[tuple[str, str]]:
     if not 0 < len(text) <= MAX_COMMAND:
         raise ValueError(f"it must have a key and a chain in PEM format, of at most {MAX_COMMAND} bytes")
     return [
-        (f"abort ssl cert {path}; new ssl cert {path}", ""),  # an earlier daemon may have stopped halfway
+        (f"abort ssl cert {path}", ""),  # an earlier daemon may have stopped halfway
+        (f"new ssl cert {path}", ""),
         (f"set ssl cert {path} <<\n{text}", "Transaction"),
         (f"commit ssl cert {path}", "Success!"),
         (f"add ssl crt-list {CERTIFICATE_LIST} <<\n{path} {entry.filters}\n", "Success!"),
     ]
 
 
-def removing_command(path: str) -> str:
-    return f"abort ssl cert {path}; del ssl crt-list {CERTIFICATE_LIST} {path}; del ssl cert {path}"
+def removing_commands(path: str) -> list[str]:
+    return [f"abort ssl cert {path}", f"del ssl crt-list {CERTIFICATE_LIST} {path}", f"del ssl cert {path}"]

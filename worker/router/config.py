@@ -1,6 +1,6 @@
 """Writes a layout as HAProxy's configuration, or as the commands that bring a running HAProxy to it.
 
-The configuration is valid for HAProxy 2.6 to 3.0. Its paths are relative to the folder of the router task.
+The configuration is valid for HAProxy 2.6 to 3.2. Its paths are relative to the folder of the router task.
 """
 
 import re
@@ -18,7 +18,7 @@ MASTER_SOCKET = f"{SOCKET_FOLDER}/master"
 WORKER_SOCKET = f"{SOCKET_FOLDER}/worker"
 COMMAND = ("haproxy", "-W", "-db", "-S", f"unix@{MASTER_SOCKET},mode,600", "-f", CONFIG)
 COOKIE = "pyswarm_route"
-HAND_OVER = "experimental-mode on; set var proc.replaced bool(1)"
+HAND_OVER = ("experimental-mode on", "set var proc.replaced bool(1)")
 """Makes an old worker pass the further requests of its open connections to the current worker."""
 MAX_COMMAND = 15_000
 """A command with its payload must fit into HAProxy's buffer of 16 kB."""
@@ -209,10 +209,8 @@ def stopping_commands(old: Layout, new: Layout) -> Iterator[str]:
 
 
 def map_commands(layout: Layout, version: int) -> Iterator[str]:
-    """Yield the commands that fill a prepared version of the map, and then replace all entries at once."""
-    for payload in joined(_map_lines(layout.entries), "\n"):
-        yield f"add map @{version} {MAP} <<\n{payload}\n"
-    yield f"commit map @{version} {MAP}"
+    """Yield the commands that fill a prepared version of the map."""
+    return (f"add map @{version} {MAP} <<\n{payload}\n" for payload in joined(_map_lines(layout.entries), "\n"))
 
 
 def joined(texts: Iterable[str], separator: str) -> Iterator[str]:

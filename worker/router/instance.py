@@ -113,7 +113,7 @@ class Instance:
             if is_new and (reason := await process.add_certificate(path, entry)):
                 self._rejected[path] = reason
         for path in loaded - entries.keys():
-            await process.ask(certificates.removing_command(path))
+            await process.ask(*certificates.removing_commands(path))
 
     async def _reload(self, old: Process, layout: Layout, entries: Mapping[str, Entry]) -> None:
         accepted = [(path, entry) for path, entry in entries.items() if path not in self._rejected]
@@ -128,7 +128,7 @@ class Instance:
         if (new := await self._follow(await Process.connect(self.folder))) is old:
             raise CommandError("HAProxy has started no new worker")
         new.started_with(layout)
-        await old.ask(config.HAND_OVER)
+        await old.ask(*config.HAND_OVER)
 
     async def _replace(self, old: Process) -> None:
         """Reload, and wait until `old` accepts no connections. Raises CommandError if HAProxy rejects the files."""

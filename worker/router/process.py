@@ -12,7 +12,7 @@ from worker.router.counters import Row, TrafficKey
 from worker.router.layout import Layout, task_of
 
 TIMEOUT = 30.0
-"""Seconds for the response to one command."""
+"""Seconds for the responses to one call."""
 _PROMPT = b"\n> "
 _LONGEST_ERROR = 300
 
@@ -59,17 +59,19 @@ class Process:
         self.is_closed = True
         self._writer.close()
 
-    async def ask(self, command: str) -> str:
-        """Return the response to a command, or to several commands with semicolons."""
-        count = command.partition("\n")[0].count(";") + 1
+    async def ask(self, *commands: str) -> str:
+        """Return the joined responses. Each command gets its own line, because HAProxy 3.2 prompts once for a line."""
+        if self._writer.is_closing():  # uvloop would raise RuntimeError
+            self.close()
+            raise ConnectionError("the connection to HAProxy is closed")
         try:
-            self._writer.write(f"{command}\n".encode())
+            self._writer.write("".join(f"{command}\n" for command in commands).encode())
             async with asyncio.timeout(TIMEOUT):
-                responses = [(await self._reader.readuntil(_PROMPT)).removesuffix(_PROMPT) for _ in range(count)]
+                responses = [(await self._reader.readuntil(_PROMPT)).removesuffix(_PROMPT) for _ in commands]
         except (OSError, EOFError, asyncio.LimitOverrunError) as error:
             self.close()  # a late response would be taken for that of the next command
             raise ConnectionError("HAProxy does not respond") from error
-        # HAProxy prompts for each line of a payload.
+        # Before 3.2, HAProxy prompts for each line of a payload.
         return re.sub(r"^(\+ )+", "", b"\n".join(responses).decode(errors="replace"), flags=re.M).strip()
 
     async def read_info(self) -> int:
@@ -90,11 +92,12 @@ class Process:
         starting = list(config.starting_commands(old, layout, known))
         self.needs_reload = True  # if a command fails
         self._record(layout)
-        await self._run(config.joined(starting, ";"))
+        await self._run(starting)
         if layout.entries != old.entries:
             version = int((await self.ask(f"prepare map {config.MAP}")).rpartition(" ")[2])
             await self._run(config.map_commands(layout, version))
-        await self._run(config.joined(config.stopping_commands(old, layout), ";"))
+            await self._run([f"commit map @{version} {config.MAP}"])  # replaces all entries at once
+        await self._run(config.stopping_commands(old, layout))
         self.needs_reload = False
         return True
 
@@ -106,7 +109,7 @@ class Process:
             return str(error)
         for command, success in commands:
             if success not in (response := await self.ask(command)):
-                await self.ask(certificates.removing_command(path))
+                await self.ask(*certificates.removing_commands(path))
                 return _one_line(response.replace(path, "PEM"))
         return ""
 
@@ -115,8 +118,8 @@ class Process:
         activity = counters.activity(await self.ask("show stat -1 2 -1"))
         changed = (id_ for id_, figures in activity.items() if figures != self._activity.get(id_))
         increases = []
-        for command in config.joined((f"show stat {int(id_)} 6 -1" for id_ in changed), ";"):
-            for key, row in counters.rows_of(await self.ask(command)).items():
+        if commands := [f"show stat {int(id_)} 6 -1" for id_ in changed]:
+            for key, row in counters.rows_of(await self.ask(*commands)).items():
                 old, self._rows[key] = self._rows.get(key, Row()), row
                 if row.counts != old.counts and key[0] < len(self._routes):
                     increases.append(counters.increase(self._traffic_key(key), old, row))
@@ -139,9 +142,8 @@ class Process:
         return (*self._routes[key[0]], self._is_canary.get(key, False))
 
     async def _run(self, commands: Iterable[str]) -> None:
-        for command in commands:
-            if response := (await self.ask(command)).replace("New server registered.", "").strip():
-                raise CommandError(_one_line(response))
+        if response := (await self.ask(*commands)).replace("New server registered.", "").strip():
+            raise CommandError(_one_line(response))
 
 
 def _one_line(response: str) -> str:

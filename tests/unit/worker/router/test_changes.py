@@ -12,6 +12,7 @@ from pathlib import Path
 
 import aiohttp
 import pytest
+import uvloop
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from core.clock import SECOND
@@ -22,6 +23,7 @@ from tests.support.haproxy import Backend, HAProxy, RouterNode, certificate, hap
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 from worker.router import config, folder
+from worker.router.process import Process
 
 __all__ = ["haproxy", "node"]
 pytestmark = pytest.mark.programs("haproxy", "curl")
@@ -177,6 +179,17 @@ async def test_killed_router_delays_no_ack(node: RouterNode, haproxy: HAProxy):
     await haproxy.process.wait()
     await node.proxy.apply(RouterState(version=7))
     await eventually("the ack", lambda: (node.acks[-1].version, node.acks[-1].errors) == (7, ()))
+
+
+async def test_command_on_a_closed_connection_raises_connection_error(haproxy: HAProxy):
+    async def ask_after_close() -> None:
+        process = await Process.connect(haproxy.folder)
+        process.close()
+        await asyncio.sleep(0.01)
+        await process.read_info()
+
+    with pytest.raises(ConnectionError):
+        await asyncio.to_thread(uvloop.run, ask_after_close())  # the daemon's event loop
 
 
 async def test_rejected_configuration_is_reported_and_retried(node: RouterNode, haproxy: HAProxy):

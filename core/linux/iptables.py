@@ -7,12 +7,12 @@ be in pyswarm's own tables.
 import ctypes
 import shutil
 import socket
-import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from core.errors import FailedPrecondition
+from core.programs import run_program
 
 USER_CHAIN = "DOCKER-USER"
 """The Docker Engine's chain for the administrator's rules."""
@@ -54,9 +54,7 @@ def legacy_sizes() -> list[bytes]:
 
 def read(program: str, chain: str, table: str = "filter") -> list[str] | None:
     """Return the chain's rules, like `-i lo -j ACCEPT`; None if the chain does not exist or cannot be read."""
-    done = subprocess.run(
-        [program, "-w", _LOCK_SECONDS, "-t", table, "-S", chain], capture_output=True, text=True, errors="replace"
-    )
+    done = run_program([program, "-w", _LOCK_SECONDS, "-t", table, "-S", chain])
     prefix = f"-A {chain} "
     lines = done.stdout.splitlines()
     return None if done.returncode else [line.removeprefix(prefix) for line in lines if line.startswith(prefix)]
@@ -67,7 +65,7 @@ def change(program: str, commands: Sequence[str]) -> None:
     if commands:
         text = "\n".join(("*filter", *commands, "COMMIT\n"))
         command = [f"{program}-restore", "-w", _LOCK_SECONDS, "--noflush"]
-        done = subprocess.run(command, input=text, capture_output=True, text=True, errors="replace")
+        done = run_program(command, text)
         if done.returncode:
             raise FailedPrecondition(f"{command[0]} failed: {' '.join(done.stderr.split())}")
 

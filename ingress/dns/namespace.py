@@ -7,11 +7,11 @@ deletes the namespace and its link when the relay ends.
 import ctypes
 import os
 import socket
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 from core.linux.dns_link import DNS_LINK, DNS_MAC
+from core.programs import run_program
 
 _CLONE_NEWNET = 0x40000000
 _CURRENT = "/proc/thread-self/ns/net"
@@ -102,6 +102,6 @@ def _delete_link() -> None:
 
 
 def _ip(commands: str) -> None:
-    done = subprocess.run(["ip", "-batch", "-"], input=commands, capture_output=True, text=True)
+    done = run_program(["ip", "-batch", "-"], commands)
     if done.returncode:
         raise OSError(0, f"`ip` failed: {' '.join(done.stderr.split())}")

@@ -1,12 +1,12 @@
 """Routes the responses of tasks back to the entry node, to which the client has connected. All functions block."""
 
 import json
-import subprocess
 from pathlib import Path
 
 from core.errors import FailedPrecondition
 from core.model import IngressNetwork
 from core.model.network import node_mac_address
+from core.programs import run_program
 from ingress.kernel.rules import ANSWERS, ANSWERS_MASK
 
 TABLE = 7077
@@ -64,7 +64,7 @@ def _try(*command: str) -> str:
 
 
 def _run(*command: str) -> str:
-    done = subprocess.run(command, capture_output=True, text=True)
+    done = run_program(command)
     if done.returncode:
         raise FailedPrecondition(f"`{' '.join(command)}` failed: {done.stderr.strip()}")
     return done.stdout

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from core import oci
 from core.errors import FailedPrecondition
+from core.programs import run_program
 from manager.routing.image import Build
 
 OLDEST_VERSION = (2, 6)
@@ -94,11 +95,12 @@ def _layer(files: dict[Path, Path]) -> bytes:
 
 def _run(*command: str) -> subprocess.CompletedProcess[str]:
     try:
-        return subprocess.run(
-            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=_TIMEOUT
-        )
-    except (OSError, subprocess.TimeoutExpired) as error:
+        done = run_program(command, timeout=_TIMEOUT)
+    except OSError as error:
         raise _unusable(Path(command[0]), str(error)) from None
+    if done.returncode < 0:
+        raise _unusable(Path(command[0]), done.stderr.strip() or f"it ended with signal {-done.returncode}")
+    return done
 
 
 def _unusable(program: Path, reason: str) -> FailedPrecondition:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from core.errors import FailedPrecondition, Unavailable
+from core.programs import run_program
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.node.executor_choice import store_executor
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
@@ -16,6 +17,7 @@ from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
 UNIT = "pyswarm.service"
 LOG = Path("/var/log/pyswarm.log")
 _SECONDS = 30.0
+_SYSTEMCTL_SECONDS = 300.0
 _SEE_JOURNAL = f"see `journalctl -u {UNIT}`"
 
 
@@ -69,7 +71,7 @@ def _prepare_executor(executor: str) -> None:
 
 
 def _systemctl(verb: str) -> None:
-    done = subprocess.run(["systemctl", verb, UNIT], stderr=subprocess.PIPE, text=True)
+    done = run_program(["systemctl", verb, UNIT], timeout=_SYSTEMCTL_SECONDS)
     if done.returncode != 0:
         raise Unavailable(f"systemd cannot {verb} {UNIT}: {done.stderr.strip()}; {_SEE_JOURNAL}")
 
@@ -77,7 +79,7 @@ def _systemctl(verb: str) -> None:
 def _unit_installed() -> bool:
     if not Path("/run/systemd/system").is_dir() or shutil.which("systemctl") is None:
         return False
-    return subprocess.run(["systemctl", "cat", UNIT], capture_output=True).returncode == 0
+    return run_program(["systemctl", "cat", UNIT]).returncode == 0
 
 
 def detached(socket_path: str) -> "subprocess.Popen[bytes]":

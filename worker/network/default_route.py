@@ -4,10 +4,10 @@ The engine does not know which networks are internal, and prefers a network with
 since version 28 can a client override this choice, and only for IPv4.
 """
 
-import subprocess
 from collections.abc import Sequence
 
 from core.errors import FailedPrecondition
+from core.programs import run_program
 from worker.network import Attachment
 from worker.network.namespace import call_inside
 
@@ -28,7 +28,7 @@ def run_inside(pid: int, commands: Sequence[str]) -> None:
 
     def run() -> None:
         for command in commands:
-            done = subprocess.run(command.split(), capture_output=True, text=True)
+            done = run_program(command.split())
             if done.returncode:
                 raise FailedPrecondition(f"`{command}` failed: {done.stderr.strip()}")
 

@@ -1,12 +1,12 @@
 """Lists the firewalls of this host. All functions block."""
 
 import re
-import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
 
 from core.errors import PyswarmError
 from core.linux.nftables import Nftables
+from core.programs import run_program
 from worker.network.rulesets import Ruleset, from_iptables, from_nftables
 
 _IPTABLES = {"ip filter": "iptables", "ip6 filter": "ip6tables"}
@@ -39,6 +39,6 @@ def published_ports(nftables: Nftables) -> set[tuple[str, int]]:
 def _iptables() -> Iterator[Ruleset]:
     for command in _IPTABLES.values():
         with suppress(FileNotFoundError):
-            done = subprocess.run([command, "-w", "-S"], capture_output=True, text=True, errors="replace")
+            done = run_program([command, "-w", "-S"])
             if not done.returncode:
                 yield from_iptables(command, done.stdout)

@@ -8,7 +8,6 @@ import json
 import os
 import re
 import socket
-import subprocess
 from collections.abc import Container, Mapping, Sequence
 from contextlib import suppress
 from ipaddress import IPv6Address
@@ -16,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from core.errors import FailedPrecondition
+from core.programs import run_program
 from worker.network import rtnetlink
 from worker.network.entries import change_entries
 from worker.network.plan import (
@@ -173,7 +173,7 @@ def run_batch(program: str, lines: Sequence[str]) -> Failures:
     """Run all `lines`, even if some fail."""
     if not lines:
         return {}
-    done = subprocess.run([program, "-force", "-batch", "-"], input="\n".join(lines), capture_output=True, text=True)
+    done = run_program([program, "-force", "-batch", "-"], "\n".join(lines))
     failures: Failures = {}
     reasons: list[str] = []
     for line in done.stderr.splitlines():
@@ -194,7 +194,7 @@ def run_all(lines: Sequence[str]) -> None:
 
 
 def query(program: str, *arguments: str) -> list[dict[str, Any]]:
-    done = subprocess.run([program, "-json", *arguments], capture_output=True, text=True)
+    done = run_program([program, "-json", *arguments])
     if done.returncode:
         raise FailedPrecondition(f"`{program} {' '.join(arguments)}` failed: {done.stderr.strip()}")
     found: list[dict[str, Any]] = json.loads(done.stdout or "[]")

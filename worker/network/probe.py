@@ -1,12 +1,12 @@
 """Finds this host's features for networks, missing kernel modules, and settings that can disturb networks."""
 
 import os
-import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
 from core.ports import DATA_PATH_PORT
+from core.programs import run_program
 from worker.network.plan import DEVICE_PREFIX, NodeLink
 
 OVERLAY, IPV6 = "overlay", "ipv6"
@@ -28,7 +28,7 @@ def prepare() -> str:
     """Turn on the kernel's features for networks. Return the reason if this fails, else an empty string."""
     if not (_SYSCTL / _BRIDGE_FILTER).exists():
         with suppress(FileNotFoundError):  # minimal systems have no modprobe
-            subprocess.run(["modprobe", "br_netfilter"], capture_output=True)
+            run_program(["modprobe", "br_netfilter"])
         # Loading the module makes the packets of all bridges pass the host's firewall, which can cut off virtual
         # machines. pyswarm's bridges have their own setting.
         for setting in _BRIDGE_FILTERS:
@@ -51,7 +51,7 @@ def missing_modules() -> Iterator[str]:
 
 def _can_load(module: str) -> bool:
     try:
-        return not subprocess.run(["modprobe", "--dry-run", module], capture_output=True).returncode
+        return not run_program(["modprobe", "--dry-run", module]).returncode
     except FileNotFoundError:
         return False
 
@@ -60,13 +60,9 @@ def _vxlan_problem(name: str) -> str:
     """Create and delete the VXLAN device `name`. Return the reason if this fails, else an empty string."""
     delete = ("ip", "link", "delete", name)
     try:
-        subprocess.run(delete, capture_output=True)  # a killed process may have left this device
-        added = subprocess.run(
-            ["ip", "link", "add", name, "type", "vxlan", "id", "1", "dstport", str(DATA_PATH_PORT)],
-            capture_output=True,
-            text=True,
-        )
-        subprocess.run(delete, capture_output=True)
+        run_program(delete)  # a killed process may have left this device
+        added = run_program(["ip", "link", "add", name, "type", "vxlan", "id", "1", "dstport", str(DATA_PATH_PORT)])
+        run_program(delete)
     except FileNotFoundError:
         return "the command ip is missing: run `apt install iproute2`"
     if added.returncode:

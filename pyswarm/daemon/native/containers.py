@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import subprocess
 import time
 from base64 import b64encode
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
@@ -16,6 +15,7 @@ from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument
 from core.linux.inside_root import opened_inside
 from core.model import LogLine
+from core.programs import run_program
 from manager.control.filters import has_labels
 from pyswarm.common.http import JSON, as_json, json_response
 from pyswarm.daemon.api.handlers.logs import read_log_options, stream_log
@@ -128,16 +128,14 @@ async def top(request: web.Request) -> web.Response:
     container = await running_container(request)
     command = ["ps", *(request.query.get("ps_args", "").split() or ["-ef"])]
     try:
-        done = await asyncio.to_thread(
-            subprocess.run, command, stdin=subprocess.DEVNULL, capture_output=True, timeout=_PS_SECONDS
-        )
+        done = await asyncio.to_thread(run_program, command, timeout=_PS_SECONDS)
     except FileNotFoundError:
         raise FailedPrecondition("the container's node lacks the program ps: run `apt install procps`") from None
-    except (subprocess.TimeoutExpired, ValueError) as error:
+    except ValueError as error:
         raise InvalidArgument(f"ps: {error}") from None
-    head, *rows = done.stdout.decode(errors="replace").splitlines() or [""]
+    head, *rows = done.stdout.splitlines() or [""]
     if "PID" not in (titles := head.split()):
-        reason = done.stderr.decode(errors="replace").partition("\n")[0] or "its output must have the column PID"
+        reason = done.stderr.partition("\n")[0] or "its output must have the column PID"
         raise InvalidArgument(f"ps: {reason}")
     pids, column = set(map(str, container.cgroup.pids())), titles.index("PID")
     cells = (row.split(maxsplit=len(titles) - 1) for row in rows)

@@ -6,7 +6,6 @@ All functions block. They raise OSError or FailedPrecondition.
 import shutil
 import socket
 import struct
-import subprocess
 import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping
@@ -18,6 +17,7 @@ from core.errors import FailedPrecondition
 from core.linux import netlink
 from core.linux.netlink import ACKNOWLEDGE, DUMP, NESTED, attributes, pack_attribute
 from core.model.tunnels import PORT, USERSPACE
+from core.programs import run_program
 from worker.network.links import run_all
 from worker.network.tunnel.plan import Peer, PeerState
 
@@ -162,7 +162,7 @@ class UserspaceWireGuard:
     kind = "tun"
 
     def create(self, name: str, mtu: int) -> None:
-        done = subprocess.run([USERSPACE, name], capture_output=True, text=True, cwd="/", start_new_session=True)
+        done = run_program([USERSPACE, name])
         if done.returncode:
             raise FailedPrecondition(f"{USERSPACE} failed: {(done.stdout or done.stderr).strip()[-300:]}")
         self.peers(name)  # waits for the process, which sets its own MTU at the start

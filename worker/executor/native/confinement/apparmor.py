@@ -1,9 +1,9 @@
 """Loads the AppArmor profile of tasks into the kernel. All functions block."""
 
-import subprocess
 import threading
 from pathlib import Path
 
+from core.programs import run_program
 from worker.executor.native.confinement.security import APPARMOR_PROFILE, UNCONFINED
 from worker.task_errors import TaskError
 
@@ -42,13 +42,11 @@ def _mode(profile: str) -> str:
 def _load() -> None:
     command = [PARSER, "--replace", "--skip-cache", "--quiet"]
     try:
-        subprocess.run(command, input=_SOURCE.read_text(), text=True, capture_output=True, timeout=_TIMEOUT, check=True)
+        done = run_program(command, _SOURCE.read_text(), _TIMEOUT)
     except FileNotFoundError:
         reason = f"{PARSER} is missing; install the package apparmor"
-    except subprocess.CalledProcessError as error:
-        reason = error.stderr.strip()
-    except subprocess.TimeoutExpired:
-        reason = f"{PARSER} did not end within {_TIMEOUT} s"
     else:
-        return
+        if not done.returncode:
+            return
+        reason = done.stderr.strip()
     raise TaskError(f"cannot load the AppArmor profile {APPARMOR_PROFILE}: {reason}")

@@ -16,7 +16,7 @@ from tests.support.databases import Database, create_postgres, postgres_cluster
 from tests.support.file_trees import MEGABYTE, describe, fill, mapped, overwrite_secretly
 from tests.support.lab import HOST_NETWORK, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
 from tests.support.moves import catch, copy_folder, data_folder, inspect, limited, receives, wait_for_end
-from tests.support.versions import LAST_RELEASE, unpack
+from tests.support.versions import RELEASE_0_2, unpack
 from tests.support.volumes import wait_for_explanation
 from tests.support.waiting import wait_for
 from worker.volumes.disk import COPIES
@@ -98,7 +98,7 @@ def test_move_keeps_attributes_and_writes_between_the_rounds(on_disk: bool) -> N
 
 
 def test_move_works_after_an_update_without_published_ports(tmp_path: Path) -> None:
-    source = unpack(LAST_RELEASE, tmp_path)  # its relay knows no connections for bulk data
+    source = unpack(RELEASE_0_2, tmp_path)  # its relay knows no connections for bulk data
     with new_hosts(1, 1) as cluster:
         for host in cluster.hosts:
             cluster.start_daemon_from(source, host.name)

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.databases import create_postgres, load_postgres
 from tests.support.lab import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
-from tests.support.versions import LAST_RELEASE, unpack
+from tests.support.versions import RELEASE_0_2, unpack
 from tests.support.volumes import (
     containers_of,
     node_of,
@@ -21,7 +21,7 @@ from tests.support.waiting import wait_for
 
 @pytest.fixture
 def released(tmp_path: Path) -> Iterator[Cluster]:
-    source = unpack(LAST_RELEASE, tmp_path)
+    source = unpack(RELEASE_0_2, tmp_path)
     with new_hosts(managers=1, workers=2) as cluster:
         load_postgres(cluster)
         for host in cluster.hosts:

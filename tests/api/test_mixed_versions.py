@@ -9,7 +9,7 @@ import pytest
 
 from pyswarm.client.errors import ApiError
 from tests.support.ports import free_port
-from tests.support.versions import FIRST_RELEASE, LAST_RELEASE, PROJECT, RELEASES, Daemon, Release, unpack
+from tests.support.versions import PROJECT, RELEASE_0_1, RELEASE_0_2, RELEASES, Daemon, Release, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.timeout(900)
@@ -19,7 +19,7 @@ NEWER = {"Privileges": {"NoNewPrivileges": True}}
 
 @pytest.fixture(scope="module")
 def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return unpack(FIRST_RELEASE, tmp_path_factory.mktemp("released"))
+    return unpack(RELEASE_0_1, tmp_path_factory.mktemp("released"))
 
 
 @contextmanager
@@ -131,8 +131,8 @@ def test_manager_of_first_release_cannot_join_or_run_in_a_newer_cluster(tmp_path
         wait_for("new2 has stopped", lambda: "the manager on this node has stopped" in refusal_of(new2, "web"))
 
 
-def test_volumes_are_adopted_once_the_managers_of_the_last_release_are_updated(tmp_path: Path) -> None:
-    last = unpack(LAST_RELEASE, tmp_path / "released")
+def test_volumes_are_adopted_once_the_managers_of_0_2_are_updated(tmp_path: Path) -> None:
+    last = unpack(RELEASE_0_2, tmp_path / "released")
     with daemons(tmp_path, old=last, new1=PROJECT, new2=PROJECT) as managers:
         old, new1, new2 = managers
         old.init()

@@ -8,7 +8,7 @@ import pytest
 from core.volumes import PLACEMENT
 from pyswarm.client.errors import ApiError
 from tests.api.test_mixed_versions import daemons
-from tests.support.versions import LAST_RELEASE, PROJECT, Daemon, unpack
+from tests.support.versions import PROJECT, RELEASE_0_2, Daemon, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.timeout(300)
@@ -51,7 +51,7 @@ def test_follower_forwards_and_a_restored_cluster_keeps_volumes_and_targets(tmp_
 
 
 def test_follower_of_an_older_leader_explains_what_is_missing(tmp_path: Path) -> None:
-    with daemons(tmp_path, old=unpack(LAST_RELEASE, tmp_path / "released"), new=PROJECT) as (old, new):
+    with daemons(tmp_path, old=unpack(RELEASE_0_2, tmp_path / "released"), new=PROJECT) as (old, new):
         old.init()
         new.join(old)
         for path, body in ((f"{TARGETS}/create", TARGET), (f"{VOLUMES}/data/forget", {})):

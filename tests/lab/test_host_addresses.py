@@ -8,7 +8,7 @@ import pytest
 
 from pyswarm.tools.dev import Host
 from tests.support.lab import SERVE, SLOW_HEARTBEAT, Cluster, accepts, fetch, new_hosts
-from tests.support.versions import LAST_RELEASE, PROJECT, unpack
+from tests.support.versions import PROJECT, RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
@@ -19,7 +19,7 @@ SOCKET = "unix:///run/pyswarm/pyswarm.sock"
 def mixed(tmp_path: Path) -> Iterator[Cluster]:
     with new_hosts(managers=1, workers=1) as hosts:
         hosts.start_daemons("m1")
-        hosts.start_daemon_from(unpack(LAST_RELEASE, tmp_path), "w1")
+        hosts.start_daemon_from(unpack(RELEASE_0_2, tmp_path), "w1")
         hosts.form(*SLOW_HEARTBEAT)
         yield hosts
 

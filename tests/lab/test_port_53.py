@@ -15,7 +15,7 @@ from core.linux.dns_link import DNS_LINK
 from pyswarm.tools.dev import Host
 from tests.support.containers import Container, containers
 from tests.support.lab import SLOW_HEARTBEAT, Cluster, accepts, end, new_hosts
-from tests.support.versions import LAST_RELEASE, unpack
+from tests.support.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 from worker.network.dns.rules import QUERIES
 
@@ -50,7 +50,7 @@ print(*getattr(dns.query, sys.argv[1])(query, sys.argv[2], 10).answer[0])
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Return one host with the last release, whose relay listens on port 53 of the host, and the service `client`."""
     with new_hosts(managers=1, workers=0) as hosts:
-        hosts.start_daemon_from(unpack(LAST_RELEASE, tmp_path_factory.mktemp("release")), "m1")
+        hosts.start_daemon_from(unpack(RELEASE_0_2, tmp_path_factory.mktemp("release")), "m1")
         hosts.form(*SLOW_HEARTBEAT)
         hosts.pyswarm("m1", "network", "create", "--opt", "com.docker.network.driver.mtu=1000", "back")
         flags = ("--name", "client", "--network", "back", "--dns", hosts.host("m1").address, "--restart-delay", "0s")

@@ -20,7 +20,7 @@ from pyswarm.client.connection import Client
 from pyswarm.daemon.node.keychain import load_keychain
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.lab import HOST_NETWORK, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
-from tests.support.versions import LAST_RELEASE, unpack
+from tests.support.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.lab
@@ -38,7 +38,7 @@ GROUP = 4321
 def hosts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Return a manager and a worker. The worker was upgraded while it ran the services `old-*`."""
     with new_hosts(managers=1, workers=1) as cluster:
-        cluster.start_daemon_from(unpack(LAST_RELEASE, tmp_path_factory.mktemp("release")), "w1")
+        cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path_factory.mktemp("release")), "w1")
         cluster.form(*SLOW_HEARTBEAT)
         for host in cluster.hosts:
             host.run("ln", "-s", "docker.sock", SOURCES["link"])

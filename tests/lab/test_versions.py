@@ -14,15 +14,15 @@ from core.errors import PyswarmError
 from pyswarm.tools.dev import Host
 from tests.support.lab import Cluster, ignoring_errors, new_hosts
 from tests.support.load import load_on
-from tests.support.versions import FIRST_RELEASE, LAST_RELEASE, RELEASES, unpack
+from tests.support.versions import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASES, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 PORT = 8080
 REQUESTS = int(os.environ.get("ROLLING_REQUESTS", "1000"))
 """The smallest number of requests during the update."""
-VERSIONS = {"m1": FIRST_RELEASE, "m2": LAST_RELEASE, "m3": LAST_RELEASE, "w1": FIRST_RELEASE}
-"""One cluster has both releases, because each update takes a minute."""
+VERSIONS = {"m1": RELEASE_0_1, "m2": RELEASE_0_2, "m3": RELEASE_0_3, "w1": RELEASE_0_1}
+"""One cluster has all releases, because each update takes a minute."""
 
 
 @pytest.fixture

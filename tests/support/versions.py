@@ -29,9 +29,10 @@ class Release(NamedTuple):
         return self.commit
 
 
-RELEASES = (Release("68067bc", level=1), Release("5f1944b3", level=4))
-"""The versions 0.1.0 and 0.2.0."""
-FIRST_RELEASE, LAST_RELEASE = RELEASES[0], RELEASES[-1]
+RELEASE_0_1 = Release("68067bc", level=1)
+RELEASE_0_2 = Release("5f1944b3", level=4)
+RELEASE_0_3 = Release("b15461ad", level=5)
+RELEASES = (RELEASE_0_1, RELEASE_0_2, RELEASE_0_3)
 
 
 def unpack(release: Release, folder: Path) -> Path:

@@ -12,7 +12,7 @@ from tests.support.containers import SERVER, containers
 from tests.support.encrypted_cluster import captured
 from tests.support.encryption import userspace_wireguard
 from tests.support.lab import SLOW_HEARTBEAT, Cluster, new_hosts
-from tests.support.versions import LAST_RELEASE, unpack
+from tests.support.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 from worker.network.tunnel.wireguard import encryption_problem
 
@@ -31,7 +31,7 @@ def test_05_node_without_wireguard_and_old_node_get_no_such_task_or_network(tmp_
     with new_hosts(1, 2) as cluster:
         assert [check(cluster, "w1", *flags)[0] for flags in ((), ("--encrypt-networks",))] == ["warning", "error"]
         assert NO_KERNEL in check(cluster, "w1")[1]
-        cluster.start_daemon_from(unpack(LAST_RELEASE, tmp_path), "w2")
+        cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path), "w2")
         for name, refusal in (("w1", NO_KERNEL), ("w2", "update pyswarm")):
             assert refusal in cluster.pyswarm(name, "init", "--encrypt-networks", check=False)
             assert cluster.api(name).get("/info")["Swarm"]["LocalNodeState"] == "inactive"
@@ -67,7 +67,7 @@ def test_05_node_without_wireguard_and_old_node_get_no_such_task_or_network(tmp_
 
 def test_05_leader_of_the_last_release_refuses_an_encrypted_network(tmp_path: Path) -> None:
     with userspace_wireguard(), new_hosts(2, 0) as cluster:
-        cluster.start_daemon_from(unpack(LAST_RELEASE, tmp_path), "m1")
+        cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path), "m1")
         cluster.form()
         for name in ("m1", "m2"):
             refused = cluster.pyswarm(name, "network", "create", "--opt=encrypted", "back", check=False)

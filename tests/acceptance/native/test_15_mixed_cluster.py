@@ -10,7 +10,7 @@ import pytest
 from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.lab import PYSWARM, SERVE, SLOW_HEARTBEAT, Cluster, new_hosts
 from tests.support.native_hosts import create, ended, outcome
-from tests.support.versions import LAST_RELEASE, unpack
+from tests.support.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
@@ -43,7 +43,7 @@ def test_15_task_goes_to_an_engine_or_explain_names_the_feature(hosts: Cluster) 
 
 
 def test_15_native_node_works_under_a_released_leader_and_ignores_no_option(hosts: Cluster, tmp_path: Path) -> None:
-    hosts.start_daemon_from(unpack(LAST_RELEASE, tmp_path), "m1")
+    hosts.start_daemon_from(unpack(RELEASE_0_2, tmp_path), "m1")
     hosts.form(*SLOW_HEARTBEAT)
     hosts.serve("web", 1, 8080, "m1", "--constraint=engine.labels.pyswarm.executor==native")
     assert hosts.answers(hosts.host("m1"), 8080, 1)

@@ -18,7 +18,7 @@ from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.lab import Cluster, ignoring_errors, new_hosts
 from tests.support.project_stacks import Project
 from tests.support.pushes import Build, build_of
-from tests.support.versions import LAST_RELEASE, unpack
+from tests.support.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 
 BLOBS = "/var/lib/pyswarm/blobs"
@@ -195,7 +195,7 @@ def test_restored_cluster_runs_its_builds(tmp_path: Path, with_images: bool) -> 
 
 def test_node_of_the_last_release_gets_no_copy_and_no_task(tmp_path: Path) -> None:
     with new_hosts(1, 1) as cluster:
-        cluster.start_daemon_from(unpack(LAST_RELEASE, tmp_path / "release"), "w1")
+        cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path / "release"), "w1")
         cluster.form()
         built_project(cluster, tmp_path / "project", 1, node="w1").run("deploy", "--detach")
         assert [(holders(image), image["Problem"]) for image in images(cluster)] == [({"m1"}, "")]

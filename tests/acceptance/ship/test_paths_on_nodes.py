@@ -4,8 +4,8 @@ from pathlib import Path
 
 from tests.support.lab import SLOW_HEARTBEAT, new_hosts
 from tests.support.path_stacks import PROJECT, places, stack, write_project
-from tests.support.versions import LAST_RELEASE, unpack
 from tests.support.versions import PROJECT as SOURCE
+from tests.support.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 
 DATA = f"{PROJECT}/data"
@@ -37,7 +37,7 @@ def test_stack_of_the_last_release_keeps_its_tasks(tmp_path: Path) -> None:
     with new_hosts(managers=1, workers=1) as cluster:
         m1, w1 = cluster.hosts
         for host in cluster.hosts:
-            cluster.start_daemon_from(unpack(LAST_RELEASE, tmp_path / host.name), host.name)
+            cluster.start_daemon_from(unpack(RELEASE_0_2, tmp_path / host.name), host.name)
             write_project(host, db="./data:/data")
             host.path(DATA).mkdir()
         cluster.form(*SLOW_HEARTBEAT)

@@ -26,7 +26,7 @@ from ingress.relay.service import Counters, Resources
 from ingress.relay.udp import UdpPort
 from tests.support.ports import free_port
 from tests.support.relays import Peer, Relays, Server, ask, published, relays
-from tests.support.versions import FIRST_RELEASE, unpack
+from tests.support.versions import RELEASE_0_1, unpack
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow
@@ -303,7 +303,7 @@ async def test_relay_of_the_first_release_serves_only_tcp(tmp_path: Path) -> Non
         state = IngressState(1, both, ("node2", "node3"))
         command = [sys.executable, "-P", "-m", "ingress.relay", "--control", str(cluster.path(3))]
         command += ["--address=127.0.0.3", "--relay-address=127.0.0.3", f"--relay-port={cluster.relay_port}"]
-        environment = os.environ | {"PYTHONPATH": str(unpack(FIRST_RELEASE, tmp_path / "released"))}
+        environment = os.environ | {"PYTHONPATH": str(unpack(RELEASE_0_1, tmp_path / "released"))}
         relay = await asyncio.create_subprocess_exec(*command, env=environment, stdout=asyncio.subprocess.PIPE)
         try:
             assert relay.stdout is not None

@@ -77,7 +77,7 @@ def test_newer_stored_fields_are_marked(released: dict[str, Any]) -> None:
                 is_marked = _since(field) == FIRST or released["level"] < _since(field) <= LEVEL
                 (marked if is_marked or is_new_message else unmarked).add(f"{name}.{field.name}")
     assert not unmarked, f"mark these with (since) = {LEVEL}, see proto/level.proto"
-    assert "pyswarm.v1.Task.volumes" in marked
+    assert "pyswarm.v1.Task.volumes" in marked | known
 
 
 def test_released_fields_need_no_higher_level_than_their_release(released: dict[str, Any]) -> None:

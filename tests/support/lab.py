@@ -308,13 +308,19 @@ def fetch(address: str, port: int, timeout: float = 2.0) -> str:
 
 @contextmanager
 def new_hosts(
-    managers: int, workers: int, on_disk: bool = False, hardened: Sequence[str] = (), native: Sequence[str] = ()
+    managers: int,
+    workers: int,
+    on_disk: bool = False,
+    hardened: Sequence[str] = (),
+    native: Sequence[str] = (),
+    disk_size: int = 0,
 ) -> Iterator[Cluster]:
     """Create hosts, and remove them when the block ends.
 
     Without `on_disk`, their disks are in memory, because a busy disk takes long to write and delete thousands of small
     files. The hosts in `hardened` get a default-deny firewall, a stub resolver and a labelled address. Those in
-    `native` have no Docker Engine.
+    `native` have no Docker Engine. With `disk_size`, each has an ext4 of this many bytes, for `Host.cut_power`; read
+    its files through `Host.path`.
     """
     lab = Lab(CONFIG)
     _remove(lab)
@@ -322,7 +328,7 @@ def new_hosts(
         CONFIG.root.mkdir(mode=0o711)
         if not on_disk:
             subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=711", "tmpfs", CONFIG.root], check=True)
-        lab.up(managers, workers, hardened=hardened, native=native)
+        lab.up(managers, workers, hardened=hardened, native=native, disk_size=disk_size)
         yield Cluster(lab)
     finally:
         _remove(lab)

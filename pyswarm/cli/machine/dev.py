@@ -6,7 +6,7 @@ from typing import Literal
 
 import click
 
-from pyswarm.cli.parsing.options import Choice, IntRange
+from pyswarm.cli.parsing.options import SIZE, Choice, IntRange
 from pyswarm.daemon.config import EXECUTORS
 from pyswarm.tools.dev import Host, Lab
 from pyswarm.tools.dev.lab import host_names
@@ -44,10 +44,18 @@ def dev() -> None:
     help="With native, no host has a Docker Engine, and the daemons use the native executor.",
 )
 @click.option("--native", multiple=True, metavar="HOST", help="Like --executor native, but only for HOST.")
-def up(managers: int, workers: int, hardened: tuple[str, ...], executor: str, native: tuple[str, ...]) -> None:
+@click.option("--disk-size", type=SIZE, help="Give each new host a file system of this size, which `powercut` needs.")
+def up(
+    managers: int,
+    workers: int,
+    hardened: tuple[str, ...],
+    executor: str,
+    native: tuple[str, ...],
+    disk_size: int | None,
+) -> None:
     if executor == "native":
         native = (*native, *host_names(managers, workers))
-    for host in Lab().up(managers, workers, report=click.echo, hardened=hardened, native=native):
+    for host in Lab().up(managers, workers, click.echo, hardened, native, disk_size or 0):
         click.echo(f"{host.name}\t{host.address}")
 
 
@@ -96,6 +104,7 @@ _add_host_command("mend", "The earlier name of `reconnect`.", Host.reconnect, hi
 _add_host_command("freeze", "Suspend all processes of HOST.", Host.freeze)
 _add_host_command("thaw", "Resume the processes of HOST.", Host.thaw)
 _add_host_command("poweroff", "Kill all processes of HOST at once, but keep its disk.", Host.poweroff)
+_add_host_command("powercut", "Like poweroff, but HOST loses the data that it has not synced.", Host.cut_power)
 _add_host_command(
     "poweron",
     "Start HOST and its Docker Engine. If HOST is a node, also start pyswarm's daemon, with its default flags. "

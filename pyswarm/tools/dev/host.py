@@ -13,6 +13,7 @@ from pathlib import Path
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.config import CGROUP_PARENT, EXECUTOR, USERSPACE_WIREGUARD
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
+from pyswarm.tools.dev import disk as own_disk
 from pyswarm.tools.dev import image
 from pyswarm.tools.dev.cgroups import HostCgroup
 from pyswarm.tools.dev.init import Boot
@@ -71,6 +72,14 @@ class Host:
         """Set `native`. Raises LabError if the host runs without it."""
         self._mark("native")
 
+    def give_disk(self, size: int) -> None:
+        """Give a new host a file system of its own, for `cut_power`. Raises LabError if it has booted without one."""
+        if not self._image.exists():
+            if (self.disk / "init.log").exists():
+                raise LabError(f"{self.name} exists without a file system of its own: run `pyswarm dev down` first")
+            self.disk.mkdir(parents=True, exist_ok=True)
+            own_disk.create(self._image, size)
+
     def _mark(self, name: str) -> None:
         if self.pid is not None and not (self.disk / name).exists():
             raise LabError(f"{self.name} is running: run `pyswarm dev poweroff {self.name}` first")
@@ -87,6 +96,8 @@ class Host:
             return
         self.disk.mkdir(parents=True, exist_ok=True)
         (self.disk / "booted").unlink(missing_ok=True)
+        if self._image.exists():  # a second mount would destroy the file system
+            _wait_for(lambda: not own_disk.devices(self._image), f"a process still uses {self._image}")
         namespace = self._switch.attach(self.name, self.address, "eth0:1" if self.hardened else "eth0")
         self.cgroup.create()
         boot = Boot(self.name, str(self.disk), self.cgroup.engine_parent, self.hardened, self.native)
@@ -124,7 +135,7 @@ class Host:
         if not self.native and not any(command.startswith("dockerd") for command in commands):
             self.start_engine()
         has_daemon = any("pyswarm daemon" in command for command in commands)
-        if not has_daemon and (self.disk / "pyswarm" / NODE_FILE).exists():
+        if not has_daemon and self.path(f"{DEFAULT_STATE_DIR}/{NODE_FILE}").exists():
             self.start_daemon()
 
     def wait_for_engine(self) -> None:
@@ -156,6 +167,14 @@ class Host:
         self.cgroup.thaw_containers()
         _wait_for(lambda: self.pid is None, f"the processes of {self.name} do not end")
         (self.disk / "pid").unlink(missing_ok=True)
+
+    def cut_power(self) -> None:
+        """Do the same as `poweroff`, but lose all data that was not synced. Raises LabError without `give_disk`."""
+        if not self._image.exists():
+            raise LabError(f"{self.name} has no file system of its own: create it with `pyswarm dev up --disk-size`")
+        self.cut()  # first, so that other hosts do not hear of the disk's errors
+        own_disk.shut_down(self.path(str(DEFAULT_STATE_DIR)), self._image)
+        self.poweroff()
 
     def cut(self, direction: Direction = "both") -> None:
         self._up()
@@ -248,12 +267,18 @@ class Host:
             self.run(
                 *program, "import", "--change", 'CMD ["sh"]', "-", image.FULL_NAME, input=image.built_from_busybox()
             )
+        if self._image.exists():
+            self.run("sync", "--file-system", str(DEFAULT_STATE_DIR))
 
     def image_program(self) -> list[str]:
         """Return the command for the host's images, with `load`, `import` and `tag`. Give it full names of images."""
         if not self.native:
             return ["docker"]
         return list(json.loads(self.run(sys.executable, "-c", _PODMAN).stdout))
+
+    @property
+    def _image(self) -> Path:
+        return self.disk / own_disk.IMAGE
 
     def _up(self) -> int:
         pid = self.pid

@@ -11,12 +11,14 @@ import signal
 import socket
 import subprocess
 import sys
+import uuid
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.launch import LOG, detached
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR, NODE_FILE
+from pyswarm.tools.dev.disk import IMAGE
 from pyswarm.tools.dev.shell import run
 
 OWN_FOLDER = "/srv/host"
@@ -83,16 +85,23 @@ def mount_own_folders(disk: Path) -> None:
     run("umount", "-l", str(keep))
     run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", "/run")
     Path("/run/lock").mkdir()
+    data = disk
+    if (disk / IMAGE).exists():
+        data = disk / "mounted"
+        data.mkdir(exist_ok=True)
+        run("mount", "-t", "ext4", "-o", "loop", str(disk / IMAGE), str(data))
+        Path("/run/boot_id").write_text(f"{uuid.uuid4()}\n")  # programs detect a possible loss of data by a new id
+        run("mount", "--bind", "/run/boot_id", "/proc/sys/kernel/random/boot_id")
     for own, place in (
-        ("etc-docker", "/etc/docker"),
-        ("docker", "/var/lib/docker"),
-        ("pyswarm", DEFAULT_STATE_DIR),
-        ("log", LOG.parent),
-        ("own", OWN_FOLDER),
+        (disk / "etc-docker", "/etc/docker"),
+        (data / "docker", "/var/lib/docker"),
+        (data / "pyswarm", DEFAULT_STATE_DIR),
+        (disk / "log", LOG.parent),
+        (data / "own", OWN_FOLDER),
     ):
-        (disk / own).mkdir(mode=0o700, exist_ok=True)
+        own.mkdir(mode=0o700, exist_ok=True)
         Path(place).mkdir(parents=True, exist_ok=True)
-        run("mount", "--bind", str(disk / own), str(place))
+        run("mount", "--bind", str(own), str(place))
 
 
 def start_containerd(disk: Path) -> None:

@@ -18,6 +18,7 @@ from pyswarm.tools.dev.network import Switch
 from pyswarm.tools.dev.shell import LabError
 
 _SUBNET = IPv4Network("10.213.77.0/24")
+_SMALLEST_DISK = 256 << 20
 _REQUIRED = {"ip": "iproute2", "nsenter": "util-linux", "unshare": "util-linux"}
 _FOR_ENGINE = {"dockerd": "docker.io", "docker": "docker.io or docker-cli"}
 _FOR_NATIVE = {"conmon": "conmon", "crun": "crun", "podman": "podman", "skopeo": "skopeo"}
@@ -38,8 +39,8 @@ class LabConfig:
     def from_environment(cls) -> "LabConfig":
         default = cls()
         name = os.environ.get("PYSWARM_DEV_NAME", default.name)
-        if not (name.isalnum() and name.isascii() and len(name) <= 8):
-            raise LabError(f"PYSWARM_DEV_NAME is {name!r}: use up to 8 letters and digits")
+        if not (name.isalnum() and name.isascii() and len(name) <= 10):
+            raise LabError(f"PYSWARM_DEV_NAME is {name!r}: use up to 10 letters and digits")
         subnet = os.environ.get("PYSWARM_DEV_SUBNET", str(default.subnet))
         try:
             network = IPv4Network(subnet)
@@ -93,11 +94,13 @@ class Lab:
         report: Callable[[str], None] = lambda line: None,
         hardened: Collection[str] = (),
         native: Collection[str] = (),
+        disk_size: int = 0,
     ) -> list[Host]:
         """Create the hosts m1, m2, ... and w1, w2, ..., or power them on if they exist.
 
         Each host has a small image. `report` is called with each line of progress. The hosts named in `hardened`
         become `Host.hardened`, and those in `native` become `Host.native`. All others have a Docker Engine.
+        With `disk_size`, each has a file system of this many bytes, for `Host.cut_power`.
         """
         names = host_names(managers, workers)
         native = {*native, *(host.name for host in self.hosts if host.native)}
@@ -109,6 +112,8 @@ class Lab:
             raise LabError(f"there is no host {unknown[0]!r} to harden; the hosts are {', '.join(names)}")
         if unknown := sorted(native - set(names)):
             raise LabError(f"there is no host {unknown[0]!r} to make native; the hosts are {', '.join(names)}")
+        if disk_size and disk_size < _SMALLEST_DISK:
+            raise LabError("a host's file system needs at least 256M")
         self.config.root.mkdir(parents=True, exist_ok=True, mode=0o711)
         self._inventory.write_text(json.dumps([(n, str(self.config.subnet[11 + i])) for i, n in enumerate(names)]))
         self._switch.up()
@@ -119,6 +124,8 @@ class Lab:
             self.host(name).make_native()
         for host in hosts:
             report(f"starting {host.name} at {host.address}")
+            if disk_size:
+                host.give_disk(disk_size)
             host.boot()
         saved = image.saved_by_engine()
         report(f"loading {image.IMAGE}" + ("" if saved else ", built from busybox-static,") + " into every host")

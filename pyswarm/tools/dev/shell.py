@@ -15,7 +15,9 @@ def run(*command: str, check: bool = True) -> str:
     try:
         done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
     except FileNotFoundError:
-        raise LabError(f"{command[0]} is not installed; on Debian: apt-get install iproute2 util-linux") from None
+        raise LabError(
+            f"{command[0]} is not installed; on Debian: apt-get install iproute2 util-linux e2fsprogs"
+        ) from None
     if check and done.returncode:
         raise LabError(f"{shown(command)} failed ({done.returncode}): {done.stdout.strip()[-800:]}")
     return done.stdout

@@ -35,7 +35,7 @@ from tests.support.one_manager import OneManager
 from tests.support.pebble import Pebble
 from tests.support.ports import free_port
 
-Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse | None]]
 
 
 class AcmeLeader(OneManager):
@@ -180,17 +180,16 @@ async def acme_leader(pebble: Pebble, port: int) -> AsyncIterator[AcmeLeader]:
 async def behind_proxy(leader: AcmeLeader) -> AsyncIterator[dict[str, Handler]]:
     """Make the leader reach pebble through a proxy. Yield the handlers that replace pebble's, by path prefix.
 
-    The proxy adds what this pebble lacks: rate limits, outages, and renewal information at /ari.
+    The proxy adds what this pebble lacks: rate limits, outages, and renewal information at /ari. If a handler returns
+    None, pebble gets the request.
     """
     pebble, port, handlers = leader.pebble, free_port(), {}
-    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    server.load_cert_chain(pebble.server_certificate, pebble.folder / "server.key")
     client = ssl.create_default_context(cafile=pebble.server_certificate)
 
     async def forward(request: web.BaseRequest) -> web.StreamResponse:
         for prefix, handler in handlers.items():
-            if request.path.startswith(prefix):
-                return await handler(request)
+            if request.path.startswith(prefix) and (response := await handler(request)) is not None:
+                return response
         url, body = f"https://127.0.0.1:{pebble.port}{request.path}", await request.read()
         async with session.request(request.method, url, headers=request.headers, data=body or None, ssl=client) as got:
             if request.path == "/dir":
@@ -200,7 +199,7 @@ async def behind_proxy(leader: AcmeLeader) -> AsyncIterator[dict[str, Handler]]:
 
     async with AsyncExitStack() as stack:
         session = await stack.enter_async_context(aiohttp.ClientSession())
-        await stack.enter_async_context(serving(forward, "127.0.0.1", port, server))
+        await stack.enter_async_context(serving(forward, "127.0.0.1", port, pebble.server_context))
         directory = f"https://127.0.0.1:{port}/dir"
         await leader.configure(directory=directory, accepted_directory=directory)
         yield handlers

@@ -47,6 +47,13 @@ class Pebble:
         return AcmeSettings(self.directory, accepted_directory=self.directory, ca=ca, resolvers=(self.resolver,))
 
     @property
+    def server_context(self) -> ssl.SSLContext:
+        """The context for another server with pebble's self-signed certificate."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(self.server_certificate, self.folder / "server.key")
+        return context
+
+    @property
     def flags(self) -> tuple[str, ...]:
         """The flags of `pyswarm router update` for this authority, without `--acme-accept-terms`."""
         ca = str(self.server_certificate)

@@ -3,7 +3,9 @@
 from collections.abc import Collection, Mapping
 from enum import Enum
 from ipaddress import ip_address
+from typing import NamedTuple
 
+from core.routes import CHALLENGE_PATH
 from manager.certificates.acme.failure import Cause, Failure
 
 
@@ -12,8 +14,15 @@ class Response(Enum):
 
     ROUTER = "the router responds"
     OTHER = "another server responds on port 80"
+    REDIRECT = "port 80 redirects, and the router does not respond there"
     NONE = "nothing responds on port 80"
     NO_ROUTE = "the leader has no route to it"
+
+
+class Probe(NamedTuple):
+    response: Response
+    seen: str = ""
+    """The statuses and redirects of a wrong response."""
 
 
 def check_records(name: str, addresses: Collection[str], must_be_public: bool) -> None:
@@ -29,25 +38,29 @@ def check_records(name: str, addresses: Collection[str], must_be_public: bool) -
         )
 
 
-def check_responses(name: str, responses: Mapping[str, Response], nodes: Collection[str]) -> None:
-    """Raise Failure unless the name leads to the routers. `nodes` has the addresses of the cluster's nodes."""
-    working = {address for address, response in responses.items() if response is Response.ROUTER}
-    for address, response in responses.items():
-        if response is Response.ROUTER:
+def check_responses(name: str, probes: Mapping[str, Probe], nodes: Collection[str]) -> None:
+    """Raise Failure unless an address leads to the routers, and none to another server.
+
+    An address without any response may belong to a node that is off. `nodes` has the addresses that nodes advertise.
+    """
+    responses = {probe.response for probe in probes.values()}
+    wrong = {Response.OTHER, Response.REDIRECT}
+    if responses.isdisjoint({Response.ROUTER, *wrong}):
+        wrong = responses
+    for address, (response, seen) in probes.items():
+        if response not in wrong:
             continue
-        if working and response is not Response.OTHER and address in nodes:
-            continue  # a node that is off must not stop renewals
-        if working and response is Response.NO_ROUTE and ":" in address and working.isdisjoint(nodes):
-            continue  # a load balancer can have IPv6 although the nodes have none
-        record = f"the {'AAAA' if ':' in address else 'A'} record of {name} is {address}"
-        if address in nodes:
-            raise Failure(
-                Cause.CHECK,
-                f"{record}, which is a node, but {response.value}: check the node and its firewall. If the router "
-                "has another HTTP port, forward /.well-known/acme-challenge/ to it",
-            )
-        raise Failure(
-            Cause.CHECK,
-            f"{record}, but {response.value}: point the record to a node, or remove it. If the address leads to the "
-            f"cluster only from outside, run `pyswarm router update --acme-public-address {address}`",
+        advice = (
+            "point the record to a node, or remove it. If the address leads to the cluster only from outside, run "
+            f"`pyswarm router update --acme-public-address {address}`; if it changes, use --no-acme-dns-check"
         )
+        if response is Response.REDIRECT:
+            advice = (
+                f"if this is your CDN or load balancer, let it forward {CHALLENGE_PATH}/ without a redirect, or use "
+                "DNS-01; otherwise point the record to a node"
+            )
+        elif address in nodes:
+            advice = f"check the node and its firewall. If the router has another port, forward {CHALLENGE_PATH}/ to it"
+        record = f"the {'AAAA' if ':' in address else 'A'} record of {name} is {address}"
+        node, seen = "which is a node, " if address in nodes else "", seen and f" ({seen})"
+        raise Failure(Cause.CHECK, f"{record}, {node}but {response.value}{seen}: {advice}")

@@ -3,7 +3,7 @@
 import ssl
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from email.utils import parsedate_to_datetime
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -11,9 +11,9 @@ from typing import Any, NamedTuple
 import certifi
 import requests
 from acme import challenges, client, crypto_util, errors, messages
-from cryptography.x509 import load_pem_x509_csr
+from cryptography.x509 import AuthorityKeyIdentifier, ExtensionNotFound, load_pem_x509_csr
 from josepy.errors import Error as JoseError
-from josepy.json_util import encode_b64jose
+from josepy.json_util import encode_b64jose, field
 from josepy.jwa import ES256
 from josepy.jwk import JWK
 from requests.adapters import HTTPAdapter
@@ -21,12 +21,15 @@ from requests.adapters import HTTPAdapter
 from core.clock import SECOND
 from core.text import printable
 from core.words import shortened
-from manager.certificates.acme.failure import Cause, Failure
+from manager.certificates.acme.failure import Cause, Failure, NotFoundYet
+from manager.certificates.pem import leaf_of
 
 _TIMEOUT = 20
 """Seconds for each request."""
 _NONCE_ATTEMPTS = 3
 """The library repeats each attempt once."""
+_LONGEST_POLL = 30.0
+"""Seconds: the limit of Retry-After, except for rate limits and outages. ZeroSSL sends a day during a validation."""
 _LONGEST_DETAIL = 600
 _CHECK_PORT = "Check that port 80 is open to the Internet at all A and AAAA addresses of the name"
 _ADVICE = {
@@ -54,6 +57,10 @@ class OrderState(NamedTuple):
     """`pending`, `ready`, `processing` or `valid`."""
     url: str
     """The URL for the next step: the authorization, the finalization or the certificate."""
+
+
+class _NewOrder(messages.NewOrder):
+    replaces: str | None = field("replaces", omitempty=True)
 
 
 class _Adapter(HTTPAdapter):
@@ -119,11 +126,17 @@ class Authority:
                 self._post(url, messages.UpdateRegistration(contact=request.contact))
             return url, directory.meta.terms_of_service or ""
 
-    def new_order(self, name: str) -> str:
-        """Return the URL of a new order."""
+    def new_order(self, name: str, replaced: bytes) -> str:
+        """Return the URL of a new order. Naming the `replaced` chain exempts a renewal from rate limits (RFC 9773)."""
         with self._translating("the order"):
-            request = messages.NewOrder(identifiers=[messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=name)])
-            return self._post(self._client.directory["newOrder"], request).headers["Location"]
+            directory = self._client.directory
+            request = _NewOrder(identifiers=[messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=name)])
+            if replaced and "renewalInfo" in directory.to_partial_json():
+                # The authority refuses this if another order has replaced the chain, or another account has ordered it.
+                with suppress(messages.Error, errors.ConflictError, ExtensionNotFound):
+                    renewal = request.update(replaces=_renewal_id(replaced))
+                    return self._post(directory["newOrder"], renewal).headers["Location"]
+            return self._post(directory["newOrder"], request).headers["Location"]
 
     def read_order(self, url: str) -> OrderState:
         """Return the state of an order. Raise Failure if the order is invalid."""
@@ -201,6 +214,8 @@ class Authority:
     def _note(self, response: requests.Response, **_: object) -> None:
         self._status = response.status_code
         self.retry_after = _seconds_of(response.headers.get("Retry-After", ""))
+        if self._status not in (429, 503):
+            self.retry_after = min(self.retry_after, _LONGEST_POLL)
 
     @contextmanager
     def _translating(self, subject: str) -> Iterator[None]:
@@ -221,7 +236,7 @@ class Authority:
                 "managers can reach it",
             ) from None
         except (errors.Error, JoseError, ValueError, LookupError, TypeError, AttributeError):
-            raise Failure(
+            raise (NotFoundYet if self._status == 404 else Failure)(
                 Cause.UNAVAILABLE,
                 f"the response of {self._directory} (HTTP {self._status}) is not valid ACME: check the URL, and the "
                 "authority's status page",
@@ -237,7 +252,16 @@ class Authority:
         if advice := _ADVICE.get("externalAccountRequired" if is_about_account else code):
             message += f". {advice}"
         wait = self.retry_after or (3600 if code == "rateLimited" else 0)
+        if self._status == 404 or code == "orderNotReady":
+            return NotFoundYet(Cause.UNAVAILABLE, message, wait, code)
         return Failure(Cause.UNAVAILABLE if is_temporary else Cause.REFUSED, message, wait, code)
+
+
+def _renewal_id(chain: bytes) -> str:
+    leaf = leaf_of(chain)
+    issuer = leaf.extensions.get_extension_for_class(AuthorityKeyIdentifier).value.key_identifier or b""
+    serial = leaf.serial_number.to_bytes(leaf.serial_number.bit_length() // 8 + 1, signed=True)
+    return f"{encode_b64jose(issuer)}.{encode_b64jose(serial)}"
 
 
 def _seconds_of(retry_after: str) -> float:

@@ -44,6 +44,10 @@ class Failure(Exception):
         self.code = code
 
 
+class NotFoundYet(Failure):
+    """The authority does not know an order or its latest state. Let's Encrypt reads from replicas, which can lag."""
+
+
 def delay_after(failure: Failure, repeats: int, random: float) -> int:
     """Return the nanoseconds until the next attempt, after `repeats` earlier failures. `random` is in [0, 1)."""
     first, longest = failure.cause.value

@@ -4,9 +4,9 @@ import asyncio
 import random
 import time
 from collections.abc import Callable, Collection
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from core.acme import directory_of, has_consent, missing_setting, uses_dns_challenge
 from core.clock import SECOND, Clock
@@ -19,7 +19,7 @@ from identity.keys import key_pem, load_key, new_key
 from manager.certificates.acme.account import Account
 from manager.certificates.acme.dns_check import check_addresses, find_addresses, wait_for_record
 from manager.certificates.acme.dns_jobs import DnsJobs, Services, record_of
-from manager.certificates.acme.failure import Cause, Failure, delay_after
+from manager.certificates.acme.failure import Cause, Failure, NotFoundYet, delay_after
 from manager.certificates.acme.renewal import RenewalTimes, default_renewal
 from manager.certificates.issuer import Issued, IssueError
 from manager.certificates.pem import leaf_of, names_of, validity_of
@@ -39,6 +39,14 @@ _LONG_DELAY = 60 * SECOND
 """No deployment should wait for an attempt that is further away."""
 
 log = logger("manager.acme")
+
+
+class _Refusal(NamedTuple):
+    """The authority's latest refusal of a renewal whose check had failed too, and the end (ns) of its backoff."""
+
+    message: str = ""
+    until: int = 0
+    repeats: int = 0
 
 
 class AcmeIssuer:
@@ -67,6 +75,7 @@ class AcmeIssuer:
         self._port = port
         self._account: Account | None = None
         self._failed_checks: dict[str, int] = {}
+        self._refusals: dict[str, _Refusal] = {}
 
     async def run(self) -> None:
         """Clean up DNS jobs and follow the authority's renewal times, until cancelled. Only for the leader."""
@@ -117,20 +126,47 @@ class AcmeIssuer:
         return self._account
 
     async def _issue(self, certificate: Certificate) -> Issued:
+        """Order the certificate. A failed check stops a renewal only during the backoff after the authority's refusal.
+
+        The checks can be wrong, because the leader sees DNS and the nodes from inside the network.
+        """
+        try:
+            return await self._order(certificate, with_checks=True)
+        except Failure as failure:
+            by_dns = uses_dns_challenge(router_of(self._store).spec.acme, certificate.spec.name)
+            if not certificate.chain or by_dns or failure.cause not in (Cause.CHECK, Cause.WAITING):
+                raise
+            check = failure
+        refusal = self._refusals.get(certificate.id, _Refusal())
+        if refusal.until <= self._clock.now() or not certificate.error:  # `cert renew` clears the error
+            log.info("renewing in spite of a failed check", name=certificate.spec.name, check=check.message)
+            try:
+                return await self._order(certificate, with_checks=False)
+            except Failure as failure:
+                if failure.cause is not Cause.REFUSED:
+                    raise
+                await self._store_order(certificate, None)
+                until = self._clock.now() + delay_after(failure, refusal.repeats, random.random())
+                refusal = self._refusals[certificate.id] = _Refusal(failure.message, until, refusal.repeats + 1)
+        raise Failure(check.cause, f"{check.message}. Without this check, {refusal.message}")
+
+    async def _order(self, certificate: Certificate, with_checks: bool) -> Issued:
         name, settings = certificate.spec.name, router_of(self._store).spec.acme
         if (missing := missing_setting(settings, name)) or (account := self.account()) is None:
             raise Failure(Cause.SETTING, missing)
-        order, is_checked = certificate.order, False
-        if order is not None and order.directory == directory_of(settings):
+        order, directory = certificate.order, directory_of(settings)
+        if order is not None and order.directory == directory:
             authority = await account.connect()
         else:
-            authority, is_checked = await self._prepare(account, name), True
-            url = await account.call(partial(authority.new_order, name))
-            order = PendingOrder(url, key_pem(new_key()), directory_of(settings))
+            authority = await (self._prepare(account, name) if with_checks else account.connect())
+            replaced = certificate.chain if certificate.directory == directory else b""
+            url = await account.call(partial(authority.new_order, name, replaced))
+            order, with_checks = PendingOrder(url, key_pem(new_key()), directory), False
             await self._store_order(certificate, order)
             log.info("ordered a certificate", name=name, order=url)
-        chain = await self._complete(account, authority, name, order, is_checked)
+        chain = await self._complete(account, authority, certificate, order, with_checks)
         _check_chain(chain, name, order.key)
+        self._refusals.pop(certificate.id, None)
         return Issued(chain, order.key, default_renewal(*validity_of(chain), self._clock.now()), order.directory)
 
     async def _prepare(self, account: Account, name: str) -> "Authority":
@@ -155,37 +191,47 @@ class AcmeIssuer:
             await asyncio.sleep(_FIRST_POLL)
 
     async def _complete(
-        self, account: Account, authority: "Authority", name: str, order: PendingOrder, is_checked: bool
+        self, account: Account, authority: "Authority", certificate: Certificate, order: PendingOrder, with_checks: bool
     ) -> bytes:
         """Take the steps that the order's state asks for, and return the chain."""
+        name = certificate.spec.name
         by_dns = uses_dns_challenge(account.settings, name)
         pause, waited, is_started = _FIRST_POLL, 0.0, False
         while True:
-            state = await account.call(partial(authority.read_order, order.url))
-            if state.status == "valid":
-                return await account.call(partial(authority.download, state.url))
-            if state.status == "ready":
-                await account.call(partial(authority.finalize, state.url, name, order.key))
-                pause = _FIRST_POLL
-            elif state.status == "pending" and not is_started:
-                challenge = await account.call(partial(authority.read_challenge, state.url, by_dns))
-                if not challenge.is_started:
-                    if by_dns:
-                        await self._publish(account.settings, name, order, challenge.value)
-                    elif not is_checked:
-                        await self._prepare(account, name)
-                    await account.call(partial(authority.start_validation, challenge.url))
-                is_started = True
+            missing = None
+            try:
+                state = await account.call(partial(authority.read_order, order.url))
+                if state.status == "valid":
+                    return await account.call(partial(authority.download, state.url))
+                if state.status == "ready":
+                    await account.call(partial(authority.finalize, state.url, name, order.key))
+                    pause = _FIRST_POLL
+                elif state.status == "pending" and not is_started:
+                    challenge = await account.call(partial(authority.read_challenge, state.url, by_dns))
+                    if not challenge.is_started:
+                        if by_dns:
+                            await self._publish(account.settings, certificate, order, challenge.value)
+                        elif with_checks:
+                            await self._prepare(account, name)
+                        await account.call(partial(authority.start_validation, challenge.url))
+                    is_started = True
+            except NotFoundYet as failure:
+                missing = failure
             wait = max(pause, authority.retry_after)
             if (waited := waited + wait) > _ORDER_TIMEOUT:
+                if missing:
+                    await self._store_order(certificate, None)  # it has expired, or the authority has lost it
+                    raise missing
                 raise Failure(Cause.UNAVAILABLE, f"the authority has not finished the order yet ({state.status})", wait)
             await asyncio.sleep(wait)
             pause = min(1.5 * pause, _LONGEST_POLL)
 
-    async def _publish(self, settings: AcmeSettings, name: str, order: PendingOrder, value: str) -> None:
-        await self._jobs.present(settings, name, order.url, value)
+    async def _publish(self, settings: AcmeSettings, certificate: Certificate, order: PendingOrder, value: str) -> None:
+        await self._jobs.present(settings, certificate.spec.name, order.url, value)
         if not settings.skip_dns_check:
-            await wait_for_record(settings, record_of(name), value)
+            # The authority may see a record that the leader cannot see, so a renewal continues after the wait.
+            with suppress(Failure) if certificate.chain else nullcontext():
+                await wait_for_record(settings, record_of(certificate.spec.name), value)
 
     async def _store_order(self, certificate: Certificate, order: PendingOrder | None) -> None:
         def write(tx: Transaction) -> None:

@@ -9,14 +9,14 @@ from core.acme import LETS_ENCRYPT_TERMS, missing_setting, resolver_address, use
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.model import AcmeSettings
-from manager.certificates.acme.addresses import Response, check_records, check_responses
+from manager.certificates.acme.addresses import Probe, Response, check_records, check_responses
 from manager.certificates.acme.failure import Cause, Failure, delay_after
 from manager.certificates.acme.renewal import default_renewal
 from manager.control.validation.acme import validate_acme_settings
 
 DAY = 86400 * SECOND
 NODE, OTHER_NODE, OUTSIDE, V6 = "10.0.0.1", "10.0.0.2", "203.0.113.9", "2001:db8::1"
-ROUTER, OTHER, NONE, NO_ROUTE = Response
+ROUTER, OTHER, REDIRECT, NONE, NO_ROUTE = map(Probe, Response)
 
 
 @pytest.mark.parametrize(
@@ -26,8 +26,11 @@ ROUTER, OTHER, NONE, NO_ROUTE = Response
         {OUTSIDE: ROUTER, V6: ROUTER},
         {NODE: ROUTER, OTHER_NODE: NONE},
         {OUTSIDE: ROUTER, V6: NO_ROUTE},
+        {OUTSIDE: ROUTER, "203.0.113.10": NONE},
+        {NODE: ROUTER, V6: NONE},
+        {},
     ],
-    ids=["a node", "NAT or a load balancer", "one node is off", "a load balancer with IPv6"],
+    ids=["a node", "a balancer", "a node is off", "IPv6 only outside", "off behind NAT", "off with AAAA", "no check"],
 )
 def test_addresses_that_lead_to_the_routers_are_accepted(responses):
     check_responses("a.example.com", responses, {NODE, OTHER_NODE})
@@ -38,9 +41,10 @@ def test_addresses_that_lead_to_the_routers_are_accepted(responses):
     [
         ({NODE: NONE}, "10.0.0.1, which is a node, but nothing responds"),
         ({NODE: ROUTER, OTHER_NODE: OTHER}, "10.0.0.2, which is a node, but another server"),
-        ({NODE: ROUTER, OUTSIDE: NONE}, "--acme-public-address 203.0.113.9"),
+        ({OUTSIDE: NONE}, "--acme-public-address 203.0.113.9`; if it changes, use --no-acme-dns-check"),
+        ({NODE: NONE, OUTSIDE: OTHER}, "203.0.113.9, but another server"),
+        ({NODE: ROUTER, OUTSIDE: REDIRECT}, "203.0.113.9, but port 80 redirects"),
         ({OUTSIDE: ROUTER, V6: OTHER}, "AAAA record"),
-        ({NODE: ROUTER, V6: NO_ROUTE}, "AAAA record"),
         ({V6: NO_ROUTE}, "AAAA record"),
     ],
 )

@@ -74,8 +74,11 @@ async def test_nothing_contacts_an_authority_without_consent_to_its_terms(leader
     ("addresses", "cause"),
     [
         ((), "has no A or AAAA record"),
-        (("127.0.0.2",), "A record of shop.example.com is 127.0.0.2, but another server responds"),
-        (("127.0.0.1", "::1"), "AAAA record of shop.example.com is ::1, but"),
+        (
+            ("127.0.0.2",),
+            "A record of shop.example.com is 127.0.0.2, but another server responds on port 80 (status 200)",
+        ),
+        (("::1",), "AAAA record of shop.example.com is ::1, but"),
     ],
 )
 @pytest.mark.slow

@@ -1,8 +1,11 @@
 """Sends container logs to the leader. Each request of the leader (subscription) gets its own stream of lines."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+import heapq
+from bisect import bisect_right
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing
+from operator import attrgetter
 
 import grpc
 
@@ -20,11 +23,14 @@ FEW_BYTES = 32 << 10
 PAUSE = 0.01
 """Seconds to wait after a read of less than FEW_BYTES. A message takes as much CPU time as 100 lines, so the next one
 should have more."""
+_TIME = attrgetter("timestamp")
 
 log = logger("worker.logs")
 
 Find = Callable[[str], Awaitable[Controller | None]]
 """Returns the controller for a task's id, or None if the task is not on this node."""
+_Batches = asyncio.Queue[Sequence[LogLine] | None]
+"""The lines of one task, and None at their end."""
 
 
 class LogPublisher:
@@ -68,16 +74,19 @@ class _Subscription:
         self._options = options
         self._find = find
         self._queue: asyncio.Queue[pb.PublishLogsRequest | None] = asyncio.Queue(QUEUE_MESSAGES)
-        """Contains messages with lines or errors, and one None for each task whose log has ended."""
-        self._readers: dict[str, asyncio.Task[None]] = {}
+        """Contains messages with lines or errors, and one None for each reader that has ended."""
+        self._task_ids: set[str] = set()
+        self._readers: list[asyncio.Task[None]] = []
         self._open_readers = 0
         self._over = False
 
     def add(self, task_ids: Iterable[str]) -> None:
-        for task_id in task_ids:
-            if task_id not in self._readers and not self._over:
-                self._open_readers += 1
-                self._readers[task_id] = asyncio.create_task(self._read(task_id))
+        """Read these tasks' logs. They are merged by time, unless they are followed: then a task may stay silent."""
+        new = [] if self._over else sorted(set(task_ids) - self._task_ids)
+        self._task_ids.update(new)
+        for group in [[task_id] for task_id in new] if self._options.follow else [new]:
+            self._open_readers += 1
+            self._readers.append(asyncio.create_task(self._send(group)))
 
     async def run(self, dispatcher: Dispatcher) -> None:
         try:
@@ -92,20 +101,29 @@ class _Subscription:
         self._over = True
         if self._queue.empty():
             self._queue.put_nowait(None)
-        for reader in self._readers.values():
+        for reader in self._readers:
             reader.cancel()
         if self._readers:
-            await asyncio.wait(self._readers.values())
+            await asyncio.wait(self._readers)
 
-    async def _read(self, task_id: str) -> None:
+    async def _send(self, task_ids: Iterable[str]) -> None:
+        logs: dict[str, _Batches] = {task_id: asyncio.Queue(1) for task_id in task_ids}
+        async with asyncio.TaskGroup() as group:
+            for task_id, batches in logs.items():
+                group.create_task(self._read(task_id, batches))
+            async for lines in _merged(logs.values()):
+                for batch in in_batches(lines):
+                    await self._queue.put(self._request(batch))
+        await self._queue.put(None)
+
+    async def _read(self, task_id: str, found: _Batches) -> None:
         try:
             controller = await self._find(task_id)
             if controller is None:
                 raise TaskError("the task is no longer on this node")
             async with aclosing(controller.logs(self._options)) as batches:
                 async for lines in batches:
-                    for batch in in_batches(lines):
-                        await self._queue.put(self._request(batch))
+                    await found.put(lines)
                     if sum([len(line.data) for line in lines]) < FEW_BYTES:
                         await asyncio.sleep(PAUSE)
         except (TaskError, TemporaryError) as error:
@@ -114,7 +132,7 @@ class _Subscription:
             log.exception("unexpected failure", task=task_id)
             reason = f"the log of task {task_id} cannot be read: internal error: {error!r}"
             await self._queue.put(self._request(error=reason))
-        await self._queue.put(None)
+        await found.put(None)
 
     async def _requests(self) -> AsyncIterator[pb.PublishLogsRequest]:
         """Yield the queued messages, until all logs have ended or, with `follow`, until the call ends."""
@@ -135,3 +153,22 @@ class _Subscription:
         for _, _, task_id, timestamp, stderr, data, details in lines:
             add(task_id=task_id, timestamp=timestamp, stderr=stderr, data=data, details=details)
         return request
+
+
+async def _merged(logs: Iterable[_Batches]) -> AsyncIterator[list[LogLine]]:
+    """Yield the lines of all logs, sorted by time. The lines of one log keep their order."""
+    unsent: dict[_Batches, Sequence[LogLine] | None] = dict.fromkeys(logs, ())
+    while True:
+        for batches in unsent:
+            while (lines := unsent[batches]) is not None and not lines:
+                unsent[batches] = await batches.get()
+        heads = {batches: lines for batches, lines in unsent.items() if lines}
+        if not heads:
+            return
+        reached = min(lines[-1].timestamp for lines in heads.values())
+        ready = []
+        for batches, lines in heads.items():
+            end = len(lines) if lines[-1].timestamp == reached else bisect_right(lines, reached, key=_TIME)
+            ready.append(lines[:end])
+            unsent[batches] = lines[end:]
+        yield list(heapq.merge(*ready, key=_TIME))

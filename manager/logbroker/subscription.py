@@ -1,7 +1,7 @@
 """Collects the logs of tasks from their nodes for one reader."""
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -9,7 +9,7 @@ from core.clock import Clock
 from core.errors import InvalidArgument, PyswarmError
 from core.model import LogLine, LogOptions, Task, TaskState
 from core.model.logs import in_batches
-from manager.logbroker.order import WINDOW, TimeOrder
+from manager.logbroker.order import FIRST_WINDOW, WINDOW, TimeOrder
 from manager.logbroker.part import NodePart
 from manager.store import Event, EventKind, View
 from proto import dispatcher_pb2 as pb
@@ -38,7 +38,7 @@ class Timeouts:
     silence: float = 30.0
     """Between two messages of a node."""
     order: float = WINDOW
-    """How long a line waits for earlier lines of other tasks."""
+    """How long a line of a followed log waits for earlier lines of other tasks."""
 
 
 class LineBuffer:
@@ -50,17 +50,23 @@ class LineBuffer:
         self._batches: list[Sequence[LogLine]] = []
         self._bytes = 0
         self._space = asyncio.Event()
+        self._paused: Collection[str] = ()
         self.closed = False
 
-    async def put(self, lines: Sequence[LogLine], size: int) -> None:
-        """Add the lines as soon as there is space. A closed buffer drops the lines."""
-        while self._batches and self._bytes + size > self._max_bytes and not self.closed:
+    async def put(self, lines: Sequence[LogLine], size: int, node_id: str = "") -> None:
+        """Add the lines as soon as there is space and their node is not paused. A closed buffer drops the lines."""
+        while (node_id in self._paused or (self._batches and self._bytes + size > self._max_bytes)) and not self.closed:
             self._space.clear()
             await self._space.wait()
         if not self.closed:
             self._batches.append(lines)
             self._bytes += size
             self.changed.set()
+
+    def pause(self, node_ids: Collection[str]) -> None:
+        """Let these nodes wait, and all others continue."""
+        self._paused = node_ids
+        self._space.set()
 
     def push(self, line: LogLine) -> None:
         self._batches.append([line])
@@ -99,7 +105,7 @@ class Subscription:
         self._timeouts = timeouts
         self._parts: dict[str, NodePart] = {}
         self._buffer = LineBuffer()
-        self._order = TimeOrder(timeouts.order)
+        self._order = TimeOrder(timeouts.order if options.follow else _NEVER, start=self._now() + FIRST_WINDOW)
         self._warnings: list[LogLine] = []
         self._error: PyswarmError | None = None
 
@@ -122,7 +128,10 @@ class Subscription:
         while True:
             self._buffer.changed.clear()
             self._order.add(self._buffer.take(), self._now())
-            for batch in in_batches(self._order.take(self._now(), self._active_tasks())):
+            sending = [part.node_id for part in self._awaited_parts()]
+            ready = self._order.take(self._now(), self._active_tasks(), sending)
+            self._buffer.pause(self._order.ahead(sending))
+            for batch in in_batches(ready):
                 yield batch
             if self._error is not None:
                 raise self._error
@@ -182,7 +191,7 @@ class Subscription:
         if self._buffer.closed or request.subscription_id != self.id:
             raise reader_gone()
         part.deadline = _NEVER  # the node must not time out while the buffer is full
-        await self._buffer.put(part.read(request), request.ByteSize())
+        await self._buffer.put(part.read(request), request.ByteSize(), part.node_id)
         part.deadline = self._now() + self._timeouts.silence
         if request.error:
             await self._add_error(part, request.error)
@@ -233,8 +242,12 @@ class Subscription:
                 if not self._options.follow or (task is not None and task.status.state <= TaskState.RUNNING):
                     yield task_id
 
+    def _awaited_parts(self) -> list[NodePart]:
+        """Return the parts that will send more lines or end. Those of a followed log may do neither."""
+        return [part for part in self._parts.values() if not part.over and not self._options.follow]
+
     async def _wait(self) -> None:
-        open_parts = [part for part in self._parts.values() if not part.over and not self._options.follow]
+        open_parts = self._awaited_parts()
         line_due = self._order.deadline
         deadline = min((part.deadline for part in open_parts), default=_NEVER)
         deadline = deadline if line_due is None else min(deadline, line_due)

@@ -133,3 +133,21 @@ async def test_subscription_may_arrive_before_its_task(cluster, executor, start_
     session.incremental(make_task("c"))
     await asyncio.sleep(5)
     assert not any(request.error for request in manager.published)
+
+
+async def test_logs_that_are_not_followed_are_merged_by_time(cluster, executor, start_agent):
+    manager, session = await subscribe(cluster, start_agent, executor)
+    executor.containers["a"].lines[:] = [line(number) for number in range(0, 20_000, 2)]
+    executor.containers["b"].lines[:] = [line(number, task_id="b") for number in range(1, 20_000, 2)]
+    session.send(logs=pb.LogSubscription(id="both", task_ids=["a", "b"], options=ALL))
+    await asyncio.sleep(5)
+    assert [time for _, time in lines(manager)] == list(range(20_000))
+
+
+async def test_merged_log_keeps_the_order_of_a_task_whose_clock_was_set_back(cluster, executor, start_agent):
+    manager, session = await subscribe(cluster, start_agent, executor)
+    executor.containers["a"].lines[:] = [line(number) for number in (7, 9, 1, 8, 2)]
+    session.send(logs=pb.LogSubscription(id="both", task_ids=["a", "b"], options=ALL))
+    await asyncio.sleep(5)
+    assert [time for task_id, time in lines(manager) if task_id == "a"] == [7, 9, 1, 8, 2]
+    assert ("b", 4) in lines(manager)

@@ -14,6 +14,7 @@ import pytest
 from core.clock import SECOND
 from core.errors import InvalidArgument, Unavailable
 from core.model import LogLine, LogOptions, Node, NodeDescription, Service, Task, TaskState
+from manager.logbroker.order import MAX_BYTES
 from manager.logbroker.subscription import LineBuffer, Timeouts
 from proto import dispatcher_pb2 as pb
 from tests.support.clock import ManualClock
@@ -95,19 +96,40 @@ async def test_LOG_01_log_ends_when_every_node_has_answered() -> None:
             }, "the manager replaces the ids that the agent sent"
 
 
-async def test_lines_of_several_nodes_are_sorted_by_time() -> None:
-    timeouts = Timeouts(order=1000)
+async def test_log_above_the_size_limit_is_sorted_although_one_node_is_slow() -> None:
+    async with leading(prepare=web) as leader, leader.agent("n1") as one, leader.agent("n2") as two:
+        for agent in (one, two):
+            await agent.welcomed()
+
+        async def send(agent: FakeAgent, task_id: str, first: int) -> None:
+            request = await agent.next("logs")
+            lines = [line(task_id, "x" * (MAX_BYTES // 8), time) for time in range(first, 80, 2)]
+            await agent.publish(*(respond(agent, request, item) for item in lines), respond(agent, request, done=True))
+
+        async with reading(leader) as reader:
+            fast = asyncio.create_task(send(one, "a", 1))
+            assert not (await asyncio.wait([fast], timeout=0.5))[0], "the fast node pauses, so memory stays limited"
+            await send(two, "b", 0)
+            await fast
+            await reader.end()
+            assert [item.timestamp for item in reader.lines] == list(range(80))
+
+
+@pytest.mark.parametrize(("options", "window"), [(LogOptions(), 0), (FOLLOW, 1000)])
+async def test_lines_of_several_nodes_are_sorted_by_time(options: LogOptions, window: float) -> None:
+    timeouts = Timeouts(order=window)
     async with leading(prepare=web, timeouts=timeouts) as leader, leader.agent("n1") as one, leader.agent("n2") as two:
         for agent in (one, two):
             await agent.welcomed()
-        async with reading(leader) as reader:
+        async with reading(leader, options) as reader:
             request = {agent: await agent.next("logs") for agent in (one, two)}
             late = [line("b", "second", 2), line("b", "fourth", 4)]
             await two.publish(respond(two, request[two], *late), respond(two, request[two], done=True))
             assert reader.texts == [], "the lines of b wait for earlier lines of a"
             early = [line("a", "first", 1), line("a", "third", 3)]
             await one.publish(respond(one, request[one], *early), respond(one, request[one], done=True))
-            assert await reader.end() == ["first", "second", "third", "fourth"]
+            await eventually("all lines are read", lambda: len(reader.lines) == 4)
+            assert reader.texts == ["first", "second", "third", "fourth"]
 
 
 async def test_LOG_01_warning_names_a_disconnected_node() -> None:

@@ -39,6 +39,14 @@ def test_line_waits_no_longer_than_the_window() -> None:
     assert order.deadline is None
 
 
+def test_first_lines_wait_until_the_nodes_have_opened_their_logs() -> None:
+    order = TimeOrder(window=1, start=5)
+    order.add([line("a", 2)], 0)
+    assert names(order.take(4, ["a", "b"])) == []
+    order.add([line("b", 1)], 4)
+    assert names(order.take(6, ["a", "b"])) == ["b1", "a2"]
+
+
 def test_lines_of_a_single_task_do_not_wait() -> None:
     order = TimeOrder()
     order.add([line("a", 1), line("a", 2)], 0)

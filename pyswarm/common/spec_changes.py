@@ -9,6 +9,8 @@ from typing import Any, NamedTuple
 from core.host_addresses import with_address
 from core.project_files import CONTENT_LABEL, FILES_LABEL
 from core.routes import settings_of, valid_routes, without_routes
+from core.run_options import OPTIONS, Kind
+from core.units import format_duration, format_size
 from core.volumes import PREFIX, own_labels
 
 Json = Any
@@ -25,6 +27,8 @@ _FIRST_ROUTE = "Reachable by the router"
 """A first route replaces the tasks that have no address in the ingress network."""
 _RESTARTING = ("TaskTemplate.", "EndpointSpec.Ports", _FIRST_ROUTE)
 _WITHOUT_RESTART = ("TaskTemplate.Placement.", "TaskTemplate.RestartPolicy.")
+_DURATIONS = {"Delay", "Monitor", "Window", "Interval", "Timeout", "StartPeriod", "StartInterval", "StopGracePeriod"}
+_SIZES = {option.field for option in OPTIONS if option.kind is Kind.SIZE}
 _MAX_SHOWN = 100
 """The maximum length of a value in `FieldChange.values`. Longer values are cut."""
 _CONTEXT = 30
@@ -51,6 +55,11 @@ class FieldChange(NamedTuple):
     def values(self) -> str:
         """A text such as `3 -> 5`. Of long values, it shows the place where they begin to differ."""
         texts = ["(none)" if item is None else json.dumps(item, ensure_ascii=False) for item in self[1:]]
+        if all(item is None or type(item) is int for item in self[1:]):
+            name = self.field.rpartition(".")[2]
+            unit = " CPUs" if name == "NanoCPUs" else ""
+            old, new = ("(none)" if item is None else number_text(name, item) + unit for item in self[1:])
+            texts = texts if old == new else [old, new]  # sizes are rounded
         equal = len(list(takewhile(bool, map(eq, *texts))))
         start = max(0, equal - _CONTEXT) if max(map(len, texts)) > _MAX_SHOWN else 0
         return " -> ".join(_part(text, start) for text in texts)
@@ -66,6 +75,17 @@ def changes(current: Json, desired: Json, network_names: Mapping[str, str]) -> l
         for field in sorted(before.keys() | after.keys())
         if before.get(field) != after.get(field) and not field.startswith(_IGNORED)
     ]
+
+
+def number_text(name: str, value: int) -> str:
+    """Return the value of the API's field `name` as users write it, such as `30s` or `512MiB`."""
+    if name in _DURATIONS:
+        return format_duration(value)
+    if name.endswith("Bytes") or name in _SIZES:
+        return "unlimited" if value < 0 else format_size(value)
+    if name == "NanoCPUs":
+        return f"{value / 10**9:g}"
+    return f"{value:04o}" if name == "Mode" else str(value)
 
 
 def other_versions(current: Json, desired: Json) -> list[tuple[str, str]]:

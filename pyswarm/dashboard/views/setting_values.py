@@ -4,17 +4,14 @@ import re
 import shlex
 from collections.abc import Iterator
 
-from core.run_options import OPTIONS, Kind
-from core.units import format_duration, format_size
 from pyswarm.common.rights import short_value
+from pyswarm.common.spec_changes import number_text
 from pyswarm.dashboard.cluster import Json
 
 _WORD = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})|\.")
 _SPELLINGS = {"nano cpus": "CPUs", "se linux": "SELinux", "app armor": "AppArmor", "dns config": "DNS", "oom": "OOM"}
 _SPELLINGS |= {word: word.upper() for word in ("cpu", "ipc", "pid", "uts")} | {"gpus": "GPUs"}
 _SPELLED = re.compile(rf"\b({'|'.join(_SPELLINGS)})\b")
-_DURATIONS = {"Delay", "Monitor", "Window", "Interval", "Timeout", "StartPeriod", "StartInterval", "StopGracePeriod"}
-_SIZES = {option.field for option in OPTIONS if option.kind is Kind.SIZE}
 _PAIRS = {"Labels", "Options"}
 """Mappings with keys that users have chosen."""
 _COMMANDS = {"Command", "Args", "Test"}
@@ -38,7 +35,7 @@ def _text(name: str, value: Json) -> str:
     if isinstance(value, bool):
         return "yes" if value else "no"
     if isinstance(value, int):
-        return _number(name, value)
+        return number_text(name, value)
     if isinstance(value, dict):
         return ", ".join(_phrases(value))
     if isinstance(value, list) and name in _COMMANDS | {"Env"}:  # of a hook
@@ -59,13 +56,3 @@ def _phrases(fields: Json) -> Iterator[str]:
             yield from (f"driver {text}" if name == "DriverConfig" else text for text in _phrases(value))
         else:
             yield in_words(name) if value is True else f"{in_words(name.removesuffix('Bytes'))} {_text(name, value)}"
-
-
-def _number(name: str, value: int) -> str:
-    if name in _DURATIONS:
-        return format_duration(value)
-    if name.endswith("Bytes") or name in _SIZES:
-        return "unlimited" if value < 0 else format_size(value)
-    if name == "NanoCPUs":
-        return f"{value / 10**9:g}"
-    return f"{value:04o}" if name == "Mode" else str(value)

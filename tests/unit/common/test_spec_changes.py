@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyswarm.common.spec_changes import changes
+from pyswarm.common.spec_changes import FieldChange, changes
 
 
 def spec(container=None, template=None, **fields):
@@ -93,3 +93,19 @@ def test_default_counts_of_a_job_are_no_change():
 
     assert changes(job(MaxConcurrent=1, TotalCompletions=1), job(), {}) == []
     assert [change.values for change in changes(job(MaxConcurrent=1, TotalCompletions=3), job(), {})] == ["3 -> 1"]
+
+
+@pytest.mark.parametrize(
+    ("field", "before", "after", "text"),
+    [
+        ("Healthcheck.Interval", 3 * 10**9, None, "3s -> (none)"),
+        ("UpdateConfig.Delay", 0, 90 * 10**9, "0s -> 1m30s"),
+        ("Limits.MemoryBytes", 2**29, 2**30, "512MiB -> 1GiB"),
+        ("Limits.MemoryBytes", 2**30, 2**30 + 1, "1073741824 -> 1073741825"),
+        ("Limits.NanoCPUs", None, 5 * 10**8, "(none) -> 0.5 CPUs"),
+        ("Secrets.key.key.Mode", 0o444, 0o400, "0444 -> 0400"),
+        ("Env.Timeout", "1", "2", '"1" -> "2"'),
+    ],
+)
+def test_numbers_are_shown_as_users_write_them(field, before, after, text):
+    assert FieldChange(field, before, after).values == text

@@ -217,6 +217,16 @@ async def test_without_a_registry_a_failed_pull_names_the_flag_and_a_removed_ser
     assert project.images() == built
 
 
+async def test_image_is_built_if_the_registry_must_not_be_asked(project):
+    image = f"{ADDRESS}/web:1"
+    project.describe(
+        web={"image": image, "build": "."}, pulled={"image": f"{image}0", "build": ".", "pull_policy": "always"}
+    )
+    await project.deploy("--resolve-image=never")
+    assert is_cluster_image(project.images()["shop_web"])
+    assert project.images()["shop_pulled"] == f"{image}0"
+
+
 async def test_pushed_image_is_listed_and_removed(project, pyswarm, engine):
     environment = {"DOCKER_HOST": engine.url}
     first = await pyswarm.run("image", "push", "busybox", environment=environment)

@@ -27,8 +27,10 @@ class Lookup(Enum):
     MISSING = "missing"
     DENIED = "denied"
     """Docker Hub also says this if the repository does not exist."""
+    SKIPPED = "skipped"
+    """The user does not want the registry to be asked."""
     UNKNOWN = "unknown"
-    """The registry was not asked, or did not respond."""
+    """The registry did not respond, or the service has not changed."""
 
 
 class Runs(Enum):
@@ -48,8 +50,8 @@ class Sources(NamedTuple):
 
 
 def is_built(lookup: Lookup, runs: Runs) -> bool:
-    """Return whether a service with both `image` and `build` is built. Only a clear response changes its source."""
-    if lookup is Lookup.DENIED:
+    """Return whether a service with both `image` and `build` is built. A registry's outage changes nothing."""
+    if lookup in (Lookup.DENIED, Lookup.SKIPPED):
         return runs is not Runs.REGISTRY_IMAGE
     return runs is Runs.BUILD if lookup is Lookup.UNKNOWN else lookup is Lookup.MISSING
 
@@ -79,7 +81,7 @@ def built_services(
         if not image or options.rebuilds or service.text("pull_policy") in ("build", "never"):
             return True
         runs = _runs(existing.get(scoped(name, key)), built_name(name, key), image)
-        lookup = Lookup.UNKNOWN
+        lookup = Lookup.SKIPPED if options.resolve_image == "never" and "pull_policy" not in service else Lookup.UNKNOWN
         if options.resolve_image == "always" or (options.resolve_image == "changed" and runs is Runs.OTHER):
             lookup = _look_up(client, image, options.with_registry_auth)
         is_undecided = lookup is Lookup.UNKNOWN and scoped(name, key) not in existing

@@ -142,12 +142,12 @@ class AcmeIssuer:
             log.info("renewing in spite of a failed check", name=certificate.spec.name, check=check.message)
             try:
                 return await self._order(certificate, with_checks=False)
-            except Failure as failure:
-                if failure.cause is not Cause.REFUSED:
+            except Failure as refused:
+                if refused.cause is not Cause.REFUSED:
                     raise
                 await self._store_order(certificate, None)
-                until = self._clock.now() + delay_after(failure, refusal.repeats, random.random())
-                refusal = self._refusals[certificate.id] = _Refusal(failure.message, until, refusal.repeats + 1)
+                until = self._clock.now() + delay_after(refused, refusal.repeats, random.random())
+                refusal = self._refusals[certificate.id] = _Refusal(refused.message, until, refusal.repeats + 1)
         raise Failure(check.cause, f"{check.message}. Without this check, {refusal.message}")
 
     async def _order(self, certificate: Certificate, with_checks: bool) -> Issued:

@@ -1,8 +1,8 @@
-"""Unexpected exceptions in the daemon's background work, as messages for the user."""
+"""Restarts the daemon's background work after unexpected exceptions, and shows them to the user."""
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from random import Random
 
 from core.backoff import Backoff
@@ -19,6 +19,9 @@ _BACKGROUND = ("node", "worker", "ingress", "manager", "raft")
 """The loggers of background work. The caller of a failed API request gets the error in the response."""
 _FAILED_TASK = "Task exception was never retrieved"
 
+Part = Callable[[], Awaitable[None]]
+"""A part of the daemon's background work. It can be called again after an exception."""
+
 log = logger("node")
 
 
@@ -32,15 +35,35 @@ def describe(error: BaseException) -> str:
     return printable(f"internal error ({type(error).__name__}: {first_line}".removesuffix(": ")[:_MAX_TEXT]) + ")"
 
 
-async def keep_running(name: str, run: Callable[[], Awaitable[None]]) -> None:
+async def keep_running(name: str, run: Part) -> None:
     """Call `run` until it returns. After an exception, log it and call `run` again, with backoff."""
     backoff = Backoff(Random(), first=1.0, limit=_LONGEST_PAUSE)
+    now, task = asyncio.get_running_loop().time, asyncio.current_task()
+    assert task is not None
     while True:
+        started_at = now()
         try:
-            return await run()
+            # A new task for each call: before Python 3.13, a failed TaskGroup can leave its task marked as cancelled.
+            return await asyncio.ensure_future(run())
+        except asyncio.CancelledError:
+            if task.cancelling():
+                raise
+            log.exception(f"{name} failed; restarting it")  # it waited for other work, which was cancelled
         except Exception:
             log.exception(f"{name} failed; restarting it")
+            if task.cancelling():  # it failed in its clean-up
+                raise asyncio.CancelledError from None
+        if now() - started_at > _LONGEST_PAUSE:
+            backoff.reset()
         await asyncio.sleep(backoff.next())
+
+
+async def keep_all_running(parts: Mapping[str, Part | None]) -> None:
+    """Run the parts, by name, until all have returned. A part that fails is restarted, and the others continue."""
+    async with asyncio.TaskGroup() as group:
+        for name, run in parts.items():
+            if run is not None:
+                group.create_task(keep_running(name, run))
 
 
 class Faults:

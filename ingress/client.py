@@ -14,6 +14,7 @@ from pathlib import Path
 
 from core.clock import SECOND
 from core.errors import DeadlineExceeded, InvalidArgument, PyswarmError, Unavailable
+from core.faults import keep_running
 from core.logs import logger
 from core.model import IngressAck, IngressNetwork, IngressState, PortError, Protocol, PublishedPort
 from identity.credentials import Credentials
@@ -118,7 +119,7 @@ class RelayPorts:
             )
         with suppress(_Outdated):
             await self._connect()
-        self._supervisor = asyncio.create_task(self._supervise())
+        self._supervisor = asyncio.create_task(keep_running("the watch of the relay", self._supervise))
 
     async def apply(self, state: IngressState) -> IngressAck:
         """Serve the published ports in `state`. Wait while no relay runs.

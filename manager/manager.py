@@ -3,13 +3,14 @@
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 
 import grpc
 
 from core.clock import Clock, WallClock
 from core.errors import FailedPrecondition, PyswarmError, Unavailable
 from core.event_loop import catch_up_with_grpc
-from core.faults import keep_running
+from core.faults import keep_all_running, keep_running
 from core.ids import new_id
 from core.logs import logger
 from core.model import Cluster
@@ -203,14 +204,16 @@ class Manager:
         """
         await self._serve()
         await self._raft.start()
-        self._loading_acme = asyncio.create_task(load_after_consent(self.store))
+        load = partial(load_after_consent, self.store)
+        self._loading_acme = asyncio.create_task(keep_running("the loading of ACME's libraries", load))
         if bootstrap is not None:
             await self._bootstrap(bootstrap)
         elif not self._raft.joined:
             await join(self._raft, managers)
         else:
             # The address may have changed. Announce it in the background, because there may be no leader yet.
-            self._announcing = asyncio.create_task(announce(self._raft, managers))
+            report = partial(announce, self._raft, managers)
+            self._announcing = asyncio.create_task(keep_running("the report of this manager's address", report))
             if len(self.members) == 1:
                 await self._until_leading()
 
@@ -296,21 +299,24 @@ class Manager:
         clock = WallClock()
         acme = AcmeIssuer(self.store, self._replicator, clock, self._local_control, self._dispatcher.pending_routes)
         issuers: dict[str, Issuer] = {ACME: acme, INTERNAL: InternalIssuer(self.store, clock)}
+        parts = {
+            "the dispatcher": self._dispatch,
+            "the broker of logs": self._logs.run,
+            "the controllers": self._loop.run,
+            "the sampling of usage": self._sampler.run,
+            "the change of roles": self._roles.run,
+            "the raising of the feature level": self._levels.run,
+            "the issuing of certificates": lambda: IssuingLoop(self.store, self._replicator, clock, issuers).run(),
+            "the ACME client": acme.run,
+            "the making of the router's image": self._router_images.run if self._router_images else None,
+        }
+        await keep_all_running(parts)
+
+    async def _dispatch(self) -> None:
         try:
-            async with asyncio.TaskGroup() as group:
-                group.create_task(self._dispatcher.run())
-                group.create_task(self._logs.run())
-                group.create_task(self._loop.run())
-                group.create_task(self._sampler.run())
-                group.create_task(self._roles.run())
-                group.create_task(self._levels.run())
-                group.create_task(IssuingLoop(self.store, self._replicator, clock, issuers).run())
-                group.create_task(acme.run())
-                if self._router_images is not None:
-                    group.create_task(self._router_images.run())
+            await self._dispatcher.run()
         except Exception:
-            log.exception("the leader's loops failed; handing over the leadership")
-            with suppress(PyswarmError):  # another manager may be able to run the loops
+            with suppress(PyswarmError):  # another manager may be able to serve the nodes
                 await self._raft.transfer_leadership()
             raise
 

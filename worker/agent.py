@@ -11,6 +11,7 @@ from random import Random
 from core import codec
 from core.clock import Clock
 from core.errors import FailedPrecondition
+from core.faults import keep_all_running, keep_running
 from core.model import (
     ImageOrders,
     IngressAck,
@@ -168,16 +169,18 @@ class Agent:
     async def run(self) -> None:
         """Run the node's tasks. If this call is cancelled, the containers keep running."""
         try:
-            await self._node.describe()
-            self._worker.resume()
+            await keep_running("the start of the agent", self._start)
+            parts = {
+                "the watch of containers": self._executor.run,
+                "the description of the node": self._node.run,
+                "the update of published ports": self._ports.run,
+                "the update of networks": self._networks.run,
+                "the update of the router": self._router.run if self._router else None,
+            }
+            sessions = {"the session with the leader": self._keeper.run, "the standby sessions": self._standbys.run}
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._executor.run())
-                group.create_task(self._node.run())
-                group.create_task(self._ports.run())
-                group.create_task(self._networks.run())
-                if self._router is not None:
-                    group.create_task(self._router.run())
-                self._keeping = group.create_task(self._keep_sessions())
+                group.create_task(keep_all_running(parts))
+                self._keeping = group.create_task(keep_all_running(sessions))
         finally:
             if self._streams is not None:
                 await self._streams.close()
@@ -218,10 +221,9 @@ class Agent:
             await asyncio.wait([self._keeping])
         await self._worker.remove_everything()
 
-    async def _keep_sessions(self) -> None:
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._standbys.run())
-            group.create_task(self._keeper.run())
+    async def _start(self) -> None:
+        await self._node.describe()
+        self._worker.resume()
 
     async def _hold_session(self, addr: str, timeouts: Timeouts) -> None:
         self._timeouts = timeouts

@@ -87,6 +87,8 @@ class RouterFollower:
 
     async def run(self) -> None:
         """Run the proxy, and apply the offered states until cancelled."""
+        if self._leader is not None:
+            self._wake.set()  # an earlier call may have failed before it applied the state
         async with asyncio.TaskGroup() as group:
             group.create_task(self._proxy.run(self._on_ack, self._on_traffic))
             while True:

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from core.clock import SECOND, Clock
 from core.defaults import grace_period
+from core.faults import keep_running
 from core.logs import logger
 from core.model import Task, TaskState, TaskStatus
 from worker import machine
@@ -151,7 +152,7 @@ class TaskManager:
                 _current_task().uncancel()
         self._step = None
         if machine.is_final(self.status.state):
-            await self._finish()
+            await keep_running("the stopping of a task", self._finish)
 
     async def _finish(self) -> None:
         """Stop the container. After its sidecars have ended too, let the controller release what they have used."""

@@ -67,7 +67,8 @@ class Worker:
         stored = self._database.tasks()
         self._executor.resume([task.id for task, _ in stored])
         for task, status in stored:
-            self._add(task, status)
+            if task.id not in self.tasks:  # an earlier call may have failed
+                self._add(task, status)
 
     def assign(self, tasks: Collection[Task], kept: Iterable[str] = ()) -> None:
         """Add or change `tasks`, keep the tasks with the ids `kept`, and remove all other tasks."""

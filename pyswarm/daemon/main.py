@@ -11,6 +11,7 @@ from contextlib import suppress
 from core import logs
 from core.errors import PyswarmError, Unavailable
 from core.event_loop import run_on_event_loop
+from core.faults import keep_all_running, keep_running
 from core.interpreter import tune_interpreter
 from core.late_imports import import_late
 from pyswarm.daemon.api.app import make_app, make_discovery_app
@@ -22,6 +23,7 @@ from pyswarm.daemon.node.local import LocalNodeApi
 from pyswarm.daemon.node.task_sockets import SocketHolders
 from pyswarm.daemon.node_api import NotManager, SwarmLocked
 from pyswarm.daemon.systemd_takeover import open_state
+from pyswarm.daemon.watchdog import Watchdog
 from worker.executor.factory import backend_module
 from worker.executor.sockets import Kind
 
@@ -99,6 +101,7 @@ async def load_remaining_modules(delay: float, executor: str = "docker") -> None
 
 
 async def _serve(config: DaemonConfig) -> None:
+    watchdog = asyncio.create_task(keep_running("the watchdog", Watchdog().run))
     state = open_state(config.state_dir)
     await select_executor(state, config.executor)
     node = LocalNodeApi(config, state)
@@ -118,12 +121,12 @@ async def _serve(config: DaemonConfig) -> None:
         await metrics.start()
         log.info("daemon started", state_dir=str(config.state_dir), socket=str(config.socket))
         resuming = asyncio.create_task(node.resume())
-        tasks = [
-            resuming,
-            asyncio.create_task(_serve_tasks(state.sockets, server, discovery, node, resuming)),
-            asyncio.create_task(node.follow_address()),
-            asyncio.create_task(load_remaining_modules(_LOAD_DELAY, config.executor)),
-        ]
+        parts = {
+            "the server of the tasks' sockets": lambda: _serve_tasks(state.sockets, server, discovery, node, resuming),
+            "the check of the node's address": node.follow_address,
+            "the loading of modules": lambda: load_remaining_modules(_LOAD_DELAY, config.executor),
+        }
+        tasks = [resuming, watchdog, asyncio.create_task(keep_all_running(parts))]
         await stop_requested.wait()
         log.info("daemon is stopping; containers and published ports keep running")
         for task in tasks:

@@ -77,7 +77,7 @@ class Proxy:
                     async with asyncio.timeout(self._pause()):
                         await self._wake.wait()
                 self._wake.clear()
-                waiting, self._waiting = self._waiting, []
+                waiting = list(self._waiting)
                 if (state := self._state) is not None:
                     async with self._updating:
                         await self._update(state)
@@ -89,6 +89,7 @@ class Proxy:
                 for future in waiting:
                     if not future.done():
                         future.set_result(self._ack)
+                del self._waiting[: len(waiting)]  # only now, so that they get the next round after an exception
         finally:
             for instance in self._instances.values():
                 instance.close()

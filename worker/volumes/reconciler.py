@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
 
 from core.clock import Clock
+from core.faults import keep_all_running
 from core.logs import logger
 from core.model import (
     LocalState,
@@ -103,11 +104,13 @@ class VolumeReconciler:
             while self._offered is None:
                 await self._wake.wait()
                 self._wake.clear()
-            async with asyncio.TaskGroup() as group:
-                group.create_task(self._follow_engine())
-                group.create_task(self._sizes.run())
-                group.create_task(self._empty_trash())
-                group.create_task(self._check_repeatedly())
+            parts = {
+                "the watch of the engine's volumes": self._follow_engine,
+                "the measuring of volumes": self._sizes.run,
+                "the deletion of old copies of volumes": self._empty_trash,
+                "the check of volumes": self._check_repeatedly,
+            }
+            await keep_all_running(parts)
         finally:
             await self._jobs.close()
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from core.errors import LEAVE_DELETES, FailedPrecondition, InvalidArgument, PyswarmError, Unavailable
-from core.faults import describe, keep_running
+from core.faults import describe
 from core.late_imports import import_late
 from core.logs import logger
 from core.model import Role
@@ -166,9 +166,6 @@ class LocalNodeApi:
 
         Containers and published ports are not affected.
         """
-        await keep_running("the check of the node's address", self._follow_address)
-
-    async def _follow_address(self) -> None:
         seen: HostPort | None = None
         while True:
             await asyncio.sleep(_ADDRESS_SECONDS)

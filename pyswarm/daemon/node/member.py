@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from core.backoff import Backoff
 from core.clock import SteadyClock, WallClock
 from core.errors import PyswarmError, Unavailable
-from core.faults import Faults, describe, keep_running
-from core.logs import logger
+from core.faults import Faults, Part, keep_running
 from core.model import Role
 from core.streams import Stream
 from identity.credentials import Credentials
@@ -58,8 +57,6 @@ if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
 
 SESSION_WAIT = 5.0
 
-log = logger("node")
-
 
 class Member:
     """Runs the node's services until `stop`, which keeps the containers, or `leave`, which removes them."""
@@ -78,7 +75,6 @@ class Member:
         data_path_addr = data_path_address(membership)
         self._faults = Faults()
         self._reported_managers: tuple[ManagerPeer, ...] = ()
-        self._fault = ""
         self._config = config
         self._state = state
         self._listen = listen_address(config, state, membership)
@@ -209,7 +205,7 @@ class Member:
 
     @property
     def _problems(self) -> tuple[str, ...]:
-        return tuple(filter(None, (self._fault, self._role.problem, self._renewer.problem, self._locker.problem)))
+        return tuple(filter(None, (self._role.problem, self._renewer.problem, self._locker.problem)))
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -258,16 +254,16 @@ class Member:
         self._faults.start()
         self._cleanup.resume()
         await self._ports.start()
-        self._spawn(self._agent.run())
-        self._spawn(keep_running("the repair of networks", self._networks.run))
+        self._spawn("the agent", self._agent.run)
+        self._spawn("the repair of networks", self._networks.run)
         if self._networks.features:
-            self._spawn(keep_running("the check of the tunnel", self._networks.watch_tunnel))
-            self._spawn(keep_running("the repair of firewall rules and routes", self.repairs.run))
-        self._spawn(self.volumes.run())  # not restarted after an exception, because its jobs are closed then
-        self._spawn(self.images.run())
-        self._spawn(keep_running("the report of attached containers", self.attachments.run))
-        self._spawn(keep_running("the renewal of the certificate", self._renewer.run))
-        self._spawn(self._follow_certificate())
+            self._spawn("the check of the tunnel", self._networks.watch_tunnel)
+            self._spawn("the repair of firewall rules and routes", self.repairs.run)
+        self._spawn("the service for volumes", self.volumes.run)
+        self._spawn("the service for images", self.images.run)
+        self._spawn("the report of attached containers", self.attachments.run)
+        self._spawn("the renewal of the certificate", self._renewer.run)
+        self._spawn("the change of this node's role", self._follow_certificate)
 
     async def stop(self) -> None:
         """Stop all services. The containers and the relay (the process for published ports) keep running.
@@ -330,7 +326,7 @@ class Member:
             self._leaf = leaf
             self._networks.set_certificate(leaf)
             self._agent.reconnect()
-        self._spawn(self._ports.rotate(self._credentials))
+        self._spawn("the update of the relay's certificate", lambda: self._ports.rotate(self._credentials))
         self._role.certificate_changed()
 
     async def _connect_port(self, request: PortConnection, stream: Stream) -> None:
@@ -352,16 +348,10 @@ class Member:
         credentials = self.keychain.credentials
         return dispatcher_pb2.HeldCertificate(issuer=credentials.issuer, trust_root=credentials.trust_root)
 
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(work)
+    def _spawn(self, name: str, run: Part) -> None:
+        task = asyncio.create_task(keep_running(name, run))
         self._tasks.add(task)
-        task.add_done_callback(self._on_end)
-
-    def _on_end(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        if not task.cancelled() and (failure := task.exception()) is not None:
-            log.error("a service of this node failed", exc_info=failure)
-            self._fault = f"a service of this node failed: {describe(failure)}; see the log, then restart the daemon"
+        task.add_done_callback(self._tasks.discard)
 
     async def _cancel(self) -> None:
         tasks = tuple(self._tasks)

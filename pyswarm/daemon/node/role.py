@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from core.backoff import Backoff
 from core.errors import PyswarmError
-from core.faults import describe
+from core.faults import Part, describe, keep_running
 from core.late_imports import import_late
 from core.logs import logger
 from core.model import Role
@@ -38,11 +38,11 @@ class ManagerRole:
         new_manager: Callable[[bool], Manager],
         lock: Callable[[Manager], Coroutine[Any, Any, None]],
         wipe: Callable[[], None],
-        spawn: Callable[[Coroutine[Any, Any, None]], None],
+        spawn: Callable[[str, Part], None],
         bootstrap: Bootstrap | None,
     ) -> None:
         """The argument of `new_manager` is true for a new cluster. `lock` applies the autolock setting until cancelled.
-        `wipe` deletes a former manager's Raft log. `spawn` runs a coroutine until the node's services stop."""
+        `wipe` deletes a former manager's Raft log. `spawn` keeps a part running until the node's services stop."""
         self.manager: Manager | None = None
         self.problem = ""
         """Why the manager cannot run, as a message for the user."""
@@ -81,7 +81,7 @@ class ManagerRole:
         finally:
             self._starting = None
         self.manager = manager
-        self._spawn(self._watch(manager))
+        self._spawn("the watch of the manager", lambda: self._watch(manager))
         self._bootstrap = None  # after a demotion and a new promotion, the node must join this cluster
         self._agent.set_managers([self._address, *self._agent.managers])
 
@@ -136,7 +136,7 @@ class ManagerRole:
         """Restart the manager if it fails, for example because the disk is full."""
         now = asyncio.get_running_loop().time
         started_at = now()
-        locking = asyncio.create_task(self._lock(manager))
+        locking = asyncio.create_task(keep_running("autolock", lambda: self._lock(manager)))
         try:
             failure = await manager.ended()
         finally:

@@ -12,6 +12,7 @@ import sys
 from pathlib import Path
 
 from core.errors import Unavailable
+from core.faults import keep_running
 from core.files import make_private_folder
 from core.logs import logger
 from ingress import process
@@ -37,6 +38,8 @@ class SocketHolders:
         self.listeners: asyncio.Queue[tuple[Kind, socket.socket]] = asyncio.Queue()
         """Gets each adopted or created socket. The receiver serves and closes it."""
         self._paths: dict[Kind, Path] = {}
+        self._holders: dict[Kind, int] = {}
+        """The process ids."""
         self._watchers: set[asyncio.Task[None]] = set()
         self._lock = asyncio.Lock()
 
@@ -82,24 +85,24 @@ class SocketHolders:
             self.listeners.get_nowait()[1].close()
 
     def _add(self, kind: Kind, listener: socket.socket, holder: int) -> None:
-        self._paths[kind] = Path(listener.getsockname())
+        self._paths[kind], self._holders[kind] = Path(listener.getsockname()), holder
         self.listeners.put_nowait((kind, listener.dup()))
-        watcher = asyncio.create_task(self._keep_held(kind, listener, holder))
+        watcher = asyncio.create_task(keep_running("the watch of a socket", lambda: self._keep_held(kind, listener)))
         self._watchers.add(watcher)
         watcher.add_done_callback(self._watchers.discard)
         watcher.add_done_callback(lambda _: listener.close())
 
-    async def _keep_held(self, kind: Kind, listener: socket.socket, holder: int) -> None:
+    async def _keep_held(self, kind: Kind, listener: socket.socket) -> None:
         """Restart the holder process whenever it ends, until the socket's file is deleted."""
         path = Path(listener.getsockname())
         while True:
-            while not await process.gone(holder, within=_HOUR):
+            while not await process.gone(self._holders[kind], within=_HOUR):
                 pass
             if not path.exists():  # noqa: ASYNC240 - the state folder is on a local disk
                 return
             log.warning("the process that keeps a socket for tasks open has ended and is restarted", socket=kind.value)
             try:
-                holder = await self._start_holder(kind, listener)
+                self._holders[kind] = await self._start_holder(kind, listener)
             except (Unavailable, OSError) as error:
                 log.error("tasks will lose their socket when the daemon ends; retrying", reason=str(error))
             await asyncio.sleep(_RESTART_PAUSE)

@@ -1,11 +1,11 @@
 """Puts together the parts that keep a node's volumes, and check the paths that services mount."""
 
-import asyncio
 import shutil
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 
 from core.clock import WallClock
+from core.faults import keep_all_running
 from core.model import Task, VolumeJobKind, VolumeOrders
 from core.paths import PATHS
 from core.volumes import HOMES, RESTIC, RSYNC
@@ -67,10 +67,12 @@ class VolumeServices:
 
     async def run(self) -> None:
         """Run until cancelled."""
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._pauses.recover())
-            group.create_task(self._reconciler.run())
-            group.create_task(self._paths.run())
+        parts = {
+            "the resuming of paused containers": self._pauses.recover,
+            "the management of volumes": self._reconciler.run,
+            "the check of folders": self._paths.run,
+        }
+        await keep_all_running(parts)
 
     async def close(self) -> None:
         await self.storage.close()

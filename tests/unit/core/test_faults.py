@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from core.errors import Unavailable
-from core.faults import SHOWN_SECONDS, Faults, describe, keep_running
+from core.faults import SHOWN_SECONDS, Faults, describe, keep_all_running, keep_running
 
 LOGGING = """
 import asyncio
@@ -87,3 +87,46 @@ async def test_loop_is_restarted_after_an_exception() -> None:
     async with asyncio.timeout(30):
         await keep_running("the loop", run)
     assert not list(results)
+
+
+async def test_failed_part_restarts_while_the_others_continue() -> None:
+    starts: list[str] = []
+    restarted = asyncio.Event()
+
+    async def fail_once() -> None:
+        starts.append("failing")
+        if starts.count("failing") == 1:
+            raise KeyError
+        restarted.set()
+
+    async def wait_for_cancelled_work() -> None:
+        starts.append("waiting")
+        if starts.count("waiting") == 1:
+            work = asyncio.create_task(asyncio.sleep(60))
+            work.cancel()
+            await work
+
+    async def steady() -> None:
+        starts.append("steady")
+        await restarted.wait()
+
+    async with asyncio.timeout(30):
+        await keep_all_running({"a": fail_once, "b": wait_for_cancelled_work, "c": steady, "absent": None})
+    assert sorted(starts) == ["failing", "failing", "steady", "waiting", "waiting"]
+
+
+async def test_cancelled_part_is_not_restarted_if_its_clean_up_fails() -> None:
+    started = asyncio.Event()
+
+    async def run() -> None:
+        try:
+            started.set()
+            await asyncio.sleep(60)
+        finally:
+            raise KeyError
+
+    task = asyncio.create_task(keep_running("the part", run))
+    await started.wait()
+    task.cancel()
+    await asyncio.wait([task], timeout=30)
+    assert task.cancelled()

@@ -15,6 +15,7 @@ from typing import Any
 import psutil
 
 from core.clock import SECOND
+from core.faults import keep_running
 from core.logs import logger
 from worker.engine.calls import Engine
 from worker.executor.containers import Container
@@ -113,7 +114,7 @@ class ContainerTable:
             await self._compare(adopt=True)
             self._connected.set()
             self.on_change()
-            comparing = asyncio.create_task(self._compare_regularly())
+            comparing = asyncio.create_task(keep_running("the listing of containers", self._compare_regularly))
             try:
                 async for event in events:
                     self._handle(event)

@@ -2,8 +2,9 @@
 
 import asyncio
 import os
+from functools import partial
 
-from core.logs import logger
+from core.faults import keep_all_running
 from core.model import NodeDescription
 from worker import programs
 from worker.executor.backend import BackendSettings
@@ -16,8 +17,6 @@ from worker.executor.native.network.tasks import TaskNetworks
 from worker.executor.native.pauses import NativePauses
 from worker.executor.native.volume_engine import NativeVolumes
 from worker.executor.native.volumes.tasks import TaskVolumes
-
-log = logger("worker.native")
 
 
 class NativeBackend:
@@ -54,12 +53,8 @@ class NativeBackend:
     async def _keep_up(self) -> None:
         """Run the background work, which must know the existing containers."""
         await self.containers.ready()
-        try:
-            async with asyncio.TaskGroup() as group:
-                group.create_task(self.images.keep_clean())
-                group.create_task(logs.rotate(self.containers.all))
-        except Exception:
-            log.exception("logs are not rotated and images are not cleaned any more: restart the daemon")
+        rotate = partial(logs.rotate, self.containers.all)
+        await keep_all_running({"the clean-up of images": self.images.keep_clean, "the rotation of logs": rotate})
 
 
 async def _is_host_stopping() -> bool:

@@ -9,12 +9,13 @@ import time
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Collection, Coroutine, Sequence
 from contextlib import suppress
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
 from core.clock import SECOND
 from core.defaults import grace_period
+from core.faults import keep_running
 from core.files import make_private_folder
 from core.logs import logger
 from core.model import LogOptions, MountType, RunOptions, Task
@@ -267,7 +268,7 @@ class NativeContainers:
         container.started = True
         if container.check is None and container.is_running:
             container.record_health(True)
-        self._job(self._follow_to_end(container))
+        self._job(keep_running("the watch of a container", lambda: self._follow_to_end(container)))
 
     def _job(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
         job = asyncio.create_task(work)
@@ -277,8 +278,10 @@ class NativeContainers:
 
     async def _follow_to_end(self, container: NativeContainer) -> None:
         if (monitor := container.state.monitor) is not None:
-            check = container.check
-            checking = asyncio.create_task(checks.keep_checking(container, check, self._run_check)) if check else None
+            checking = None
+            if check := container.check:
+                run = partial(checks.keep_checking, container, check, self._run_check)
+                checking = asyncio.create_task(keep_running("a health check", run))
             try:
                 await monitor.wait()
             finally:

@@ -70,8 +70,8 @@ async def do_not_lock(manager: object) -> None:
 async def role(folder: Folder, identity: SimpleNamespace):
     tasks: list[asyncio.Task[None]] = []
 
-    def spawn(work):
-        tasks.append(asyncio.create_task(work))
+    def spawn(name, run):
+        tasks.append(asyncio.create_task(run()))
 
     agent = SimpleNamespace(managers=(), set_managers=lambda addrs: None)
     credentials = SimpleNamespace(identity=identity)
@@ -79,7 +79,7 @@ async def role(folder: Folder, identity: SimpleNamespace):
         credentials, agent, "here:2377", lambda bootstrap: FakeManager(folder), do_not_lock, folder.wipe, spawn, None
     )
     made.certificate_changed()
-    spawn(made.follow())
+    spawn("the role", made.follow)
     await eventually("the manager runs", lambda: made.manager is not None)
     yield made
     await made.stop()

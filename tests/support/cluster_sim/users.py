@@ -8,7 +8,7 @@ from dataclasses import replace
 from random import Random
 
 from core.clock import SECOND
-from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument
+from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 from core.model import (
     Config,
     ConfigReference,
@@ -140,8 +140,15 @@ class Users:
 
     def roll_back(self) -> None:
         service = self._pick()
-        if service is not None and not service.spec.mode.is_job:
+        if service is None or service.spec.mode.is_job:
+            return
+        try:
             self._ask(lambda: self._cluster.roll_back(service.id))
+        except NotFound:
+            assert service.previous_spec is not None
+            existing = {network.id for network in self._networks()}
+            if all(reference.network_id in existing for reference in service.previous_spec.task.networks):
+                raise
 
     def resume(self) -> None:
         """Update the service with the same spec, which resumes a paused update."""

@@ -41,8 +41,7 @@ def test_hanging_daemon_stops_notifying_and_prints_its_stack_when_it_is_ended(tm
                 assert daemon.stdout.readline() == "False\n", "child processes must not inherit the socket"
                 systemd.settimeout(0.2)
                 with pytest.raises(TimeoutError):
-                    for _ in range(1000):  # more than the socket's queue holds
-                        systemd.recv(100)
+                    [systemd.recv(100) for _ in range(1000)]  # more than the socket's queue holds
             finally:
                 daemon.send_signal(signal.SIGALRM)
             assert "in hang" in daemon.stderr.read()

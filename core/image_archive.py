@@ -68,7 +68,10 @@ class _BlobFolder:
         except _MALFORMED as error:
             raise InvalidArgument(f"the image from the engine is damaged: {error!r}") from None
         if not found:
-            raise InvalidArgument("the image from the engine lacks layers: pull or build the image again")
+            raise InvalidArgument(
+                "the image from the engine lacks layers: pull or build it again. If that does not help, first remove "
+                "it and the images that share its layers from the engine, or update the engine"
+            )
         return list(found.values())
 
     def _images(self, document: Any) -> Iterator[SavedImage]:

@@ -58,7 +58,7 @@ _REACH_THE_HOLDERS = (
 )
 _CORRECT_THE_FILE = (
     "correct the image's name in the compose file and deploy the stack again; "
-    "if its registry needs a login, deploy with --with-registry-auth"
+    "if its registry needs a login, or the stored one has expired, deploy with --with-registry-auth"
 )
 _SOLVE = f"solve this problem, or {_KEEP_AWAY}"
 _POWER_LOSS = "its host lost power or was restarted"
@@ -80,7 +80,8 @@ _REMEDIES = {
     "this node cannot set up network": _SOLVE,
     "tasks on this node cannot use networks": _SOLVE,
     _MISSING_IMAGE: "to correct the image's name: pyswarm service update --image NAME {service}; "
-    "if its registry needs a login: pyswarm service update --with-registry-auth {service}",
+    "if its registry needs a login, or the stored one has expired: "
+    "pyswarm service update --with-registry-auth {service}",
     "the pull policy is never": "load the image on {host}, or let nodes pull it: "
     "pyswarm service update --pull '' {service}",
     "the post_start hook": "correct the hook; it runs as soon as the container has started, so it may have to wait for "

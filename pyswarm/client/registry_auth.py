@@ -4,15 +4,38 @@ import base64
 import json
 import os
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
 from core.errors import FailedPrecondition
+from core.image_cache import ON
 from core.images import DOCKER_HUB, registry_of
+from pyswarm.client.connection import Client
 
 _HUB = "https://index.docker.io/v1/"
 _TOKEN_USER = "<token>"  # noqa: S105 - the user name that credential helpers return with an identity token
+_NO_LOGIN = "credentials not found in native keychain"
+"""The response that the protocol of credential helpers prescribes for a registry without a login."""
+_TEMPORARY_USERS = ("AWS", "oauth2accesstoken", "_dcgcloud_token", "gitlab-ci-token")
+"""The user names of short-lived tokens: ECR's, Google's, and those of GitLab's jobs."""
+_GITHUB_JOB = "ghs_"
+"""The start of the token of a job in GitHub Actions."""
+
+Warn = Callable[[str], None]
+
+
+def headers_to_store(client: Client, image: str, warn: Warn) -> Mapping[str, str]:
+    """Return `auth_headers` for a service. Warn if a helper fails, or if nodes will need a token after its expiry."""
+    registry = _server(image)
+    credentials = _credentials(registry, warn)
+    expires = credentials.get("username") in _TEMPORARY_USERS or credentials.get("password", "").startswith(_GITHUB_JOB)
+    if expires and client.get("/swarm")["Spec"].get("ImageCache") != ON:
+        warn(
+            f"WARNING: the login for {registry} is a token that expires. After that, tasks cannot start on a node that "
+            "lacks the image. Run `pyswarm update --image-cache on` now, or log in with credentials that last."
+        )
+    return _header(credentials)
 
 
 def auth_headers(image: str) -> Mapping[str, str]:
@@ -21,7 +44,10 @@ def auth_headers(image: str) -> Mapping[str, str]:
     Without saved credentials, the header is an encoded `{}`. Raises FailedPrecondition if Docker's configuration cannot
     be read.
     """
-    credentials = _credentials(_server(image))
+    return _header(_credentials(_server(image), lambda warning: None))
+
+
+def _header(credentials: Mapping[str, str]) -> Mapping[str, str]:
     encoded = base64.urlsafe_b64encode(json.dumps(credentials, separators=(",", ":")).encode())
     return {"X-Registry-Auth": encoded.decode()}
 
@@ -32,7 +58,7 @@ def _server(image: str) -> str:
     return _HUB if registry == DOCKER_HUB else registry
 
 
-def _credentials(registry: str) -> Mapping[str, str]:
+def _credentials(registry: str, warn: Warn) -> Mapping[str, str]:
     path = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker") / "config.json"
     try:
         config: dict[str, Any] = json.loads(path.read_bytes().strip() or "{}")
@@ -41,16 +67,16 @@ def _credentials(registry: str) -> Mapping[str, str]:
     except (OSError, ValueError):
         raise FailedPrecondition(f"{path} cannot be read: correct it, or log in again with docker login") from None
     try:
-        return _saved_credentials(config, registry)
+        return _saved_credentials(config, registry, warn)
     except (ValueError, KeyError, TypeError, AttributeError):
         raise FailedPrecondition(
             f"the credentials for {registry} in {path} are not readable: log in again with docker login"
         ) from None
 
 
-def _saved_credentials(config: Mapping[str, Any], registry: str) -> Mapping[str, str]:
+def _saved_credentials(config: Mapping[str, Any], registry: str, warn: Warn) -> Mapping[str, str]:
     if helper := (config.get("credHelpers") or {}).get(registry) or config.get("credsStore"):
-        return _from_helper(helper, registry)
+        return _from_helper(helper, registry, warn)
     return _from_entry(_entry(config.get("auths") or {}, registry), registry)
 
 
@@ -77,7 +103,7 @@ def _from_entry(entry: Any, registry: str) -> Mapping[str, str]:
     return found
 
 
-def _from_helper(helper: str, registry: str) -> Mapping[str, str]:
+def _from_helper(helper: str, registry: str, warn: Warn) -> Mapping[str, str]:
     """Return the credentials that docker-credential-HELPER prints, or none if this program fails."""
     try:
         done = subprocess.run([f"docker-credential-{helper}", "get"], input=registry.encode(), capture_output=True)
@@ -87,6 +113,11 @@ def _from_helper(helper: str, registry: str) -> Mapping[str, str]:
             "program, or remove the helper from Docker's config.json"
         ) from None
     if done.returncode:
+        # Helpers print their errors on stdout, which could also hold a part of the credentials' JSON.
+        reason = (done.stdout.partition(b"{")[0].strip() or done.stderr.strip()).decode(errors="replace")
+        if reason != _NO_LOGIN:
+            reason = reason or f"exit code {done.returncode}"
+            warn(f"WARNING: no credentials for {registry} are sent, because docker-credential-{helper} fails: {reason}")
         return {}
     found = json.loads(done.stdout)
     if found["Username"] == _TOKEN_USER:

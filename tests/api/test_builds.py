@@ -101,6 +101,11 @@ async def test_unchanged_files_are_built_once_for_all_machines_and_a_change_is_p
     assert project.images() == first
 
 
+async def test_auto_says_why_it_skips_an_installed_docker(project):
+    output = await project.deploy()
+    assert re.search(r"Not using this machine's docker command: .*no-engine\.sock", output)
+
+
 async def test_failed_build_changes_no_service(project, cluster):
     await project.deploy()
     before = cluster.services

@@ -1,6 +1,8 @@
 """How `stack deploy` creates and updates services."""
 
 import asyncio
+import base64
+import json
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -53,9 +55,32 @@ async def test_digest_is_requested_once_per_image_and_kept_if_the_registry_fails
     assert await deploy() == ""
     assert engine.asked.count(f"GET {REGISTRY}") == 1
     del engine.responses[REGISTRY]
-    assert (await deploy()).count("could not be accessed on a registry") == 1
+    warning = await deploy()
+    assert warning.count("could not be accessed on a registry") == 1
+    assert "versions of the image.\nReason: No such thing: " in warning
     images = {service.spec.task.container.image for service in cluster.store.services()}
     assert images == {f"busybox:latest@sha256:{'1' * 64}"}
+
+
+@pytest.mark.parametrize(("login", "count"), [("AWS:hidden", 1), ("octocat:ghs_hidden", 1), ("octocat:ghp_hidden", 0)])
+async def test_token_that_expires_gets_one_warning_unless_the_cluster_caches_images(
+    cluster: MemoryCluster, socket_path: Path, tmp_path: Path, login: str, count: int
+) -> None:
+    auths = {"r.example": {"auth": base64.b64encode(login.encode()).decode()}}
+    (tmp_path / "config.json").write_text(json.dumps({"auths": auths}))
+    (tmp_path / "shop.yml").write_text("services: {web: {image: r.example/web}, db: {image: r.example/db}}")
+    deploy = ("stack", "deploy", "--detach", "--with-registry-auth", "-c", str(tmp_path / "shop.yml"), "shop")
+    pyswarm = PyswarmCli(socket_path)
+
+    async def warnings(*command: str) -> int:
+        result = await pyswarm.run(*command, environment={"DOCKER_CONFIG": str(tmp_path)})
+        assert (result.exit, "hidden" in result.stderr) == (0, False)
+        return result.stderr.count("pyswarm update --image-cache on")
+
+    assert await warnings(*deploy) == count
+    assert await warnings("service", "update", "-d", "--with-registry-auth", "shop_web") == count
+    await pyswarm("update", "--image-cache", "on")
+    assert await warnings(*deploy) == 0
 
 
 async def test_plan_takes_the_flags_of_deploy_and_shows_a_new_digest(

@@ -104,4 +104,4 @@ def _snapshot(entry: Mapping[str, Any]) -> BackupSnapshot:
     sizes = [int(tag.removeprefix(SIZE_TAG)) for tag in tags if re.fullmatch(f"{SIZE_TAG}[0-9]{{1,18}}", tag)]
     at = (datetime.fromisoformat(entry["time"]) - EPOCH) // timedelta(microseconds=1) * 1000
     own_tag = next((tag for tag in tags if not tag.startswith(SIZE_TAG)), "")
-    return BackupSnapshot(entry["short_id"], at, max(sizes, default=0), own_tag)
+    return BackupSnapshot(entry["id"][:8], at, max(sizes, default=0), own_tag)

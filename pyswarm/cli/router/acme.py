@@ -18,7 +18,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 _NONE = "none"
 _TEXTS = {
     "directory": ("Directory", "URL", "Directory of the authority (default Let's Encrypt). Needs new consent."),
-    "email": ("Email", "ADDRESS", "Address for the authority's messages."),
+    "email": ("Email", "ADDRESS", "Contact for the account. Let's Encrypt sends no warnings of expiry."),
     "ca": ("CA", "FILE", "Root certificate of a private authority's HTTPS server."),
     "eab-key-id": ("EABKeyID", "ID", "Key id of an external account binding."),
     "eab-secret": ("EABSecret", "SECRET", "Secret with the HMAC key of the external account binding."),

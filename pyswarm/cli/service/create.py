@@ -28,7 +28,7 @@ from pyswarm.client.deployment.images import pin_image
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.formatting import tagged_image_name
-from pyswarm.client.registry_auth import auth_headers
+from pyswarm.client.registry_auth import headers_to_store
 from pyswarm.client.workloads import main_of
 
 _ADJECTIVES = "brave calm clever eager fair gentle happy keen kind lively merry nimble proud quick sharp steady wise"
@@ -83,7 +83,8 @@ def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: A
     add_references(client, spec["TaskTemplate"]["ContainerSpec"], given)
     template = spec["TaskTemplate"]
     change_networks(client, spec, given["network"], ())
-    headers = auth_headers(template["ContainerSpec"]["Image"]) if given["with_registry_auth"] else {}
+    image = template["ContainerSpec"]["Image"]
+    headers = headers_to_store(client, image, Console().warn) if given["with_registry_auth"] else {}
     warning = "" if given["no_resolve_image"] else pin_image(client, template, headers)
     if given["dry_run"]:
         print_explanation(client.post("/pyswarm/services/dry-run", spec), is_dry_run=True)

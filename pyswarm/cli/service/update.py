@@ -20,7 +20,7 @@ from pyswarm.cli.service.workloads import check_scalable
 from pyswarm.client.connection import Client, path_to
 from pyswarm.client.deployment.images import pin_image
 from pyswarm.client.deployment.service_calls import send_update
-from pyswarm.client.registry_auth import auth_headers
+from pyswarm.client.registry_auth import headers_to_store
 from pyswarm.client.workloads import main_of
 
 _ALLOWED_WITH_ROLLBACK = frozenset({"rollback", "detach", "quiet"})
@@ -62,7 +62,8 @@ def update(client: Client, /, service: str, **given: Any) -> None:
     template = current["Spec"]["TaskTemplate"]
     warnings += change_networks(client, current["Spec"], given["network_add"], given["networks_to_remove"])
     add_references(client, template["ContainerSpec"], given)
-    headers = auth_headers(template["ContainerSpec"]["Image"]) if given["with_registry_auth"] else {}
+    image = template["ContainerSpec"]["Image"]
+    headers = headers_to_store(client, image, Console().warn) if given["with_registry_auth"] else {}
     if given["image"] is not None and not given["no_resolve_image"]:
         warnings.append(pin_image(client, template, headers))
     if given["route_add"]:

@@ -13,11 +13,12 @@ from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.images import registry_path
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.sending import image_of, registry_headers
+from pyswarm.client.deployment.sending import image_of
 from pyswarm.client.errors import ApiError, unless_not_found
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.inputs import dockerfile_of
 from pyswarm.client.images.upload import IMAGES
+from pyswarm.client.registry_auth import auth_headers
 
 
 class Lookup(Enum):
@@ -120,7 +121,7 @@ def _runs(service: Json | None, built: str, image: str) -> Runs:
 
 def _look_up(client: Client, image: str, with_registry_auth: bool) -> Lookup:
     try:
-        client.get(registry_path(image), headers=registry_headers(image, with_registry_auth))
+        client.get(registry_path(image), headers=auth_headers(image) if with_registry_auth else {})
     except ApiError as error:
         return lookup_for(error)
     return Lookup.FOUND

@@ -130,7 +130,7 @@ def _undo(
     reporter: Reporter,
 ) -> None:
     """Restore the services' `earlier` specs. Remove the networks, secrets and configs that are not in `known`."""
-    restore(client, plan_restoration(client, stack, earlier, options.with_registry_auth), reporter)
+    restore(client, plan_restoration(client, stack, earlier, options.with_registry_auth, reporter), reporter)
     wait_until_restored(client, stack, earlier, before, reporter)
     for collection in SUPPORTING_COLLECTIONS:
         new = [item for item in objects_of(client, collection, stack) if name_of(item) not in known[collection]]

@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 from core.run_options import NEVER
 from pyswarm.client.connection import Client, Json
-from pyswarm.client.errors import ApiError
+from pyswarm.client.errors import DAEMON_PREFIX, ApiError
 
 
 def registry_path(image: str) -> str:
@@ -29,12 +29,13 @@ def pin_image(client: Client, template: Json, headers: Mapping[str, str]) -> str
         return ""
     try:
         found = client.get(registry_path(image), headers=headers)
-    except ApiError:
+    except ApiError as error:
         return (
             f"image {image} could not be accessed on a registry to record\n"
             f"its digest. Each node will access {image} independently,\n"
             "possibly leading to different nodes running different\n"
             "versions of the image.\n"
+            f"Reason: {error.message.removeprefix(DAEMON_PREFIX)}\n"
         )
     if "@" not in image:
         container["Image"] = f"{image}@{found['Descriptor']['digest']}"

@@ -58,7 +58,7 @@ def roll_back_stack(
         raise OperationFailed(
             f"no earlier state of {stack} is stored: the stack has not changed since `pyswarm stack deploy` created it"
         )
-    restoration = plan_restoration(client, stack, record.specs, with_registry_auth)
+    restoration = plan_restoration(client, stack, record.specs, with_registry_auth, reporter)
     has_changes = bool(restoration.removed or restoration.specs)
     if not has_changes:
         reporter.info(f"{stack} is in its earlier state already")
@@ -74,7 +74,9 @@ def roll_back_stack(
         write_record(client, stack, Record(undone))
 
 
-def plan_restoration(client: Client, stack: str, specs: Specs, with_registry_auth: bool) -> Restoration:
+def plan_restoration(
+    client: Client, stack: str, specs: Specs, with_registry_auth: bool, reporter: Reporter
+) -> Restoration:
     """Return the changes that lead to `specs`. Change nothing.
 
     Raise OperationFailed if `specs` refer to a network, secret or config that was removed, and InvalidArgument if
@@ -88,7 +90,9 @@ def plan_restoration(client: Client, stack: str, specs: Specs, with_registry_aut
             f"{', '.join(missing)}. Deploy the earlier files instead"
         )
     port_holders(list(changed.values()), existing)  # raises InvalidArgument
-    headers = {name: registry_headers(image_of(spec), with_registry_auth) for name, spec in changed.items()}
+    headers = {
+        name: registry_headers(client, image_of(spec), with_registry_auth, reporter) for name, spec in changed.items()
+    }
     removed = [existing[name] for name, spec in specs.items() if spec is None and name in existing]
     check_routes(client, list(changed.values()), [service["Spec"]["Name"] for service in removed])
     return Restoration(existing, removed, list(changed.values()), headers)

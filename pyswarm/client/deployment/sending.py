@@ -14,7 +14,7 @@ from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import has_routes
 from pyswarm.client.deployment.service_calls import send_update
 from pyswarm.client.errors import ApiError, OperationFailed
-from pyswarm.client.registry_auth import auth_headers
+from pyswarm.client.registry_auth import headers_to_store
 from pyswarm.client.workloads import with_kept_count
 
 Headers = Mapping[str, str]
@@ -51,7 +51,7 @@ def prepare_services(
 
     pulling = [service for service in services if service["Name"] not in built]
     images = {image_of(service) for service in pulling}
-    headers = {image: registry_headers(image, options.with_registry_auth) for image in images}
+    headers = {image: registry_headers(client, image, options.with_registry_auth, reporter) for image in images}
     by_service = {service["Name"]: headers.get(image_of(service), {}) for service in services}
     users: dict[str, list[Json]] = {}
     mode = options.resolve_image
@@ -75,9 +75,9 @@ def prepare_services(
     return by_service
 
 
-def registry_headers(image: str, with_registry_auth: bool) -> Headers:
+def registry_headers(client: Client, image: str, with_registry_auth: bool, reporter: Reporter) -> Headers:
     """Return the headers with the registry's saved credentials, or no headers if `with_registry_auth` is false."""
-    return auth_headers(image) if with_registry_auth else {}
+    return headers_to_store(client, image, reporter.warn_once) if with_registry_auth else {}
 
 
 def image_of(service: Json) -> str:

@@ -1,5 +1,6 @@
 """Chooses where images are built, builds them for their platforms, and finds stored builds of the same inputs."""
 
+import shutil
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
@@ -116,6 +117,8 @@ class Building:
         except FailedPrecondition as error:
             if self._choice == "client":
                 raise FailedPrecondition(f"this machine cannot build: {error.message}") from None
+            if shutil.which("docker"):
+                self._reporter.info(f"Not using this machine's docker command: {error.message}")
             return [_with_engine(node)]
         return [own, node] if self._choice == "auto" and node.has_engine else [own]
 

@@ -120,7 +120,7 @@ def _make(
         _copy_file(client, step, item, data)
     else:
         spec = stopped(translated(state, step.name), origin(state, step.name))
-        headers = registry_headers(image_of(spec), with_auth)
+        headers = registry_headers(client, image_of(spec), with_auth, reporter)
         if step.action is Action.CREATE:
             client.post("/services/create", spec, headers=headers)
         else:
@@ -155,7 +155,8 @@ def _store_credentials(client: Client, state: State, made: Sequence[Step], repor
     for name in state.swarm.services:
         if state.phase(name) is Phase.COPIED and ("service", name) not in written:
             copy = state.own.services[name]
-            send_update(client, copy, reporter, headers=auth_headers(image_of(copy["Spec"])))
+            headers = registry_headers(client, image_of(copy["Spec"]), True, reporter)
+            send_update(client, copy, reporter, headers=headers)
 
 
 def _warn_of_lost_settings(state: State, made: Sequence[Step], reporter: Reporter) -> None:

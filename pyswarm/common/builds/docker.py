@@ -33,7 +33,8 @@ class Docker:
     def __init__(self, environment: Mapping[str, str]) -> None:
         self._environment = dict(environment)
         found = (shutil.which("docker", path=folder) for folder in os.get_exec_path(environment))
-        self._programs = list(dict.fromkeys(os.path.realpath(path) for path in found if path and os.path.isabs(path)))
+        # OrbStack's and the snap's `docker` are links to programs that act on the name by which they are called.
+        self._programs = list({os.path.realpath(path): path for path in found if path and os.path.isabs(path)}.values())
         self._process: subprocess.Popen[bytes] | None = None
         self._is_cancelled = False
         self._lock = threading.Lock()
@@ -58,7 +59,7 @@ class Docker:
         if not has_buildkit:
             output(f"WARNING: this build runs without BuildKit, which many Dockerfiles need: {_ADVICE}")
         earlier = self.run("image", "ls", "--quiet", "--no-trunc", tags[0])
-        with tempfile.TemporaryDirectory(prefix="pyswarm-build-") as folder:
+        with tempfile.TemporaryDirectory(prefix="pyswarm-build-", dir=_folder_for(program)) as folder:
             dockerfile = Path(folder, "Dockerfile")
             dockerfile.write_bytes(recipe.dockerfile.encode())
             # This file replaces the context's `.dockerignore`, unless it is empty.
@@ -163,6 +164,12 @@ class Docker:
                 yield process
             finally:
                 process.terminate()
+
+
+def _folder_for(program: str) -> Path | None:
+    """Return a folder for temporary files that `program` can read, or None for the default. A snap has its own /tmp."""
+    folder = Path("~/snap/docker/common").expanduser()
+    return folder if Path(program).resolve().name == "snap" and folder.is_dir() else None
 
 
 def _supported(arguments: Sequence[str], known: set[str], output: Output) -> Iterator[str]:

@@ -136,7 +136,9 @@ def test_15_a_short_lived_certificate_is_renewed_under_load_and_outlasts_a_faile
             wait_for("a renewal", lambda: seen.add(served(node, name, pebble)) or len(seen) == 2)
             pebble.point(name)
             wait_for("a failed renewal", lambda: "no A or AAAA record" in cluster.pyswarm("m1", "cert", "ls"))
-            assert (served(node, name, pebble) in seen, pebble.orders) == (True, 2)
+            # The third order was made in spite of the failed check. The authority's refusal then starts a backoff.
+            assert "Without this check" in cluster.api("m1").get(f"/pyswarm/certificates/{name}")["Error"]
+            assert (served(node, name, pebble) in seen, pebble.orders) == (True, 3)
             pebble.point(name, node.address)
             wait_for("another renewal", lambda: seen.add(served(node, name, pebble)) or len(seen) == 3)
         finally:

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from core.errors import FailedPrecondition
-from pyswarm.client.registry_auth import auth_headers
+from pyswarm.client.connection import Client
+from pyswarm.client.registry_auth import auth_headers, headers_to_store
 
 HUB = "https://index.docker.io/v1/"
 
@@ -81,3 +82,23 @@ def test_errors_reveal_no_credentials(config, text):
         auth_headers("h:1/app")
     assert "log in again" in refused.value.message
     assert "no base64" not in refused.value.message
+
+
+@pytest.mark.parametrize(
+    ("script", "reason"),
+    [
+        ("echo 'the keychain is locked'", "the keychain is locked"),
+        ("echo 'the session has expired' >&2", "the session has expired"),
+        ("""echo '{"Secret": "hidden"}'""", "exit code 1"),
+        ("echo 'credentials not found in native keychain'", ""),
+    ],
+)
+def test_failed_helper_gives_a_warning_with_its_reason(config, tmp_path, monkeypatch, script, reason):
+    helper = tmp_path / "docker-credential-vault"
+    helper.write_text(f"#!/bin/sh\n{script}\nexit 1\n")
+    helper.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    config.write_text(json.dumps({"credsStore": "vault"}))
+    warnings = []
+    assert headers_to_store(Client(f"unix://{tmp_path}/none"), "h:1/app", warnings.append) == auth_headers("h:1/app")
+    assert [text.partition("docker-credential-vault fails: ")[2] for text in warnings] == ([reason] if reason else [])

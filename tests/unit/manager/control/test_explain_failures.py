@@ -68,7 +68,8 @@ def failures(explanation: Explanation) -> dict[str, str]:
             "image ngnix:1 is not on this node and cannot be pulled: not found",
             TaskState.REJECTED,
             "to correct the image's name: pyswarm service update --image NAME web; "
-            "if its registry needs a login: pyswarm service update --with-registry-auth web",
+            "if its registry needs a login, or the stored one has expired: "
+            "pyswarm service update --with-registry-auth web",
         ),
         (
             'invalid mount config for type "bind": bind source path does not exist: /data',

@@ -182,8 +182,11 @@ class NodeApi(Protocol):
         """Join a cluster, and wait for a session with a manager. Raise AlreadyInSwarm if already in a cluster."""
         ...
 
-    async def leave(self, force: bool) -> None:
-        """Raise NotInSwarm if the node is in no cluster. Raise Unavailable if a manager leaves without `force`."""
+    async def leave(self, force: bool) -> Sequence[str]:
+        """Leave the cluster, and return warnings about data that stays.
+
+        Raise NotInSwarm if the node is in no cluster. Raise Unavailable if a manager leaves without `force`.
+        """
         ...
 
     async def unlock(self, key: str) -> None:

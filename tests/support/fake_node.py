@@ -111,7 +111,7 @@ class FakeNode:
         self.local = LocalNode(node.id, node.status.addr, "active", is_manager=True)
         return node.id
 
-    async def leave(self, force: bool) -> None:
+    async def leave(self, force: bool) -> list[str]:
         if self.local.state == "inactive":
             raise NotInSwarm
         if self.local.is_manager and not force:
@@ -121,6 +121,7 @@ class FakeNode:
                 "Use `--force` to suppress this message."
             )
         self.cluster, self.local = None, LocalNode()
+        return []
 
     def restart(self) -> None:
         """Restart the node. With autolock, it is locked until `unlock` is called."""

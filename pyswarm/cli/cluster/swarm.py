@@ -338,8 +338,10 @@ def _print_progress(client: Client, done: threading.Event) -> None:
 @click.pass_obj
 def leave(client: Client, force: bool) -> None:
     require_one_node(client, "leave")
-    client.post("/swarm/leave", query={"force": force})
+    response = client.post("/swarm/leave", query={"force": force})
     click.echo("Node left the swarm.")
+    for warning in (response or {}).get("Warnings", ()):
+        print_text(f"WARNING: {warning}", err=True)
 
 
 @command("update", "Update the cluster's settings.")

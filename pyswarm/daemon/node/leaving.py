@@ -9,11 +9,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from core.clock import SteadyClock
 from core.errors import FailedPrecondition, PyswarmError
+from core.faults import describe
 from core.logs import logger
+from core.units import format_size
 from core.words import shortened
 from identity.files import load_identity
 from identity.model import NodeIdentity
@@ -31,6 +34,10 @@ from worker.network.node import remove_networks
 from worker.project_files.subpaths import Subpaths
 from worker.reporter import Reporter
 from worker.secrets_and_configs import SecretsAndConfigs
+from worker.volumes.disk import COPIES, Disk
+from worker.volumes.engine import VolumesFolder
+from worker.volumes.interfaces import VolumeError
+from worker.volumes.local_copy import size_of
 from worker.worker import Worker
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
@@ -91,6 +98,29 @@ def wipe_state(state: StateDir) -> None:
         Subpaths(state.subpaths).sweep(())
         state.subpaths.rmdir()
     state.wipe()
+
+
+async def remaining_copies(config: DaemonConfig, state: StateDir) -> list[str]:
+    """Return a warning for each folder with copies of a volume. Call this after the node has left."""
+    backend = backend_of(config, state, cluster_id="", node_id="")
+    try:
+        async with asyncio.timeout(_ENGINE_SECONDS):
+            folders = await asyncio.to_thread(_folders_of_copies, await backend.volumes.folder())
+            return [
+                f"{format_size(await size_of(folder))} of a volume's copies stay in {folder}: delete this folder if "
+                "you do not need them"
+                for folder in folders
+            ]
+    except (VolumeError, OSError) as error:
+        return [f"copies of volumes may stay in {COPIES}, beside the folder of volumes: {describe(error)}"]
+    finally:
+        await backend.close()
+
+
+def _folders_of_copies(volumes: VolumesFolder) -> list[Path]:
+    disk = Disk(volumes)
+    copies = [disk.copy_folder(copy.name, copy.id) for copy in disk.copies()]
+    return sorted({folder.parent for folder in (*copies, *disk.trash())})
 
 
 def leave_warning(manager: Manager) -> str:

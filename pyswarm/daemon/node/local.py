@@ -28,7 +28,7 @@ from pyswarm.daemon.node.engine import engine_info
 from pyswarm.daemon.node.failed_start import report_failed_start
 from pyswarm.daemon.node.joining import join_cluster
 from pyswarm.daemon.node.keychain import load_keychain
-from pyswarm.daemon.node.leaving import last_copies_warning, leave_warning, take_down, wipe_state
+from pyswarm.daemon.node.leaving import last_copies_warning, leave_warning, remaining_copies, take_down, wipe_state
 from pyswarm.daemon.node.member import Member
 from pyswarm.daemon.node.state import StateDir
 from pyswarm.daemon.node_api import (
@@ -228,7 +228,7 @@ class LocalNodeApi:
         except OSError as error:
             raise self._disk_failed(error) from error
 
-    async def leave(self, force: bool) -> None:
+    async def leave(self, force: bool) -> Sequence[str]:
         async with self._change_lock:
             if self._member is None and not self._error and not self._locked:
                 raise NotInSwarm
@@ -246,6 +246,7 @@ class LocalNodeApi:
             wipe_state(self._state)
             self._error, self._locked, self._unlock_key = "", False, b""
             log.info("the node left its cluster")
+            return await remaining_copies(self._config, self._state)
 
     async def stop(self) -> None:
         """Stop the agent and the manager. Containers and published ports are not affected."""

@@ -2,7 +2,7 @@
 
 from aiohttp import web
 
-from pyswarm.common.http import read_body
+from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.request import NODE, flag
 from pyswarm.daemon.http.response import done
 from pyswarm.daemon.wire.joining import read_join
@@ -14,5 +14,5 @@ async def join(request: web.Request) -> web.Response:
 
 
 async def leave(request: web.Request) -> web.Response:
-    await request.app[NODE].leave(flag(request, "force"))
-    return done()
+    warnings = await request.app[NODE].leave(flag(request, "force"))
+    return json_response({"Warnings": warnings}) if warnings else done()

@@ -51,7 +51,7 @@ class Host:
         state.save(Membership("192.0.2.1", ""))
         save(state.certificates, NodeKeys(self.credentials.bundle), UNLOCK_KEY)
         engine.responses |= {
-            "/info": {},
+            "/info": {"DockerRootDir": str(state.path.parent)},
             "/containers/json": [
                 {"Id": CONTAINER, "Names": [NAME], "Labels": self.labels, "State": "running", "Status": "Up"}
             ],
@@ -144,7 +144,7 @@ async def test_node_without_certificate_keeps_containers_and_logs_how_to_remove_
     with capture_logs() as logged:
         await host.node.leave(force=True)
     await resuming
-    assert host.engine.asked == []
+    assert host.changes() == container_filters(host.engine) == []
     assert "docker ps --all --filter label=io.pyswarm.cluster" in logged[0]["advice"]
     assert not await relay_runs(host)
     assert host.remaining_files() == {"lock"}

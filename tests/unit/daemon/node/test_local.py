@@ -106,6 +106,13 @@ async def test_node_outside_a_cluster_is_inactive(world: World) -> None:
         await world.node.leave(force=True)
 
 
+async def test_leave_says_so_if_it_cannot_look_for_copies_of_volumes(world: World) -> None:
+    await world.node.join(JoinRequest())
+    (warning,) = await world.node.leave(force=False)
+    assert "may stay in pyswarm-copies" in warning
+    assert "cannot connect to the Docker Engine" in warning
+
+
 async def test_init_makes_the_node_a_manager(world: World) -> None:
     world.member = FakeMember(managers=1)
     assert await world.node.init(InitRequest()) == "n1"

@@ -6,11 +6,13 @@ import json
 import os
 import shlex
 import signal
-from contextlib import AsyncExitStack, closing
+import subprocess
+from contextlib import AsyncExitStack, asynccontextmanager, closing
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import aiohttp
+import psutil
 import pytest
 
 from core.errors import PyswarmError
@@ -198,6 +200,49 @@ async def test_users_own_settings_for_logins_do_not_disturb(hosts):
     long_folder = hosts.laptop.folder / ("x" * 100)
     long_folder.mkdir()
     assert "Leader" in (await hosts.run("-H", m1, "node", "ls", environment={"TMPDIR": str(long_folder)})).stdout
+
+
+@asynccontextmanager
+async def users_own_login(hosts: Hosts, name: str):
+    """Keep a login open that other calls of ssh can share."""
+    control = hosts.laptop.environment["TMPDIR"] + "/shared"
+    hosts.laptop.configure(name, "ControlMaster auto", f"ControlPath {control}-%r-%%")
+    ssh = [hosts.laptop.folder / "bin/ssh", "-N", f"root@{name}"]
+    with subprocess.Popen(ssh, stdin=subprocess.DEVNULL) as login:  # noqa: ASYNC220
+        try:
+            await eventually("the user has logged in", Path(f"{control}-root-%").exists)
+            yield login
+        finally:
+            login.kill()
+
+
+def listening_sockets(pid: int) -> int:
+    return len({found.laddr for found in psutil.Process(pid).net_connections("unix") if found.laddr})
+
+
+async def test_commands_share_the_users_open_login_and_leave_nothing_in_it(hosts):
+    m1 = await hosts.add("m1")
+    async with users_own_login(hosts, "m1") as login:
+        for _ in range(2):
+            assert "Leader" in (await hosts.run("-H", m1, "node", "ls")).stdout
+        with hosts.laptop.start("-H", m1, "events") as events:
+            await eventually("the tunnel is open", lambda: listening_sockets(login.pid) == 2)
+            events.kill()
+        await eventually("only the control socket is left", lambda: listening_sockets(login.pid) == 1)
+        assert (hosts.sshd["m1"].logins, login.poll()) == (1, None)
+    assert "Leader" in (await hosts.run("-H", m1, "node", "ls")).stdout, "the killed ssh has left its socket"
+
+
+async def test_command_logs_in_if_the_users_open_login_does_not_reach_the_daemon(hosts):
+    m1 = await hosts.add("m1", NO_FORWARDING)
+    async with users_own_login(hosts, "m1"):
+        assert "Leader" in (await hosts.run("-H", m1, "node", "ls")).stdout
+    assert hosts.sshd["m1"].logins == 2
+
+
+async def test_refused_connection_names_a_limit_of_logins(hosts):
+    hosts.laptop.configure("m1", "HostName 127.0.0.1", f"Port {free_port()}", "ProxyCommand none")
+    assert "`ufw limit ssh`" in (await hosts.run("-H", "ssh://m1", "node", "ls")).stderr
 
 
 async def test_completion_logs_in_but_never_prompts(hosts):

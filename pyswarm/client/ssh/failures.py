@@ -10,7 +10,10 @@ _ADVICE = {
     "Host key verification failed": "Run `{ssh}` once in a terminal to check and accept the host key.",
     "Permission denied": "Check the user name, and give the host your key, for example with `ssh-copy-id`.",
     "Could not resolve hostname": "Check the host name.",
-    "Connection refused": "Check that an SSH server runs on the host, and the port.",
+    "Connection refused": (
+        "Check that an SSH server runs on the host, and the port. If it worked a moment ago, a firewall may limit "
+        "logins, as `ufw limit ssh` does: wait 30 s, and let commands share one login (see docs/remote.md)."
+    ),
     "timed out": "Check that the host is on, and that no firewall blocks SSH.",
     "No route to host": "Check that the host is on.",
 }

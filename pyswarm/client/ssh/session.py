@@ -1,6 +1,7 @@
 """One SSH login, over which commands run and sockets are forwarded."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -45,6 +46,8 @@ exec 3<&0
 supervise <&3 2>/dev/null &
 exec "$@" </dev/null >/dev/null 3<&-
 """
+_AT_THE_END = '''trap '' INT QUIT HUP TERM; read -r _ || rm -rf -- "$1"; shift; exec "$@"'''
+"""Runs a command when its input ends. Like `supervise`, it removes the folder if this process is killed."""
 
 
 def private_folder() -> "tempfile.TemporaryDirectory[str]":
@@ -73,9 +76,7 @@ class Session:
         options = [*_OPTIONS, f"ConnectTimeout={timeout}", *(() if may_prompt else ("BatchMode=yes",))]
         command = [
             *("ssh", "-N", "-a", "-x", "-S", str(self._control), *(f"-o{option}" for option in options)),
-            *(("-l", address.user) if address.user else ()),
-            *(("-p", str(address.port)) if address.port else ()),
-            *("--", address.host),
+            *_destination(address),
         ]
         with self._log.open("wb") as log:
             self._process = subprocess.Popen(
@@ -96,21 +97,16 @@ class Session:
 
     def command(self, remote: str) -> list[str]:
         """Return the command line that runs the shell command `remote` on the host."""
-        return [*self._client(), "-T", "--", self.address.host, remote]
+        return [*_client(self._control), "-T", "--", self.address.host, remote]
 
     def forward(self, local: str) -> None:
         """Forward the connections to the new socket `local` to the address's socket, if the server allows it."""
-        request = [*self._client(), "-O", "forward", "-L", f"{local}:{self.address.socket}", "--", self.address.host]
-        subprocess.run(request, stdin=subprocess.DEVNULL, capture_output=True)
+        _succeeds(_request(self._control, "forward", "-L", f"{local}:{self.address.socket}"))
 
     def close(self) -> None:
         """End the login, and wait until ssh has ended."""
         with suppress(ValueError):  # it is closed already
             self._process.communicate(b"\n")
-
-    def _client(self) -> list[str]:
-        # Without the ProxyCommand, ssh would log in again if it cannot use the control socket.
-        return ["ssh", "-F", os.devnull, "-S", str(self._control), "-oProxyCommand=false"]
 
     def _wait_for_login(self, shows_messages: bool) -> None:
         start, shown = time.monotonic(), 0
@@ -122,3 +118,56 @@ class Session:
                 sys.stderr.write(printable(output[shown:]))
                 shown = len(output)
             time.sleep(_POLL)
+
+
+class SharedLogin:
+    """Forwards the new socket `local` over a login that the user's ssh keeps open at the socket `control`."""
+
+    def __init__(self, address: SshAddress, control: Path, local: str) -> None:
+        self._control = control
+        forwarding = ("-L", f"{local}:{address.socket}")
+        self._canceller = subprocess.Popen(
+            ["/bin/sh", "-c", _AT_THE_END, "pyswarm", Path(local).parent, *_request(control, "cancel", *forwarding)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
+        Path(local).unlink(missing_ok=True)
+        _succeeds(_request(control, "forward", *forwarding))
+
+    @property
+    def is_open(self) -> bool:
+        return _succeeds(_request(self._control, "check"))
+
+    def close(self) -> None:
+        """End the forwarding. The login stays open."""
+        self._canceller.communicate(b"\n")
+
+
+def users_control_socket(address: SshAddress) -> Path | None:
+    """Return the socket that the user's configuration names as ControlPath for `address`, if it exists."""
+    with suppress(FileNotFoundError):  # `Session` reports that ssh is missing
+        settings = subprocess.run(["ssh", "-G", *_destination(address)], stdin=subprocess.DEVNULL, capture_output=True)
+        found = re.search(rb"(?m)^controlpath (.+)", settings.stdout)
+        if found and os.path.exists(found[1]):
+            return Path(os.fsdecode(found[1]))
+    return None
+
+
+def _destination(address: SshAddress) -> list[str]:
+    user, port = ("-l", address.user) if address.user else (), ("-p", str(address.port)) if address.port else ()
+    return [*user, *port, "--", address.host]
+
+
+def _client(control: Path) -> list[str]:
+    # Without the ProxyCommand, ssh would log in again if it cannot use the control socket.
+    return ["ssh", "-F", os.devnull, "-S", str(control).replace("%", "%%"), "-oProxyCommand=false"]
+
+
+def _request(control: Path, *request: str) -> list[str]:
+    """Return the command line that sends a request to the login at `control`. ssh needs a host, but ignores it."""
+    return [*_client(control), "-O", *request, "host"]
+
+
+def _succeeds(command: list[str]) -> bool:
+    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True).returncode == 0

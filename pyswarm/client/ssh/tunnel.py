@@ -9,7 +9,7 @@ from core.errors import FailedPrecondition, PyswarmError
 from pyswarm.client.errors import CannotConnect
 from pyswarm.client.ssh.address import SshAddress
 from pyswarm.client.ssh.dialer import Dialer
-from pyswarm.client.ssh.session import CONNECT_TIMEOUT, Session, private_folder
+from pyswarm.client.ssh.session import CONNECT_TIMEOUT, Session, SharedLogin, private_folder, users_control_socket
 from pyswarm.client.unix_http import UnixConnection, pinged
 
 FAILOVER_TIMEOUT = 5
@@ -34,7 +34,7 @@ class Tunnel:
         self._timeout = FAILOVER_TIMEOUT if len(addresses) > 1 else CONNECT_TIMEOUT
         self._lock = threading.RLock()
         self._folder: TemporaryDirectory[str] | None = None
-        self._session: Session | None = None
+        self._session: Session | SharedLogin | None = None
         self._dialer: Dialer | None = None
         self._idle: list[UnixConnection] = []
 
@@ -103,15 +103,23 @@ class Tunnel:
         )
 
     def _log_in(self, address: SshAddress, path: str) -> None:
-        self._session = Session(address, Path(path).parent, self._may_prompt, self._timeout)
-        self._session.forward(path)
-        # sshd does not say why it refuses a forwarded connection. The remote command works, or tells the reason.
-        if connection := pinged(path, self._timeout):
-            self.release(connection)
-        else:
-            self._dialer = Dialer(self._session, path)
+        if control := users_control_socket(address):
+            self._session = SharedLogin(address, control, path)
+        # The user's login may be stale, or older than the user's membership in the socket's group.
+        if not (control and self._reaches_daemon(path, FAILOVER_TIMEOUT)):
+            self._log_out()
+            self._session = Session(address, Path(path).parent, self._may_prompt, self._timeout)
+            self._session.forward(path)
+            # sshd does not say why it refuses a forwarded connection. The remote command works, or tells the reason.
+            if not self._reaches_daemon(path, self._timeout):
+                self._dialer = Dialer(self._session, path)
         if self._check is not None:
             self._check(address, path)
+
+    def _reaches_daemon(self, path: str, timeout: int) -> bool:
+        if connection := pinged(path, timeout):
+            self.release(connection)
+        return connection is not None
 
     def _log_out(self) -> None:
         for part in (*self._idle, self._dialer, self._session):

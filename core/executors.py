@@ -6,6 +6,10 @@ from typing import Any
 DOCKER, NATIVE = "docker", "native"
 EXECUTOR_LABEL = "pyswarm.executor"
 """The engine label that a native node reports. Unlike a new field, it reaches managers of all versions."""
+DOCKER_SNAP = (
+    "Docker is installed as a snap, which cannot mount pyswarm's files, and conflicts with a second engine. Save its "
+    "data, run `snap remove docker`, and install the package docker.io; or use --executor native"
+)
 
 
 def executor_of(info: Mapping[str, Any]) -> str:

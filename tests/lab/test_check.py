@@ -13,9 +13,11 @@ import pytest
 
 from core.ports import DATA_PATH_PORT
 from tests.support.api_server import serve
+from tests.support.engine import PrivateEngine
 from tests.support.fake_engine import FakeEngine
 from tests.support.fake_node import FakeNode
 from tests.support.namespaces import Hosts, Namespace, run, udp_server
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab
 
@@ -84,6 +86,17 @@ async def test_check_finds_problems_on_this_machine_and_on_the_way_to_another_ma
     tcp, udp = found["reach error"]
     assert "`ufw allow 7947/tcp`" in tcp
     assert "`ufw allow 4789/udp`" in udp
+
+
+@pytest.mark.parametrize(("runtime", "status"), [("runc", "ok"), ("broken", "error")])
+async def test_check_starts_a_container_and_leaves_none(hosts, tmp_path, runtime, status):
+    options = f"--add-runtime broken=/bin/false --default-runtime {runtime} --bridge none --iptables=false"
+    with closing(PrivateEngine(options)) as engine:
+        code, found = await check(hosts[0], engine, tmp_path)
+        (details,) = found[f"containers {status}"]
+        assert (code, "update runc" in details) == ((1, True) if status == "error" else (0, False)), found
+        listing = ["docker", "--host", engine.url, "ps", "-aq"]
+        await eventually("the container is removed", lambda: not subprocess.check_output(listing))
 
 
 async def test_check_shows_the_problems_of_the_daemon_and_a_swarm_of_the_engine(hosts, engine, tmp_path):

@@ -93,6 +93,7 @@ async def _findings(
     from core import engine_swarm
     from pyswarm.daemon.node.addresses import parse_host_port
     from pyswarm.daemon.node.engine import engine_info
+    from pyswarm.tools.check.container import container_finding
     from pyswarm.tools.check.findings import RELAY, TUNNEL, Port, manager_ports, node_ports, swarm_findings
     from pyswarm.tools.check.machine import encryption_findings, quick_findings, slow_findings
     from pyswarm.tools.check.peer import peer_findings
@@ -103,6 +104,7 @@ async def _findings(
     vxlan = Port("UDP", data_path_port or udp_port)
     ports = (*manager_ports(manager_port), RELAY, vxlan, *([TUNNEL] if encrypts else []))
     found = [*quick_findings(None if engine is None else info, state_dir, ports)]
+    found += [await container_finding(engine)] if engine and info else []
     found += [*swarm_findings(info, ports), *slow_findings(state_dir)]
     found += encryption_findings(encrypts)
     if peer is not None:

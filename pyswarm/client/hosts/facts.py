@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 
 from core.errors import FailedPrecondition
-from core.executors import NATIVE
+from core.executors import DOCKER_SNAP, NATIVE
 
 SURVEY = """
 PATH=$PATH:/usr/sbin:/sbin
@@ -14,6 +14,7 @@ echo "python=$(/usr/bin/python3 -V 2>/dev/null)"
 for name in apt-get dockerd pyswarm conmon crun runc podman skopeo tini; do
     command -v $name >/dev/null && echo has=$name
 done
+test -e /snap/bin/docker && echo has=snap
 test -d /run/systemd/system && echo has=systemd
 test -e /var/lib/pyswarm/node.json && echo has=state
 test -e /var/lib/pyswarm/native/selected && echo has=native
@@ -45,7 +46,8 @@ class Facts:
     python: tuple[int, ...]
     """The version of the system's Python; empty if it has none."""
     has: frozenset[str]
-    """Names of programs, `systemd`, `apparmor`, `state` for the state of a node, and `native` for this executor."""
+    """Names of programs, `systemd`, `apparmor`, `state` for the state of a node, `native` for this executor, and `snap`
+    for Docker's snap."""
 
 
 def parse_facts(output: str) -> Facts:
@@ -64,8 +66,12 @@ def system_packages(facts: Facts, has_package: bool, executor: str | None = None
         raise FailedPrecondition(f"a node needs Linux, but this host runs {facts.system or 'an unknown system'}")
     if executor == NATIVE or (executor is None and NATIVE in facts.has):
         packages = [name for name in _NATIVE_PROGRAMS if name not in facts.has]
+    elif "dockerd" in facts.has:
+        packages = []
+    elif "snap" in facts.has:
+        raise FailedPrecondition(DOCKER_SNAP)
     else:
-        packages = [] if "dockerd" in facts.has else ["docker.io"]
+        packages = ["docker.io"]
     if packages and "apparmor" in facts.has:
         packages.append("apparmor")
     if has_package or "pyswarm" not in facts.has:

@@ -15,6 +15,7 @@ from io import BytesIO
 from pathlib import Path
 
 from core.errors import FailedPrecondition
+from core.system_mounts import system_mounts
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import ApiError, OperationFailed, unless_not_found
 from pyswarm.client.migration.clusters import READER_LABEL, EngineClient
@@ -22,8 +23,6 @@ from pyswarm.client.migration.clusters import READER_LABEL, EngineClient
 _LIFETIME = 60
 """Seconds until the task ends by itself. This is also the timeout of its start."""
 _POLL = 0.05
-_SYSTEM_FOLDERS = ("/usr", "/bin", "/lib", "/lib64", "/nix/store")
-"""Where `sleep` and its libraries can be."""
 _EMPTY_ARCHIVE = bytes(1024)
 _FAILED = ("complete", "shutdown", "failed", "rejected", "remove", "orphaned")
 
@@ -90,11 +89,7 @@ def _service(name: str, image: str, node_id: str, secrets: Sequence[Json]) -> Js
         "User": "65534:65534",
         "CapabilityDrop": ["ALL"],
         "StopSignal": "SIGKILL",
-        "Mounts": [
-            {"Type": "bind", "Source": folder, "Target": folder, "ReadOnly": True}
-            for folder in _SYSTEM_FOLDERS
-            if os.path.isdir(folder)
-        ],
+        "Mounts": system_mounts(),
         "Secrets": [
             {
                 "SecretID": item["ID"],

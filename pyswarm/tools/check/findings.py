@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 from core import engine_swarm
 from core.clock import SECOND
+from core.executors import DOCKER_SNAP
 from core.model import tunnels
 from core.ports import DATA_PATH_PORT, JOINING_OFFSET, MANAGER_PORT, RELAY_PORT
 from core.units import format_duration, format_size
@@ -93,6 +94,8 @@ def engine_findings(info: Mapping[str, Any]) -> Iterator[Finding]:
         wanted = ".".join(map(str, _OLDEST_ENGINE))
         advice = f"install {wanted} or later, for example with `apt install docker.io`"
         yield Finding("engine", Status.ERROR, f"Docker Engine {version} is too old: {advice}")
+    elif str(info.get("DockerRootDir")).startswith("/var/snap/"):
+        yield Finding("engine", Status.ERROR, DOCKER_SNAP)
     else:
         yield Finding("engine", Status.OK, f"Docker Engine {version}")
     missing = [name for field, name in _LIMITS.items() if info.get(field) is False]

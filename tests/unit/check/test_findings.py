@@ -43,6 +43,11 @@ def test_engine_must_answer_and_be_recent(info, status, text):
     assert text in finding.details
 
 
+def test_engine_from_the_snap_is_an_error():
+    finding = next(engine_findings({**ENGINE, "DockerRootDir": "/var/snap/docker/common/var-lib-docker"}))
+    assert (finding.status, "`snap remove docker`" in finding.details) == (ERROR, True)
+
+
 def test_cgroups_without_memory_and_process_limits_cause_a_warning():
     assert list(engine_findings(ENGINE))[1:] == [Finding("cgroups", OK, "version 2")]
     _, cgroups = engine_findings({**ENGINE, "MemoryLimit": False, "PidsLimit": False})

@@ -35,6 +35,10 @@ def test_existing_engine_is_kept():
     assert system_packages(debian("pyswarm", "apparmor"), has_package=False) == ["docker.io", "apparmor"]
 
 
+def test_snap_does_not_matter_to_a_native_host():
+    assert "podman" in system_packages(debian("snap"), False, "native")
+
+
 def test_only_an_installation_without_the_package_needs_venv():
     assert "python3-venv" in system_packages(debian(python=()), has_package=False)
     assert "python3-venv" not in system_packages(debian(), has_package=True)
@@ -44,6 +48,7 @@ def test_only_an_installation_without_the_package_needs_venv():
     ("facts", "reason"),
     [
         (Facts("Darwin", (3, 13), frozenset()), "a node needs Linux, but this host runs Darwin"),
+        (debian("snap"), "Docker is installed as a snap.*snap remove docker"),
         (debian(python=(3, 10)), "has Python 3.10, but pyswarm needs 3.11"),
         (Facts("Linux", (3, 13), frozenset({"systemd", "dockerd"})), "needs apt-get.*by hand"),
         (Facts("Linux", (3, 13), frozenset({"apt-get"})), "needs systemd.*by hand"),

@@ -13,17 +13,28 @@ Report = Callable[[str], None]
 """Shows a line of progress."""
 
 # A step writes to a file, because output to a lost connection would end dpkg halfway. The lock makes a repeated
-# command wait for such a step.
+# command wait for such a step. After a boot, cloud-init and apt's timers hold apt's locks. apt-get can wait for only
+# one of them, and has no exit code for a lock.
 _PREAMBLE = """
 set -eu
 umask 022
-export DEBIAN_FRONTEND=noninteractive PATH="$PATH:/usr/sbin:/sbin"
+export DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8 LANGUAGE= PATH="$PATH:/usr/sbin:/sbin"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
 fail() { echo "$*" >&2; exit 1; }
-step() { flock -o /run/lock/pyswarm-install "$@" </dev/null >log 2>&1 || { tail -n 14 log >&2; fail "$advice"; }; }
-apt_install() { step apt-get -o DPkg::Lock::Timeout=300 install -qy --no-install-recommends "$@"; }
+logged() { flock -o /run/lock/pyswarm-install "$@" </dev/null >log 2>&1; }
+step_failed() { tail -n 14 log >&2; fail "$advice"; }
+step() { logged "$@" || step_failed; }
+apt_get() {
+    for attempt in $(seq 150); do
+        logged apt-get -q "$@" && return
+        grep -q '^E: Could not get lock' log || return 1
+        sleep 2
+    done
+    step_failed
+}
+apt_install() { apt_get install -y --no-install-recommends "$@" || step_failed; }
 advice="apt has failed. Correct this on the host, and run the command again."
 """
 _SYSTEM_PACKAGES = """
@@ -31,26 +42,38 @@ is_installed() { test "$(dpkg-query -Wf '${db:Status-Status}' "$1" 2>/dev/null)"
 missing=
 for name; do is_installed "$name" || missing="$missing $name"; done
 if test -n "$missing"; then
-    apt-get update -q >log 2>&1 </dev/null || true # one broken source need not matter
+    apt_get update || true # one broken source need not matter
+    advice="$(grep '^[EW]: ' log | head -n 4 | sed 's/^/apt-get update: /'; echo "$advice")"
     apt_install $missing
 fi
 for name in docker-cli docker-buildx; do # newer releases have split these from docker.io
-    if is_installed docker.io && LC_ALL=C apt-cache policy $name | grep -q 'Candidate: [0-9]'; then
+    if is_installed docker.io && apt-cache policy $name | grep -q 'Candidate: [0-9]'; then
         is_installed $name || apt_install $name
     fi
 done
 """
-_PACKAGE = """
+_RECEIVE_PACKAGE = """
 cat >pyswarm.deb
 test "$(dpkg-deb -f pyswarm.deb Package)" = pyswarm || fail "the file of --package is not pyswarm's Debian package"
+"""
+_REQUIRE_PACKAGE = """
+given=$(dpkg-deb -f pyswarm.deb Version)
+test "$(dpkg-query -Wf '${db:Status-Status} ${Version}' pyswarm 2>/dev/null)" = "installed $given" ||
+    fail "it is a node already, so --package would not be used. To upgrade it to $given, copy the package there," \\
+        "and run 'apt install ./FILE'. Otherwise, leave out --package."
+"""
+_CONTROL_BYTES = 1 << 16
+"""A package's description is within this many bytes of its start."""
+_PACKAGE = """
 given=$(dpkg-deb -f pyswarm.deb Architecture) needed=$(dpkg --print-architecture)
 test "$given" = "$needed" || fail "the package is for $given, but this host needs $needed: leave out --package"
 apt_install ./pyswarm.deb
 """
-# The Debian package replaces this layout (scripts/debian/preinst). The link comes last: it marks a whole installation.
+# The Debian package replaces this layout (scripts/debian/postinst). The link comes last: it marks a whole installation.
 _FILES = f"""
 home=/opt/pyswarm
-test -e $home/pyvenv.cfg || test -z "$(ls -A $home 2>/dev/null)" || fail "$home has other files: move them away"
+others=$(ls -Am -I .gitignore $home 2>/dev/null | head -n 3) # a purge of version 0.3.0 has left venv's .gitignore
+test -e $home/pyvenv.cfg || test -z "$others" || fail "$home has other files: move them away: $others"
 cat >"$1"
 advice="The installation has failed. The host needs PyPI for it; otherwise, give a Debian package with --package."
 step /usr/bin/python3 -m zipfile -e "$1" files
@@ -79,17 +102,23 @@ def read_package(file: Path) -> bytes:
 
 def install(shell: RootShell, facts: Facts, package: bytes | None, executor: str | None, report: Report) -> None:
     """Install what the host lacks. Without `package`, a host that has no pyswarm gets this client's own files."""
-
-    def run(script: str, *arguments: str, input: bytes = b"") -> None:
-        shell.output("sh", "-c", _PREAMBLE + script, "install", *arguments, input=input)
-
     wheel = own_wheel() if package is None and "pyswarm" not in facts.has else None
     if packages := system_packages(facts, package is not None, executor):
         report("installing " + ("the Docker Engine and other " if "docker.io" in packages else "") + "system packages")
-        run(_SYSTEM_PACKAGES, *packages)
+        _run(shell, _SYSTEM_PACKAGES, *packages)
     if package is not None:
         report("installing pyswarm's package")
-        run(_PACKAGE, input=package)
+        _run(shell, _RECEIVE_PACKAGE + _PACKAGE, input=package)
     elif wheel is not None:
         report("installing pyswarm and its libraries")
-        run(_FILES, wheel[0], input=wheel[1])
+        _run(shell, _FILES, wheel[0], input=wheel[1])
+
+
+def require_package(shell: RootShell, package: bytes | None) -> None:
+    """Raise OperationFailed if `package` is given, but is not the one that the node has."""
+    if package is not None:
+        _run(shell, _RECEIVE_PACKAGE + _REQUIRE_PACKAGE, input=package[:_CONTROL_BYTES])
+
+
+def _run(shell: RootShell, script: str, *arguments: str, input: bytes = b"") -> None:
+    shell.output("sh", "-c", _PREAMBLE + script, "install", *arguments, input=input)

@@ -8,7 +8,7 @@ from core.errors import FailedPrecondition
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.hosts.facts import SURVEY, Facts, parse_facts, system_packages
-from pyswarm.client.hosts.install import Report, install
+from pyswarm.client.hosts.install import Report, install, require_package
 from pyswarm.client.hosts.shell import RootShell
 from pyswarm.client.lookups import manager_address
 from pyswarm.client.retry import INTERVAL, with_retries
@@ -40,11 +40,13 @@ class NewNode:
         facts, swarm = self._survey()
         if swarm is None:
             self._prepare(facts, data_path_port)
-        elif not is_forced:
-            if not swarm["ControlAvailable"]:
-                raise self._refusal(f"it is a worker of a cluster. {self._how_to_leave}")
-            self._report("is a manager already, so nothing was changed")
-            return False
+        elif not is_forced and not swarm["ControlAvailable"]:
+            raise self._refusal(f"it is a worker of a cluster. {self._how_to_leave}")
+        else:
+            require_package(self._shell, self._package)
+            if not is_forced:
+                self._report("is a manager already, so nothing was changed")
+                return False
         self._report("creating the cluster")
         command = self._shell.pyswarm("init", *flags)
         try:
@@ -58,8 +60,9 @@ class NewNode:
         return True
 
     def check_may_join(self, client: Client, role: str) -> None:
-        """Raise FailedPrecondition if `join` would refuse the host. Change nothing."""
-        self._own_node(client, self._survey()[1], role)
+        """Raise PyswarmError if `join` would refuse the host, or would not use the package. Change nothing."""
+        if self._own_node(client, self._survey()[1], role):
+            require_package(self._shell, self._package)
 
     def join(self, client: Client, role: str, flags: Sequence[str]) -> None:
         """Run `pyswarm join` with `flags`, unless the host is a node of `client`'s cluster. Wait until it is ready."""

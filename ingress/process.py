@@ -56,7 +56,8 @@ def _scope_command(name: str) -> list[str]:
     systemd_run = shutil.which("systemd-run")
     if systemd_run is None or os.geteuid() != 0 or not _SYSTEMD.is_dir():
         return []
-    return [systemd_run, "--scope", "--quiet", "--collect", f"--description=pyswarm {name}", "--"]
+    order = "--property=Before=pyswarm.service"  # at a shutdown, the daemon stops first, and restarts nothing
+    return [systemd_run, "--scope", "--quiet", "--collect", f"--description=pyswarm {name}", order, "--"]
 
 
 async def _start(name: str, command: list[str], files: Sequence[int], ready: str, limit: float) -> int:

@@ -303,7 +303,7 @@ def framed(text: str) -> bytes:
     return len(text.encode()).to_bytes(4, "big") + text.encode()
 
 
-@pytest.mark.parametrize(("result", "in_scope"), [('shift 5; exec "$@"', True), ("echo refused; exit 1", False)])
+@pytest.mark.parametrize(("result", "in_scope"), [('shift 6; exec "$@"', True), ("echo refused; exit 1", False)])
 async def test_relay_gets_a_systemd_scope_if_systemd_permits_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, result: str, in_scope: bool
 ) -> None:

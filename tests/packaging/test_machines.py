@@ -89,11 +89,17 @@ def test_package_has_the_locked_libraries_for_each_python_that_it_accepts(packag
 
 
 def test_containers_survive_upgrade_and_removal_of_the_package(machine, package, tmp_path):
-    pip_file = machine.disk / "opt/pyswarm/bin/pip"
-    pip_file.parent.mkdir(parents=True)
-    pip_file.touch()
-    install(machine, package)
-    assert not pip_file.exists(), "the package must remove the files of an earlier installation with pip"
+    own = machine.disk / "opt/pyswarm"
+    pip_files = [own / name for name in ("bin/pip", ".gitignore", "lib/python3.11/site-packages/pip/__init__.py")]
+    for file in pip_files:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.touch()
+    shutil.copy(package, machine.disk / "root/first.deb")
+    machine.run("dpkg", "--unpack", "/root/first.deb")
+    assert all(map(Path.exists, pip_files)), "the daemon of an earlier installation with pip still needs its files"
+    machine.run("dpkg", "--configure", "pyswarm")
+    assert not any(map(Path.exists, pip_files))
+    (machine.disk / "root/first.deb").unlink()
     assert machine.run("systemctl", "is-enabled", "pyswarm").stdout == "enabled\n"
     complete = "source /usr/share/bash-completion/completions/pyswarm; COMP_LINE='pyswarm serv' COMP_POINT=12; "
     completed = machine.run("bash", "-c", complete + "_pyswarm_completion pyswarm; echo ${COMPREPLY[@]}")

@@ -16,6 +16,7 @@ RECIPE = Path(__file__).parents[2] / "vagrant/pyswarm-machine"
 """The recipe from which `examples/images/build` makes a Debian system with systemd and a Docker Engine."""
 
 ADDRESS = "192.0.2.1"
+_ONLY_SSHD = ("apt", "dbus", "iproute2", "openssh-server", "procps", "sudo", "systemd-sysv")
 
 _BOOT = f"""
 set -eu
@@ -33,7 +34,7 @@ mount -t sysfs sysfs sys
 mount -t tmpfs -o mode=755 tmpfs run
 mount -t tmpfs -o mode=755 tmpfs dev
 for device in null zero full random urandom tty; do touch dev/$device; mount --bind /dev/$device dev/$device; done
-mkdir dev/pts dev/shm old
+mkdir -p dev/pts dev/shm old
 mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pts
 ln -s pts/ptmx dev/ptmx
 ln -s /proc/self/fd dev/fd
@@ -69,12 +70,14 @@ class DebianMachine:
         self._cgroup = HostCgroup(CONFIG.name, name)
         self._outer: subprocess.Popen[bytes] | None = None
 
-    def install_system(self, debian_13: bool = False) -> None:
-        """Build and unpack this machine's release, or Debian 13. Skip the test if apt cannot reach a mirror."""
+    def install_system(self, debian_13: bool = False, only_sshd: bool = False) -> None:
+        """Build and unpack this machine's release, or Debian 13. Skip the test if apt cannot reach a mirror.
+
+        With `only_sshd`, Debian 13 has neither an engine nor Python.
+        """
         if debian_13:
-            archive = str(
-                debian_13_system([*(RECIPE / "packages").read_text().split(), "docker-cli"], RECIPE / "setup")
-            )
+            packages = _ONLY_SSHD if only_sshd else [*(RECIPE / "packages").read_text().split(), "docker-cli"]
+            archive = str(debian_13_system(packages, RECIPE / "setup"))
         else:
             (archive,) = build_images(str(RECIPE))
         self.disk.mkdir()
@@ -98,7 +101,15 @@ class DebianMachine:
             stdout=sys.stderr,
             start_new_session=True,
         )
-        wait_for("systemd and the engine run", lambda: self.run("docker", "version", check=False).returncode == 0)
+        ready = ("docker", "version") if (self.disk / "usr/bin/docker").exists() else ("systemctl", "is-active", "ssh")
+        wait_for("the machine's services run", lambda: self.run(*ready, check=False).returncode == 0)
+
+    def shut_down(self) -> None:
+        """Let systemd stop all services, and wait until the machine is off."""
+        assert self._outer is not None
+        self.run("systemctl", "poweroff", check=False)  # the command ends with the machine
+        self._outer.wait()
+        self.poweroff()
 
     def poweroff(self) -> None:
         if self._outer is not None:

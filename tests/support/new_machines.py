@@ -16,6 +16,17 @@ from tests.support.lab import CONFIG
 from tests.support.ssh import Laptop, new_key
 
 LOCK = Path(__file__).parents[2] / "requirements.lock"
+_FOR_EVERY_NODE = (
+    "apparmor",
+    "ca-certificates",
+    "haproxy",
+    "iptables",
+    "kmod",
+    "libnftables1",
+    "python3-venv",
+    "restic",
+    "rsync",
+)
 
 
 class Machines:
@@ -29,12 +40,17 @@ class Machines:
         self._laptop = laptop
 
     def new(
-        self, name: str, has_engine: bool = True, offers: Sequence[str] = ("docker.io",), debian_13: bool = False
+        self,
+        name: str,
+        has_engine: bool = True,
+        offers: Sequence[str] = ("docker.io",),
+        debian_13: bool = False,
+        only_sshd: bool = False,
     ) -> DebianMachine:
         """Boot a machine. Its apt `offers` these packages, and those that every node needs."""
         address = self.addresses[name] = str(CONFIG.subnet[11 + len(self.all)])
         machine = self.all[name] = DebianMachine(self._folder / name, name)
-        machine.install_system(debian_13)
+        machine.install_system(debian_13, only_sshd)
         (machine.disk / "etc/hostname").write_text(name)
         for home in ("root", "home/vagrant"):
             (machine.disk / home / ".ssh").mkdir(exist_ok=True)
@@ -45,8 +61,13 @@ class Machines:
             machine.run("apt-get", "purge", "-y", "docker.io", "containerd")
         apt = debian_13_apt(self._folder / f"{name}-apt") if debian_13 else ["apt-get"]
         self._provide_packages(machine.disk, apt, offers)
-        self._provide_wheels(machine.disk)
+        self._provide_wheels(machine.disk, "3.13" if debian_13 else _python_of(machine.disk))
         return machine
+
+    def reboot(self, name: str) -> None:
+        """Shut the machine down, and boot it with a new network namespace."""
+        self.all[name].shut_down()
+        self.all[name].boot(self.switch.attach(name, self.addresses[name]))
 
     def _provide_packages(self, disk: Path, apt: Sequence[str], offers: Sequence[str]) -> None:
         """Give the machine's apt a folder with the packages that it may need."""
@@ -54,15 +75,14 @@ class Machines:
         (debs / "partial").mkdir(parents=True)
         options = (f"-oDir::State::status={disk}/var/lib/dpkg/status", f"-oDir::Cache::archives={debs}")
         download = ("-oDir::Cache::pkgcache=", "-oDebug::NoLocking=1", "-qqyd", "--no-install-recommends")
-        packages = (*offers, "apparmor", "python3-venv", "restic", "haproxy")
+        packages = (*offers, *_FOR_EVERY_NODE)
         subprocess.run([*apt, "install", *options, *download, *packages], check=True)
         (debs / "Packages").write_text("\n".join(map(_index_entry, debs.glob("*.deb"))))
         shutil.rmtree(disk / "etc/apt/sources.list.d")
         (disk / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/debs ./\n")
 
-    def _provide_wheels(self, disk: Path) -> None:
+    def _provide_wheels(self, disk: Path, python: str) -> None:
         """Give the machine's pip a folder with the packages that it may need."""
-        python = (disk / "usr/bin/python3").readlink().name.removeprefix("python")
         wheels = self._folder / f"wheels-{python}"
         if not wheels.exists():
             pip = (sys.executable, "-m", "pip", "download", "-q", "-d", wheels)
@@ -70,6 +90,10 @@ class Machines:
             subprocess.run([*pip, "setuptools", "wheel"], check=True)
         shutil.copytree(wheels, disk / "srv/wheels")
         (disk / "etc/pip.conf").write_text("[global]\nno-index = true\nfind-links = /srv/wheels\n")
+
+
+def _python_of(disk: Path) -> str:
+    return (disk / "usr/bin/python3").readlink().name.removeprefix("python")
 
 
 def _index_entry(package: Path) -> str:

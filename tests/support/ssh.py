@@ -74,6 +74,7 @@ class Laptop:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder / "laptop"
+        self.program = PYSWARM
         self.known_hosts = self.folder / "known_hosts"
         (self.folder / "bin").mkdir(parents=True)
         self.public_key = new_key(self.folder / "key")
@@ -123,7 +124,9 @@ class Laptop:
         """Start pyswarm without a terminal, with pipes as its streams. `more` are arguments of Popen, such as `cwd`."""
         pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
         variables = {**self.environment, **environment}
-        return subprocess.Popen([PYSWARM, *arguments], env=variables, text=True, start_new_session=True, **pipes | more)
+        return subprocess.Popen(
+            [self.program, *arguments], env=variables, text=True, start_new_session=True, **pipes | more
+        )
 
     def run(self, *arguments: str, stdin: str = "", **more: Any) -> Result:
         """Run pyswarm to its end. `more` are arguments of `start`."""

@@ -27,6 +27,24 @@ Specification](https://github.com/compose-spec/compose-spec). [Stacks](../stacks
 
 The `x-` keys on this page are pyswarm's own. It accepts any other key that begins with `x-` wherever the specification
 does, for example to hold YAML anchors. Its further settings are [labels](labels.md)."""
+_REFUSED_VALUES = (
+    ("what the Docker Engine refuses", "no container would start: for example with a relative mount target, less than "
+     "6 MB of memory, a name in `dns`, an unknown ulimit, an empty image tag, or a port that is published twice"),
+    ("a file or folder that is missing or unreadable", "its content is needed before anything changes"),
+    ("`deploy` settings that contradict the mode, and malformed constraints", "Compose does not use them, but the "
+     "cluster does: global services have no `replicas` or `max_replicas_per_node`, and jobs no `update_config`"),
+    ("a negative size, such as `mem_limit: -1`", "for no limit, write 0 or leave the key out"),
+    ("`{{` in `hostname` or in a mount, unless it is a valid template", "the cluster expands templates there"),
+    ("two services whose names differ only in case, or in `.` and `-`", "they would have one name in the cluster"),
+    ("an alias or a service's name that is no host name, such as `*.example.com` or `.base`", "the cluster's DNS "
+     "could not serve it"),
+    ("a secret or config that is empty or a folder, or has 500 KiB (secret) or 1,000 KiB (config)", "as in Swarm, "
+     "each is one file in the managers' store. Mount other data as a volume"),
+    ("a second IPv4 or IPv6 subnet", "a network has one range of addresses for each IP version"),
+    ("an IPv4 subnet outside /8 to /29", "a /29 is needed for the gateway, a virtual IP and tasks"),
+    ("an IPv6 subnet outside /32 to /104", "a task has the same position in both subnets, so the IPv6 subnet must be "
+     "as large as any IPv4 subnet"),
+)  # fmt: skip
 _SECTIONS = ("services", "networks", "volumes", "secrets", "configs")
 
 
@@ -78,3 +96,6 @@ def blocks() -> Iterator[str]:
     for section, of_section in rows.items():
         yield f"## {section.capitalize() or 'Top level'}"
         yield table(("key", "treatment", "details"), of_section)
+    yield "## Refused values"
+    yield "`docker compose config` accepts these values. pyswarm refuses them, with their file and line."
+    yield table(("value", "reason"), _REFUSED_VALUES)

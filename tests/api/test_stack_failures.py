@@ -81,7 +81,7 @@ async def test_missing_external_object_is_named_with_its_line(
     [
         (
             "{image: nginx, deploy: {placement: {constraints: [nonsense]}}}",
-            "service shop_web: invalid constraint",
+            "shop.yml:3: services.web.deploy.placement.constraints[0]: invalid constraint",
         ),
         (
             "{image: nginx, deploy: {mode: global}}",

@@ -21,6 +21,11 @@ services:
     stop_grace_period: 0s
     links: ["db:database"]
     networks: [lan]
+  shop.index:
+    image: busybox
+    command: [httpd, -f, -h, /etc]
+    stop_grace_period: 0s
+    networks: [lan]
 networks:
   lan: {driver: bridge, ipam: {config: [{subnet: 10.77.0.0/24}]}}
 """
@@ -38,6 +43,8 @@ def test_names_and_the_fixed_address_lead_to_the_task_also_after_a_move(cluster:
     )
     for name in ("db", "shop-db", "database", "10.77.0.2"):
         assert reaches_db(cluster, name), name
+
+    assert "root:" in cluster.pyswarm("m1", "exec", "old_app", "wget", "-qO-", "shop.index/passwd")
 
     (task,) = cluster.running("old_db")
     cluster.pyswarm("m1", "service", "update", "--constraint-add", f"node.id!={task['NodeID']}", "old_db")

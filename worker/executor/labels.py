@@ -3,6 +3,7 @@
 from datetime import UTC, datetime
 
 from core.clock import SECOND
+from core.labels import COMPOSE_PROJECT, COMPOSE_SERVICE, STACK
 from core.model import PortConfig, PublishMode, Task
 
 CLUSTER_LABEL = "io.pyswarm.cluster"
@@ -15,7 +16,7 @@ _RESOURCE_VARIABLE = "DOCKER_RESOURCE"
 
 def task_labels(task: Task, cluster_id: str, node_id: str) -> dict[str, str]:
     """Return the labels that the container gets in addition to those of its spec."""
-    return {
+    return _compose_labels(task) | {
         "com.docker.swarm.task": "",
         "com.docker.swarm.task.id": task.id,
         "com.docker.swarm.task.name": task.name,
@@ -26,6 +27,15 @@ def task_labels(task: Task, cluster_id: str, node_id: str) -> dict[str, str]:
         NODE_LABEL: node_id,
         TASK_LABEL: task.id,
     }
+
+
+def _compose_labels(task: Task) -> dict[str, str]:
+    """Return Compose's labels for a task of a stack, unless its spec has them. In specs they would restart tasks."""
+    own = task.spec.container.labels
+    if not (stack := own.get(STACK)):
+        return {}
+    found = {COMPOSE_PROJECT: stack, COMPOSE_SERVICE: task.service_name.removeprefix(f"{stack}_")}
+    return {label: value for label, value in found.items() if label not in own}
 
 
 def task_variables(task: Task) -> list[str]:

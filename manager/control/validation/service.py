@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from core import autoscale, cron, paths, socket_mounts
 from core.errors import InvalidArgument
+from core.limits import MAX_SERVICE_NAME
 from core.model import FailureAction, MountType, ServiceDependency, ServiceMode, ServiceSpec, UpdateConfig
 from manager.control.validation.checks import check_count, check_duration, check_size
 from manager.control.validation.ports import validate_endpoint
@@ -12,7 +13,6 @@ from manager.control.validation.task import validate_task_spec
 from manager.control.validation.templates import validate_templates
 from manager.orchestrator.ordered import ORDERED
 
-MAX_NAME = 63
 MAX_REPLICAS = 100_000
 _NAME = re.compile(r"[A-Za-z0-9](?:[-_A-Za-z0-9]*[A-Za-z0-9])?")
 
@@ -69,8 +69,8 @@ def validate_service_spec(spec: ServiceSpec) -> None:
 def validate_name(name: str) -> None:
     if not name:
         raise InvalidArgument("a service must have a name")
-    if len(name) > MAX_NAME:
-        raise InvalidArgument(f"name must be {MAX_NAME} characters or fewer")
+    if len(name) > MAX_SERVICE_NAME:
+        raise InvalidArgument(f"name must be {MAX_SERVICE_NAME} characters or fewer")
     if not _NAME.fullmatch(name):
         raise InvalidArgument(
             "name must be valid as a DNS name component: letters, digits, '-' and '_', "

@@ -12,7 +12,7 @@ from manager.control.validation.run_options import validate_run_options
 from manager.scheduler.constraint import parse_constraints
 
 _MAX_ALIAS = 253
-_ALIAS = re.compile(r"[A-Za-z0-9](?:[-_.A-Za-z0-9]*[A-Za-z0-9])?")
+_ALIAS = re.compile(r"[-_A-Za-z0-9](?:[-_.A-Za-z0-9]*[-_A-Za-z0-9])?")
 
 
 def validate_task_spec(spec: TaskSpec) -> None:
@@ -43,8 +43,8 @@ def _validate_networks(spec: TaskSpec) -> None:
         for alias in network.aliases:
             if len(alias) > _MAX_ALIAS or not _ALIAS.fullmatch(alias):
                 raise InvalidArgument(
-                    f"network alias {alias!r} is not a host name: use letters, digits, '-', '_' and '.', with a letter "
-                    "or a digit at both ends"
+                    f"network alias {alias!r} is not a host name: use letters, digits, '-', '_' and '.', without a dot "
+                    "at either end"
                 )
 
 

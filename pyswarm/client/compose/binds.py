@@ -4,7 +4,7 @@ import os
 from typing import NamedTuple
 
 from pyswarm.client.compose.load import Stack
-from pyswarm.client.compose.names import scoped
+from pyswarm.client.compose.names import service_name
 from pyswarm.client.compose.normal import SHORT_FORM
 from pyswarm.client.compose.relative_paths import HOME_PATH, PROJECT_PATH, absolute
 from pyswarm.client.compose.section import Section
@@ -37,7 +37,7 @@ def bind_mounts(stack: Stack, name: str) -> list[Bind]:
     """Return the bind mounts of all services of the stack called `name`."""
     return [
         Bind(
-            scoped(name, key),
+            service_name(name, key),
             volume.text("source"),
             volume.text("target"),
             bool(volume.flag("read_only")),

@@ -40,7 +40,7 @@ _HINTS = {
     "found unexpected end of stream": "; a closing quote is missing",
     "found character that cannot start any token": "; quote text that begins with this character",
 }
-_NOT_COMPOSE = "this is not a compose file: it must begin with keys such as `services:`"
+NOT_COMPOSE = "this is not a compose file: it must begin with keys such as `services:`"
 _FIRST_EXPONENT = 6
 """From this power of ten, Go prints numbers with an exponent."""
 
@@ -109,7 +109,7 @@ class Document(NamedTuple):
 
 
 def parse(text: str, file: str) -> list[Document]:
-    """Return the documents in `text` that are not empty. Raises StackError, also if there is none."""
+    """Return the documents in `text` that are not empty, or else one without content. Raises StackError."""
     top = Place(file, 1)
     if len(text) > MAX_LENGTH:
         raise StackError(top, "", f"the file is longer than {MAX_LENGTH >> 20} MiB")
@@ -121,9 +121,7 @@ def parse(text: str, file: str) -> list[Document]:
     except yaml.reader.ReaderError as error:
         line = text.encode()[: error.position].count(b"\n") + 1
         raise StackError(Place(file, line), "", f"this is not YAML: {error.reason}") from None
-    if not documents:
-        raise StackError(top, "", _NOT_COMPOSE)
-    return documents
+    return documents or [Document(Table(top), ())]
 
 
 def text_of(value: Any) -> str:
@@ -183,7 +181,7 @@ class _Builder:
                 if isinstance(content, Table):
                     found.append(Document(content, self._cleared))
                 elif content is not None:
-                    raise StackError(self._place(event), "", _NOT_COMPOSE)
+                    raise StackError(self._place(event), "", NOT_COMPOSE)
         return found
 
     def _peek(self) -> Any:

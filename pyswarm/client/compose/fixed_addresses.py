@@ -23,8 +23,15 @@ def ignored_addresses(service: Section, network: str, definition: Section) -> It
     if own.text("ipv4_address") and (reason := _obstacle(service, own.text("ipv4_address"), definition)):
         yield "ipv4_address", reason
     ipv6 = own.text("ipv6_address")
-    if ipv6 and not _is_paired(fixed_address(service, network, definition), ipv6, definition):
+    is_off = definition.flag("enable_ipv6") is False
+    if ipv6 and not is_off and not _is_paired(fixed_address(service, network, definition), ipv6, definition):
         yield "ipv6_address", "a task's IPv6 address has the same position in its subnet as its IPv4 address"
+
+
+def subnets_in_use(definition: Section) -> list[Section]:
+    """Return the items of `ipam.config`. As for the Docker Engine, IPv6 subnets count only with `enable_ipv6`."""
+    items = definition.section("ipam").sections("config")
+    return [item for item in items if ":" not in item.text("subnet") or definition.flag("enable_ipv6")]
 
 
 def _obstacle(service: Section, address: str, definition: Section) -> str:
@@ -59,4 +66,4 @@ def _counted_from(config: Section) -> str:
 
 
 def _subnets(definition: Section) -> list[Section]:
-    return [item for item in definition.section("ipam").sections("config") if item.text("subnet")]
+    return [item for item in subnets_in_use(definition) if item.text("subnet")]

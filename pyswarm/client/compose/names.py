@@ -1,9 +1,11 @@
 """The names and labels of a stack's objects, the same as with `docker stack`."""
 
+import hashlib
 from collections.abc import Iterable, Mapping
 from difflib import get_close_matches
 
 from core.labels import STACK
+from core.limits import MAX_SERVICE_NAME
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.section import Section
 
@@ -13,6 +15,15 @@ IMAGE = "com.docker.stack.image"
 
 def scoped(stack: str, name: str) -> str:
     return f"{stack}_{name}"
+
+
+def service_name(stack: str, key: str) -> str:
+    """Return the cluster's name for the service `key`. Compose allows dots and any length, but the cluster does not."""
+    name = scoped(stack, key.replace(".", "-"))
+    if len(name) <= MAX_SERVICE_NAME and not name.endswith(("-", "_")):
+        return name
+    ending = f"-{hashlib.sha256(key.encode()).hexdigest()[:6]}"
+    return name[: MAX_SERVICE_NAME - len(ending)] + ending
 
 
 def labelled(stack: str, labels: Mapping[str, str]) -> dict[str, str]:

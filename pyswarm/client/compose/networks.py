@@ -1,14 +1,15 @@
 """Converts the networks of a stack, and the services' attachments to them, to the bodies of API calls."""
 
+import re
 from collections.abc import Iterator
 from typing import Any
 
 from core.model.network import ENCRYPTED, MTU
 from core.sidecars import NETWORK
 from pyswarm.client.compose.document import Table
-from pyswarm.client.compose.fixed_addresses import fixed_address
+from pyswarm.client.compose.fixed_addresses import fixed_address, subnets_in_use
 from pyswarm.client.compose.load import Stack
-from pyswarm.client.compose.names import is_external, labelled, object_name, scoped, undefined
+from pyswarm.client.compose.names import is_external, labelled, object_name, scoped, service_name, undefined
 from pyswarm.client.compose.section import Section
 
 Json = dict[str, Any]
@@ -19,6 +20,8 @@ HOST_MODE, NO_NETWORK = "host", "none"
 MODES = (HOST_MODE, NO_NETWORK)
 """The supported values of `network_mode`. Docker's command ignores this key."""
 _BRIDGE, _OVERLAY = "bridge", "overlay"
+_BRIDGE_OPTIONS = re.compile(r"com\.docker\.network\.(bridge\.|enable_ipv6)")
+"""Without a driver, these show that the file means Compose's default, a bridge."""
 _NODE_NETWORKS = (HOST_MODE, _BRIDGE)
 
 
@@ -62,7 +65,7 @@ def network_body(stack: Stack, name: str, key: str) -> Json:
         "EnableIPv6": bool(definition.flag("enable_ipv6")),
     }
     ipam = definition.section("ipam")
-    configs = [_subnet(item, stack, name, key) for item in ipam.sections("config")]
+    configs = [_subnet(item, stack, name, key) for item in subnets_in_use(definition)]
     if configs or ipam.text("driver"):
         body["IPAM"] = {"Driver": ipam.text("driver") or "default", "Config": configs}
     return body
@@ -70,8 +73,9 @@ def network_body(stack: Stack, name: str, key: str) -> Json:
 
 def bridge_options(definition: Section) -> list[str]:
     """Return the driver options of a bridge network that an overlay network lacks."""
-    options = definition.mapping("driver_opts") if definition.text("driver") == _BRIDGE else {}
-    return [option for option in options if option not in (MTU, ENCRYPTED)]
+    driver = definition.text("driver")
+    options = [option for option in definition.mapping("driver_opts") if option not in (MTU, ENCRYPTED)]
+    return [option for option in options if driver == _BRIDGE or (not driver and _BRIDGE_OPTIONS.match(option))]
 
 
 def _subnet(config: Section, stack: Stack, name: str, network: str) -> Json:
@@ -80,7 +84,7 @@ def _subnet(config: Section, stack: Stack, name: str, network: str) -> Json:
     if ":" not in config.text("subnet"):
         for key, service in _services(stack):
             if address := fixed_address(service, network, definition_of(stack, network)):
-                reserved = {**reserved, scoped(name, key): address}
+                reserved = {**reserved, service_name(name, key): address}
     return _filled(
         Subnet=config.text("subnet"),
         IPRange=config.text("ip_range"),

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
-from pyswarm.client.compose.document import Document, KeyPath, Place, StackError, Table, parse, text_of
+from pyswarm.client.compose.document import NOT_COMPOSE, Document, KeyPath, Place, StackError, Table, parse, text_of
 from pyswarm.client.compose.interpolation import Interpolation
 from pyswarm.client.compose.merge import cleared, merged, merged_files, without_repeats
 from pyswarm.client.compose.normal import normal_definition, normal_service, without_empty_values
@@ -45,11 +45,13 @@ class Reader:
         self.missing: dict[str, Place] = {}
         """For each unset variable, the first place that uses the variable."""
 
-    def read(self, project: Project) -> Table:
+    def read(self, project: Project, is_main: bool = True) -> Table:
         """Return the merged contents of the project's files, in their long forms. Raises InvalidArgument."""
         files = [self._parse(path, project.folder, project.variables) for path in project.paths]
         self._project_name = self._project_name or self._name_in(files) or _normal_name(project.folder.name)
         result = Table(files[0].documents[0].content.place)
+        if is_main and not any(document.content for file in files for document in file.documents):
+            raise StackError(result.place, "", NOT_COMPOSE)
         for file in files:
             for document in file.documents:
                 content = self._content(self._interpolated(document, file.source), file.source, result)
@@ -135,7 +137,7 @@ class Reader:
             variables = with_env_files(source.variables, env_files, self._warnings)
         else:
             variables = with_dot_env(source.variables, folder, self._warnings)
-        content = self.read(Project(paths, folder, variables))
+        content = self.read(Project(paths, folder, variables), is_main=False)
         return content.without(*(content.keys() - {"services", *SECTIONS}))
 
     def _with_base(

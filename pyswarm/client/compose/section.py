@@ -1,5 +1,6 @@
 """Reads typed values from a mapping in a compose file."""
 
+import re
 from collections.abc import Callable, Iterator
 from typing import NoReturn, TypeVar
 
@@ -52,7 +53,7 @@ class Section:
 
     def duration(self, key: str) -> int | None:
         """Return nanoseconds."""
-        return self._convert(key, parse_duration)
+        return self._convert(key, _duration)
 
     def size(self, key: str) -> int | None:
         """Return bytes."""
@@ -93,6 +94,12 @@ class Section:
             return convert(text_of(self.table[key]))
         except InvalidArgument as error:
             self.fail(key, error.message)
+
+
+def _duration(text: str) -> int:
+    """Return nanoseconds. Unlike Docker's commands, Compose also accepts weeks and days."""
+    weeks, days, rest = re.split(r"^(?:([0-9]{1,9})w)?(?:([0-9]{1,9})d)?", text, maxsplit=1)[1:]
+    return parse_duration(f"{(int(weeks or 0) * 7 + int(days or 0)) * 24}h{rest}" if weeks or days else text)
 
 
 def _whole(text: str) -> int:

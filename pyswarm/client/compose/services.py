@@ -5,12 +5,13 @@ from collections.abc import Mapping
 from typing import Any
 
 from core.images import is_image_name
+from core.labels import COMPOSE_SERVICE
 from core.sidecars import SHARES, SIDECAR_OF
 from pyswarm.client.compose.builds import built_name
 from pyswarm.client.compose.canary import canary_labels
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.mounts import mounts
-from pyswarm.client.compose.names import IMAGE, labelled, object_name, scoped, undefined
+from pyswarm.client.compose.names import IMAGE, labelled, object_name, scoped, service_name, undefined
 from pyswarm.client.compose.networks import attachments, is_on_host_network
 from pyswarm.client.compose.routes import labels_with_routes
 from pyswarm.client.compose.run_options import NO_NEW_PRIVILEGES, run_options
@@ -23,8 +24,9 @@ from pyswarm.client.inputs.workloads import AUTOSCALE, CRON, SIDECAR
 
 Json = dict[str, Any]
 
-_RESTART = re.compile(r"(no|always|unless-stopped|on-failure)(?::([0-9]+))?")
-_CONDITIONS = {"always": "any", "unless-stopped": "any", "on-failure": "on-failure", "no": "none"}
+_RESTART = re.compile(r"(no|none|any|always|unless-stopped|on-failure)(?::([0-9]+))?")
+_CONDITIONS = {"always": "any", "unless-stopped": "any", "no": "none"}
+"""Compose accepts these words and those of the cluster, both in `restart` and in `restart_policy`."""
 _READABLE_BY_ALL = 0o444
 
 
@@ -42,7 +44,7 @@ def service_body(stack: Stack, name: str, key: str) -> Json:
         service.fail("image", f"invalid image {image!r}: write it like nginx:1.27 or registry.example:5000/team/web:2")
     _check_dependencies(service, stack, key)
     template = {
-        "ContainerSpec": _container(service, stack, name, image),
+        "ContainerSpec": _container(service, stack, name, key, image),
         "Resources": _resources(service, deploy),
         "RestartPolicy": _restart_policy(service, deploy, must_end=must_complete(key, stack.services)),
         "Placement": _placement(deploy.section("placement")),
@@ -50,7 +52,7 @@ def service_body(stack: Stack, name: str, key: str) -> Json:
         "LogDriver": _log_driver(service),
     }
     body = {
-        "Name": f"{name}_{key}",
+        "Name": service_name(name, key),
         "Labels": labelled(name, _labels(service, stack, name, key)) | {IMAGE: image},
         "TaskTemplate": _present(template),
         "Mode": _mode(service, stack, key),
@@ -66,7 +68,7 @@ def _labels(service: Section, stack: Stack, name: str, key: str) -> dict[str, st
     labels = labels_with_routes(service, stack.secrets, name) | canary_labels(service)
     labels |= family_labels(service, CRON) | family_labels(service, AUTOSCALE)
     if attached := stack.sidecars.get(key):
-        own = {SIDECAR_OF: scoped(name, attached.main), SHARES: ",".join(sorted(attached.shares))}
+        own = {SIDECAR_OF: service_name(name, attached.main), SHARES: ",".join(sorted(attached.shares))}
         # Labels that say the same stay as they are written, so that `docker stack deploy` sends the same spec.
         if SIDECAR.read(labelled(name, labels)) != SIDECAR.read(labelled(name, own)):
             labels |= _filled(own)
@@ -90,12 +92,14 @@ def _filled(values: Mapping[str, Any]) -> Json:
     return {key: value for key, value in values.items() if value or value is False}
 
 
-def _container(service: Section, stack: Stack, name: str, image: str) -> Json:
+def _container(service: Section, stack: Stack, name: str, key: str, image: str) -> Json:
     added, dropped = _capabilities(service)
+    # Nodes derive this label from the service's name, unless that name had to be changed.
+    in_file = {} if service_name(name, key) == scoped(name, key) else {COMPOSE_SERVICE: key}
     return _filled(
         {
             "Image": tagged_image_name(image),
-            "Labels": labelled(name, service.mapping("labels")),
+            "Labels": labelled(name, in_file | service.mapping("labels")),
             "Command": [""] if service.table.get("entrypoint") == [] else service.texts("entrypoint"),
             "Args": service.texts("command"),
             "Hostname": service.text("hostname"),
@@ -190,8 +194,8 @@ def _references(service: Section, stack: Stack, name: str, kind: str) -> list[Js
             "GID": reference.text("gid") or "0",
             "Mode": _READABLE_BY_ALL if (mode := reference.file_mode("mode")) is None else mode,
         }
-        scoped = object_name(name, source, Section(definitions[source], f"{kind}.{source}"))
-        found.append({f"{prefix}Name": scoped, "File": file})
+        in_cluster = object_name(name, source, Section(definitions[source], f"{kind}.{source}"))
+        found.append({f"{prefix}Name": in_cluster, "File": file})
     return sorted(found, key=lambda item: str(item[f"{prefix}Name"]))
 
 
@@ -225,7 +229,8 @@ def _restart_policy(service: Section, deploy: Section, must_end: bool) -> Json |
     """
     if "restart_policy" in deploy:
         policy = deploy.section("restart_policy")
-        return _filled({"Condition": policy.text("condition")}) | _present(
+        condition = policy.text("condition")
+        return _filled({"Condition": _CONDITIONS.get(condition, condition)}) | _present(
             {
                 "Delay": policy.duration("delay"),
                 "MaxAttempts": policy.whole("max_attempts"),
@@ -238,7 +243,7 @@ def _restart_policy(service: Section, deploy: Section, must_end: bool) -> Json |
     if match is None:
         service.fail("restart", f"must be no, always, unless-stopped or on-failure, not {text!r}")
     attempts = {"MaxAttempts": int(match[2] or 0)} if match[1] == "on-failure" else {}
-    return {"Condition": _CONDITIONS[match[1]], **attempts}
+    return {"Condition": _CONDITIONS.get(match[1], match[1]), **attempts}
 
 
 def _placement(placement: Section) -> Json:

@@ -78,6 +78,7 @@ def _stated(service: Section, services: Services, stack: str) -> Iterator[Attach
     if labels := family_labels(service, SIDECAR):
         key, name = SIDECAR.key if SIDECAR.key in service else "deploy", labels[SIDECAR_OF].strip()
         main = name if name in services else name.removeprefix(f"{stack or name.partition('_')[0]}_")
+        main = main if main in services else next((it for it in services if it.replace(".", "-") == main), main)
         if main not in services:
             service.fail(key, undefined(name, "services", services))
         yield Attached(main, frozenset(labels.get(SHARES, "").replace(",", " ").split()), key)

@@ -5,7 +5,7 @@ from graphlib import CycleError, TopologicalSorter
 from typing import Any
 
 from pyswarm.client.compose.document import StackError, Table
-from pyswarm.client.compose.names import scoped, undefined
+from pyswarm.client.compose.names import service_name, undefined
 from pyswarm.client.compose.section import Section
 
 Json = dict[str, Any]
@@ -89,7 +89,7 @@ def dependencies(service: Section, services: Collection[str], stack: str) -> lis
     section = service.section(_KEY)
     return [
         {
-            "Service": scoped(stack, other),
+            "Service": service_name(stack, other),
             "Condition": item.text("condition"),
             "Required": item.flag("required") is not False,
         }

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from core.volumes import own_labels
 from pyswarm.client.compose.canary import KEY as CANARY_KEY
 from pyswarm.client.compose.document import StackError, Table
-from pyswarm.client.compose.fixed_addresses import ignored_addresses
+from pyswarm.client.compose.fixed_addresses import ignored_addresses, subnets_in_use
 from pyswarm.client.compose.implied_mounts import OF_CONTAINER, is_main_of
 from pyswarm.client.compose.load import SECTIONS, Stack
 from pyswarm.client.compose.names import is_external
@@ -86,6 +86,9 @@ def check(stack: Stack) -> Iterator[str]:
     for definition in (definition_of(stack, key) for key in stack.networks):
         for option in bridge_options(definition):
             yield _ignored(definition.section("driver_opts"), option, "a bridge network becomes an overlay network")
+        ipam = definition.section("ipam")
+        if "enable_ipv6" not in definition and len(subnets_in_use(definition)) < len(ipam.texts("config")):
+            yield f"{ipam.table.place}: {ipam.path}: the IPv6 subnet is ignored: add `enable_ipv6: true` to the network"
     for section in ("services", *SECTIONS):
         for name, table in getattr(stack, section).items():
             yield from _ignored_in(section, Section(table, f"{section}.{name}"))

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pyswarm.client.compose.builds import built_name
 from pyswarm.client.compose.load import Stack
-from pyswarm.client.compose.names import IMAGE, scoped
+from pyswarm.client.compose.names import IMAGE, service_name
 from pyswarm.client.compose.section import Section
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.images import registry_path
@@ -81,19 +81,19 @@ def built_services(
         service, image = Section(stack.services[key], ""), named_image(stack, key)
         if not image or options.rebuilds or service.text("pull_policy") in ("build", "never"):
             return True
-        runs = _runs(existing.get(scoped(name, key)), built_name(name, key), image)
+        runs = _runs(existing.get(service_name(name, key)), built_name(name, key), image)
         lookup = Lookup.SKIPPED if options.resolve_image == "never" and "pull_policy" not in service else Lookup.UNKNOWN
         if options.resolve_image == "always" or (options.resolve_image == "changed" and runs is Runs.OTHER):
             lookup = _look_up(client, image, options.with_registry_auth)
-        is_undecided = lookup is Lookup.UNKNOWN and scoped(name, key) not in existing
+        is_undecided = lookup is Lookup.UNKNOWN and service_name(name, key) not in existing
         if not (_is_stored(client, built_name(name, key)) if is_undecided else is_built(lookup, runs)):
-            hints.append(f"Service {scoped(name, key)} pulls {image}. To build it instead, use --build.")
+            hints.append(f"Service {service_name(name, key)} pulls {image}. To build it instead, use --build.")
             reporter.warn(hints[-1])
             return False
         build = service.section("build")
         dockerfile = dockerfile_of(build.text("context"), build.text("dockerfile"))
         if dockerfile and not dockerfile.exists() and runs is not Runs.BUILD:  # the nodes may have the image
-            reporter.warn(f"Service {scoped(name, key)} is not built, because {dockerfile} does not exist.")
+            reporter.warn(f"Service {service_name(name, key)} is not built, because {dockerfile} does not exist.")
             return False
         if lookup is Lookup.DENIED and runs is not Runs.BUILD and not options.with_registry_auth:
             reporter.warn(f"{image} is missing in its registry, or private. To pull it, use --with-registry-auth.")

@@ -9,7 +9,7 @@ from core.errors import PyswarmError
 from core.images import CLUSTER_REGISTRY, cluster_reference, split_reference
 from pyswarm.client.compose.builds import SERVICE_CONTEXT, build_of, built_name
 from pyswarm.client.compose.load import Stack
-from pyswarm.client.compose.names import IMAGE, scoped
+from pyswarm.client.compose.names import IMAGE, service_name
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.build_or_pull import built_services, named_image
 from pyswarm.client.deployment.desired import DesiredStack
@@ -131,7 +131,7 @@ def _read_inputs(stack: Stack, name: str, owners: Mapping[str, str]) -> dict[str
         if key not in found:
             build = build_of(stack, key)
             same = next((each for each in found.values() if each.build == build), None)
-            with _failure_of(scoped(name, key)):
+            with _failure_of(service_name(name, key)):
                 inputs = same or Inputs(build, built_name(name, key).replace(CLUSTER_REGISTRY, _IN_ENGINE, 1))
             if not same:
                 add_bases(key, inputs, (*users, key))

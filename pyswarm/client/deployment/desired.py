@@ -12,7 +12,7 @@ from pyswarm.client.compose.canary import KEY as CANARY_KEY
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.implied_mounts import with_implied_mounts
 from pyswarm.client.compose.load import Stack
-from pyswarm.client.compose.names import is_external, object_name, scoped
+from pyswarm.client.compose.names import is_external, object_name, service_name
 from pyswarm.client.compose.networks import is_on_host_network, network_bodies
 from pyswarm.client.compose.objects import file_bodies
 from pyswarm.client.compose.routes import KEY as ROUTES_KEY
@@ -25,6 +25,7 @@ from pyswarm.client.deployment.node_paths import label_paths
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.port_order import port_holders, published_ports
 from pyswarm.client.deployment.project_paths import convert_project_paths
+from pyswarm.client.deployment.refusals import refusals_with_lines
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import check_routes, removed_routes
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
@@ -34,6 +35,7 @@ from pyswarm.client.project_files.mounts import Copied
 from pyswarm.client.workloads import with_kept_count
 
 NOUNS = ("secret", "config")
+_CHECK = "/pyswarm/services/check"
 
 
 class DesiredStack(NamedTuple):
@@ -57,7 +59,8 @@ def desired_stack(client: Client, stack: Stack, name: str, options: DeployOption
     if not name.strip() or name != name.strip("'\""):
         raise InvalidArgument(f"invalid stack name: {name!r}")
     if not stack.services:
-        raise InvalidArgument("the files describe no services: add the section `services`")
+        raise InvalidArgument("the files describe no services: add the section `services`, or choose a --profile")
+    _check_names(stack, name)
     stack = with_implied_mounts(stack)
     networks, external = network_bodies(stack, name)
     files = {noun: file_bodies(stack, name, f"{noun}s") for noun in NOUNS}
@@ -81,7 +84,8 @@ def desired_stack(client: Client, stack: Stack, name: str, options: DeployOption
         service["Mode"] = with_kept_count(service, specs.get(service["Name"]))["Mode"]
     _check_ports(stack, name, options.prune, existing)
     port_holders(desired.services, {service["Spec"]["Name"]: service for service in existing})  # raises InvalidArgument
-    check_services(client, with_placeholder_ids(desired.services), reporter)
+    with refusals_with_lines(stack, name, lambda body: client.post(_CHECK, with_placeholder_ids([body]))):
+        check_services(client, with_placeholder_ids(desired.services), reporter)
     _check_routes(client, desired, existing if options.prune else ())
     return desired
 
@@ -103,6 +107,15 @@ def with_placeholder_ids(services: Sequence[Json]) -> Sequence[Json]:
     for service in copies:
         add_ids(service, lambda noun, item: item)
     return copies
+
+
+def _check_names(stack: Stack, name: str) -> None:
+    """Raise StackError if two services would have the same name in the cluster, which ignores case."""
+    keys: dict[str, str] = {}
+    for key, table in stack.services.items():
+        if (other := keys.setdefault(service_name(name, key).lower(), key)) != key:
+            problem = f"in the cluster, it would have the same name as {other}, {service_name(name, other)}"
+            Section(table, f"services.{key}").fail("", f"{problem}: rename one of them")
 
 
 def _check_external(client: Client, stack: Stack, desired: DesiredStack) -> None:
@@ -142,7 +155,7 @@ def _check_new_networks(client: Client, stack: Stack, desired: DesiredStack, kno
 
 def _check_routes(client: Client, desired: DesiredStack, prunable: Sequence[Json]) -> None:
     """Raise an error if the cluster would refuse a route. It has the place in the files, if it is about one service."""
-    keys = {scoped(desired.name, key): key for key in desired.source.services}
+    keys = {service_name(desired.name, key): key for key in desired.source.services}
     own = [item["Spec"]["Name"] for item in prunable if (item["Spec"].get("Labels") or {}).get(STACK) == desired.name]
     try:
         removed = [name for name in own if name not in keys]
@@ -199,7 +212,7 @@ def _check_ports(stack: Stack, name: str, prune: bool, existing: Sequence[Json])
     Several services may publish the same port in host mode. If `prune` is true, the stack's services that are no longer
     in the files do not count.
     """
-    own = {scoped(name, key) for key in stack.services}
+    own = {service_name(name, key) for key in stack.services}
     held = PortHolders[tuple[str, str]]()
     for other in existing:
         spec = other["Spec"]
@@ -221,4 +234,4 @@ def _check_ports(stack: Stack, name: str, prune: bool, existing: Sequence[Json])
                     shown = with_address(binding[2], binding[1])
                     port.fail("", f"port {shown} is already in use by service {holder}: publish another port")
         for port, binding in numbered:
-            held.add(binding, (port.text("mode"), scoped(name, service)))
+            held.add(binding, (port.text("mode"), service_name(name, service)))

@@ -401,3 +401,9 @@ def test_config_of_a_task_in_networks(api):
         assert config["MacAddress"] == "02:42:0a:00:01:05"
         del endpoints["pyswarm-b"]
     assert config["NetworkingConfig"] == {"EndpointsConfig": endpoints}
+
+
+def test_containers_of_a_stack_have_the_labels_of_compose_unless_the_spec_sets_them():
+    own = {"com.docker.stack.namespace": "shop", "com.docker.compose.service": "mine"}
+    labels = config_of(ContainerSpec(image="busybox", labels=own))["Labels"]
+    assert (labels["com.docker.compose.project"], labels["com.docker.compose.service"]) == ("shop", "mine")

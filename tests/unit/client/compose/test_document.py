@@ -114,7 +114,6 @@ def test_tags_mark_values_for_removal_or_replacement():
         ("[1]: 2\n", "a key must be text"),
         ("a: {<<: 5}\n", "`<<` takes a mapping"),
         ("text", "it must begin with keys such as `services:`"),
-        ("", "it must begin with keys such as `services:`"),
         ("a: 1\nb: \x01", "stack.yml:2: this is not YAML: control characters are not allowed"),
     ],
 )

@@ -17,7 +17,10 @@ from tests.support.waiting import eventually
 from worker.bulk.port import BulkPort
 from worker.engine.calls import Engine
 from worker.executor.docker.images import DockerImages
+from worker.executor.native.images.layers import PodmanLayers
+from worker.executor.native.images.podman import Podman
 from worker.images.service import ImageService
+from worker.images.synced_layers import SyncedLayers
 
 
 def blob_of(data: bytes) -> Blob:
@@ -55,7 +58,8 @@ class ImageNode:
         port = BulkPort(credentials, relays.path(number), relays.relay_port)
         self._engine = Engine("unix:///none")
         images = DockerImages(self._engine)
-        self.service = ImageService(self.folder, images, credentials, port, lambda: self.is_connected)
+        layers = SyncedLayers(self.folder.with_name("layers.json"), PodmanLayers(Podman(self.folder / "none")))
+        self.service = ImageService(self.folder, images, layers, credentials, port, lambda: self.is_connected)
         self.store = self.service.store
         self.running = asyncio.create_task(self.service.run())
 

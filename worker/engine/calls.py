@@ -18,6 +18,7 @@ from worker.task_errors import TaskError, TemporaryError
 _INFO_TIMEOUT = 5.0
 
 Object = Mapping[str, Any]
+Body = Object | bytes | None
 Events = AsyncIterator[Object]
 
 
@@ -118,6 +119,10 @@ class Engine:
         """Return the containers that have the label, including stopped containers."""
         return await self._containers(label=[label])
 
+    async def containers_of_image(self, image_id: str) -> Sequence[Object]:
+        """Return the containers of the image and of its children, including stopped containers."""
+        return await self._containers(ancestor=[image_id])
+
     async def paused_containers(self) -> Sequence[Object]:
         """Return all paused containers. Unlike `inspect`, this call cannot hang during a pause."""
         return await self._containers(status=["paused"])
@@ -146,17 +151,24 @@ class Engine:
     async def inspect_image(self, image: str) -> Object:
         return await self._object(f"{_image_path(image)}/json")
 
-    async def images(self) -> Sequence[Object]:
-        return await self._call("GET", "/images/json") or ()
+    async def images(self, intermediate: bool = False) -> Sequence[Object]:
+        return await self._call("GET", "/images/json", {"all": True} if intermediate else None) or ()
 
     async def tag_image(self, image: str, new_name: str) -> None:
         """`new_name` is NAME:TAG."""
         name, _, tag = new_name.rpartition(":")
         await self._call("POST", f"{_image_path(image)}/tag", {"repo": name, "tag": tag})
 
-    async def remove_image(self, image: str) -> None:
+    async def remove_image(self, image: str, force: bool = False) -> None:
         """Remove the name, and the image with its last name. The engine refuses the latter if a container uses it."""
-        await self._call("DELETE", _image_path(image))
+        await self._call("DELETE", _image_path(image), {"force": True} if force else None)
+
+    async def load(self, archive: bytes) -> None:
+        async with self._stream("POST", "/images/load", body=archive) as response:
+            await _follow(response)
+
+    async def prune_build_cache(self) -> None:
+        await self._call("POST", "/build/prune", {"all": True})
 
     async def pull(self, image: str, registry_auth: str, platform: str = "") -> str:
         """Return `image`. The default tag is `latest`. `registry_auth` is the header X-Registry-Auth, or empty."""
@@ -164,9 +176,7 @@ class Engine:
         if "@" not in image and ":" not in image.rpartition("/")[2]:
             query["tag"] = "latest"
         async with self._stream("POST", "/images/create", query, headers=_auth_header(registry_auth)) as response:
-            async for progress in json_lines(response):
-                if "error" in progress:
-                    raise EngineError(response.status, progress["error"])
+            await _follow(response)
         return image
 
     async def inspect_in_registry(self, image: str, registry_auth: str) -> Object:
@@ -253,7 +263,7 @@ class Engine:
 
     @asynccontextmanager
     async def _stream(
-        self, method: str, path: str, query: Object | None = None, body: Object | None = None, headers: Headers = ()
+        self, method: str, path: str, query: Object | None = None, body: Body = None, headers: Headers = ()
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Yield the response to a call in the engine's API version. Its body is not read yet."""
         path = f"/v{await self._negotiated()}{path}"
@@ -274,15 +284,14 @@ class Engine:
 
     @asynccontextmanager
     async def _request(
-        self, method: str, path: str, body: Object | None = None, headers: Headers = ()
+        self, method: str, path: str, body: Body = None, headers: Headers = ()
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Yield a successful response. Convert all failures, also those while the block reads the body."""
-        data = None if body is None else json.dumps(body).encode()
-        if data is not None:
-            headers = [*headers, ("Content-Type", "application/json")]
+        if isinstance(body, Mapping):
+            body, headers = json.dumps(body).encode(), [*headers, ("Content-Type", "application/json")]
         response = None
         try:
-            async with await self._client.request(method, path, headers, data) as response:
+            async with await self._client.request(method, path, headers, body) as response:
                 # The engine says "not modified" if a container is already started or stopped.
                 if response.status >= HTTPStatus.MULTIPLE_CHOICES and response.status != HTTPStatus.NOT_MODIFIED:
                     raise EngineError(response.status, await _message(response))
@@ -311,6 +320,13 @@ def container_root(info: Object) -> tuple[int, int]:
     if "name=userns" not in (info.get("SecurityOptions") or ()) or folder is None:
         return 0, 0
     return int(folder[1]), int(folder[2])
+
+
+async def _follow(response: aiohttp.ClientResponse) -> None:
+    """Read a stream of progress messages to its end. Raises EngineError if it reports an error."""
+    async for progress in json_lines(response):
+        if "error" in progress:
+            raise EngineError(response.status, progress["error"])
 
 
 async def _message(response: aiohttp.ClientResponse) -> str:

@@ -8,6 +8,7 @@ from core.model import GenericResource, NodeDescription
 from worker.executor.containers import Containers
 from worker.executor.execs import Execs
 from worker.images.local import LocalImages
+from worker.images.synced_layers import LayerStore
 from worker.network.engine import Bridges
 from worker.volumes.engine import Pauses, VolumeEngine
 
@@ -39,6 +40,9 @@ class Backend(Protocol):
 
     @property
     def images(self) -> LocalImages: ...
+
+    @property
+    def layers(self) -> LayerStore: ...
 
     @property
     def volumes(self) -> VolumeEngine: ...

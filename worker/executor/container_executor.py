@@ -14,6 +14,7 @@ from worker.executor.hooks import Hooks
 from worker.executor.pulls import Pulls
 from worker.executor.sockets import SocketMounts
 from worker.images import Puller
+from worker.images.synced_layers import SyncedLayers
 from worker.network import Networks, NoNetworks
 from worker.router.proxy import Proxy
 from worker.task_errors import TaskError, TemporaryError
@@ -42,7 +43,9 @@ class ContainerExecutor:
         puller: Puller | None = None,
         hook_records: Path | None = None,
         proxy: Proxy | None = None,
+        layers: SyncedLayers | None = None,
     ) -> None:
+        self._layers = layers
         self._containers = backend.containers
         self._shared = Shared(
             backend=backend,
@@ -66,6 +69,8 @@ class ContainerExecutor:
             self._shared.hooks.sweep(task_ids)
 
     async def run(self) -> None:
+        if self._layers is not None:
+            await self._layers.recover()  # tasks wait for `follow`
         await self._containers.follow()
 
     async def close(self) -> None:

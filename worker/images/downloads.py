@@ -15,6 +15,7 @@ from core.images import MAX_MANIFEST, cluster_reference, engine_name
 from core.oci import digest_of
 from worker.images.local import LocalImage, LocalImages
 from worker.images.store import BlobStore
+from worker.images.synced_layers import SyncedLayers
 from worker.task_errors import TaskError, TemporaryError
 
 ACCESS_TIMEOUT = 30.0
@@ -23,7 +24,8 @@ ACCESS_TIMEOUT = 30.0
 class Downloads:
     """Implements `manager.dispatcher.image_downloads.Downloader`."""
 
-    def __init__(self, node_id: str, images: LocalImages, store: BlobStore) -> None:
+    def __init__(self, node_id: str, images: LocalImages, layers: SyncedLayers, store: BlobStore) -> None:
+        self._layers = layers
         self.node_id = node_id
         self._images = images
         self._store = store
@@ -41,8 +43,9 @@ class Downloads:
         """
         images = self._images
         with _engine_errors():
-            had_name, ids = await images.find(origin) is not None, await images.ids()
-            await images.pull(origin, registry_auth)
+            async with self._layers.pulling():
+                had_name, ids = await images.find(origin) is not None, await images.ids()
+                await images.pull(origin, registry_auth)
             try:
                 details = await images.find(origin)
                 if details is None:

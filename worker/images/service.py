@@ -22,6 +22,7 @@ from worker.images.local import LocalImages
 from worker.images.orders import Orders
 from worker.images.peers import Peers
 from worker.images.store import BlobStore
+from worker.images.synced_layers import SyncedLayers
 from worker.task_errors import TaskError, TemporaryError
 
 CHECK_INTERVAL = 60.0
@@ -42,6 +43,7 @@ class ImageService:
         self,
         folder: Path,
         images: LocalImages,
+        layers: SyncedLayers,
         credentials: Credentials,
         port: BulkPort,
         is_connected: Callable[[], bool],
@@ -55,7 +57,8 @@ class ImageService:
         self._pinned: list[ImageOrder] = []
         self._send: Callable[[NodeImages], None] = lambda _: None
         self._images = images
-        self.downloads = Downloads(credentials.identity.node_id, images, self.store)
+        self._layers = layers
+        self.downloads = Downloads(credentials.identity.node_id, images, layers, self.store)
         self._peers = Peers(credentials, port, self.store, self._orders.held)
         self._fetcher = Fetcher(self.store, self._peers, self._orders)
         self._endpoint = Endpoint(self.store, self._fetcher)
@@ -90,7 +93,8 @@ class ImageService:
             log.warning(
                 "the cached image cannot be fetched; pulling it from its registry", image=image, reason=str(error)
             )
-        return await self._images.pull(image, registry_auth, platform)
+        async with self._layers.pulling():
+            return await self._images.pull(image, registry_auth, platform)
 
     @asynccontextmanager
     async def local(self, reference: str) -> AsyncIterator[BlobStore]:
@@ -109,8 +113,9 @@ class ImageService:
 
     async def run(self) -> None:
         """Run until cancelled."""
-        await self._orders.until(lambda: self._orders.are_known or None)
         async with asyncio.TaskGroup() as group:
+            group.create_task(keep_running("the sync of layers", self._layers.run))
+            await self._orders.until(lambda: self._orders.are_known or None)
             group.create_task(keep_running("the server of blobs", self._serve))
             group.create_task(keep_running("the check of blobs", self._holder.scrub))
             group.create_task(keep_running("the clean-up of the engine's images", self._clean_engine))
@@ -122,7 +127,8 @@ class ImageService:
 
     async def _pull(self, order: ImageOrder, platform: str) -> str:
         with self._pin(order):
-            return await self._copies.pull(order, platform)
+            async with self._layers.pulling():
+                return await self._copies.pull(order, platform)
 
     async def _cached(self, image: str, registry_auth: str) -> ImageOrder | None:
         """Return the order of the cluster's copy of a registry's image, if any. Wait while the leader downloads it."""
@@ -171,6 +177,7 @@ class ImageService:
             self._pinned.remove(order)
 
     async def _clean_engine(self) -> None:
+        await self._layers.recover()
         is_listed = False
         while True:
             await _wait(self._engine_changed)

@@ -15,6 +15,7 @@ from worker.executor.factory import open_backend
 from worker.executor.files import TaskFiles
 from worker.executor.sockets import Kind, SocketMounts
 from worker.images.service import ImageService
+from worker.images.synced_layers import SyncedLayers
 from worker.network import Networks
 from worker.project_files.mounts import ProjectFiles
 from worker.router.proxy import Proxy
@@ -42,7 +43,8 @@ class Execution:
         agent: Callable[[], Agent],
     ) -> None:
         port = BulkPort(credentials, state.relay_socket)
-        self.images = ImageService(state.blobs, backend.images, credentials, port, lambda: agent().connected)
+        layers = SyncedLayers(state.synced_layers(config.executor), backend.layers)
+        self.images = ImageService(state.blobs, backend.images, layers, credentials, port, lambda: agent().connected)
         self.volumes = VolumeServices(
             backend,
             state,
@@ -65,6 +67,7 @@ class Execution:
             puller=self.images,
             hook_records=state.hooks,
             proxy=self.proxy,
+            layers=layers,
         )
 
     async def close(self) -> None:

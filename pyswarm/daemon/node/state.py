@@ -17,6 +17,7 @@ paused/          the ids of containers that are paused for a backup
 restic-cache/    restic's cache of backup repositories
 native/          the native executor's containers, images and volumes; it stays when the node leaves
 native.sock      where the native executor answers calls about containers
+layers-*.json    the layers of images that are synced to disk, for each executor
 relay.sock       the control socket of the relay, which serves published ports
 bulk.sock        receives connections for bulk data from the relay
 sockets/         the sockets of pyswarm's APIs that tasks have mounted
@@ -43,6 +44,7 @@ _SUBPATHS = "subpaths"
 _NATIVE = "native"
 _OURS = (
     NODE_FILE,
+    "layers-*",
     f"{NODE_FILE}.new",
     f"{_INTERFACES_FILE}*",
     "certificates",
@@ -129,6 +131,9 @@ class StateDir:
             raise FolderInUse(
                 f"another pyswarm daemon uses {path}; stop it, or choose another folder with --state-dir"
             ) from None
+
+    def synced_layers(self, executor: str) -> Path:
+        return self.path / f"layers-{executor}.json"
 
     def load(self) -> Membership | None:
         """Return the saved membership, if any.

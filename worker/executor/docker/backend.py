@@ -11,6 +11,7 @@ from worker.executor.docker.containers import DockerContainers
 from worker.executor.docker.describe import GPU_PROGRAMS, description, swarm_subnets
 from worker.executor.docker.execs import DockerExecs
 from worker.executor.docker.images import DockerImages
+from worker.executor.docker.layers import DockerLayers
 from worker.executor.docker.pauses import DockerPauses
 from worker.executor.docker.volumes import DockerVolumes
 
@@ -22,6 +23,7 @@ class DockerBackend:
         self.containers = DockerContainers(engine, settings.cluster_id, settings.node_id)
         self.execs = DockerExecs(engine)
         self.images = DockerImages(engine)
+        self.layers = DockerLayers(engine)
         self.volumes = DockerVolumes(engine)
         self.pauses = DockerPauses(engine, settings.pause_records)
         self.bridges = DockerBridges(engine)

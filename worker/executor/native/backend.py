@@ -25,6 +25,7 @@ class NativeBackend:
         task_volumes = TaskVolumes(settings.folder)
         self.bridges = HostNetwork()
         self.images = NativeImages(settings.folder / "images")
+        self.layers = self.images.layers
         self.containers = NativeContainers(
             settings.folder, settings.cgroup_parent, self.images, TaskNetworks(self.bridges), task_volumes, execs.check
         )

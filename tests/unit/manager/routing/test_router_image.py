@@ -94,7 +94,7 @@ async def leading(folder: Path) -> AsyncIterator[tuple[MemoryCluster, RouterImag
     cluster = daemon.cluster
     (node,) = cluster.nodes.values()
     await cluster.write(lambda tx: tx.change(tx.node(node.id), description=replace(node.description, level=LEVEL)))
-    blobs = Downloads(node.id, None, BlobStore(folder / "blobs"))
+    blobs = Downloads(node.id, None, None, BlobStore(folder / "blobs"))
     maker = RouterImageMaker(cluster.store, cluster.replicator, cluster.clock, blobs, lambda: find_haproxy(str(folder)))
     running = asyncio.create_task(maker.run())
     try:

@@ -15,12 +15,11 @@ from worker.executor.containers import NoImage
 from worker.executor.native.images import registries, tools
 from worker.executor.native.images.catalog import Catalog, Entry, Image
 from worker.executor.native.images.cleaning import Unused, next_to_delete
+from worker.executor.native.images.layers import PodmanLayers
 from worker.executor.native.images.names import full_name, has_platform
 from worker.executor.native.images.podman import Podman
 from worker.images.local import LocalImage
 from worker.task_errors import TaskError
-from worker.volumes.interfaces import VolumeError
-from worker.volumes.trees import sync_filesystem
 
 CLEANING_SECONDS = 300.0
 
@@ -36,6 +35,7 @@ class NativeImages:
     def __init__(self, folder: Path) -> None:
         self._podman = Podman(folder)
         self._catalog = Catalog(self._podman)
+        self.layers = PodmanLayers(self._podman)
         self._pulled = folder / "pulled"
         self._users: dict[str, str] = {}
         """The id of each task's image."""
@@ -43,7 +43,6 @@ class NativeImages:
         self._deleting = asyncio.Lock()
         """A pull relies on the layers that it has found, so pulls and deletions never overlap."""
         self._may_have_garbage = asyncio.Event()
-        self._is_synced = True
 
     # For containers
 
@@ -68,15 +67,12 @@ class NativeImages:
         return await self._catalog.entries()
 
     async def keep_clean(self) -> None:
-        """Sync pulled images and delete unused ones, until cancelled. Call `hold` for all existing containers first."""
+        """Delete unused images, until cancelled. Call `hold` for all existing containers first."""
         while True:
             self._may_have_garbage.clear()
             try:
-                if not self._is_synced:  # podman does not sync layers, so a power cut could leave empty files
-                    self._is_synced = True
-                    await sync_filesystem(self._podman.root)
                 await self.clean()
-            except (TaskError, VolumeError) as error:
+            except TaskError as error:
                 log.warning("cannot maintain the store of images", error=str(error))
             with suppress(TimeoutError):
                 async with asyncio.timeout(CLEANING_SECONDS):
@@ -124,7 +120,6 @@ class NativeImages:
             with tools.tool_errors():
                 make_private_folder(self._pulled)
                 (self._pulled / image_id).touch()
-            self._is_synced = False
             found = await self._catalog.image(image_id)
         finally:
             self._pulls -= 1

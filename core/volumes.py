@@ -36,7 +36,7 @@ _LABELS = (PLACEMENT, SHARING, GROUP, BACKUP, BACKUP_MODE, BACKUP_BEFORE, STANDB
 MOVE_ON_DRAIN = "pyswarm.move-volumes"
 """If a drained node has this label with the value `true`, all its volumes move to other nodes."""
 
-HOMES, RSYNC, RESTIC = "homes", "rsync", "restic"
+HOMES, RSYNC, RESTIC, BACKUP_CHECKS = "homes", "rsync", "restic", "backup-checks"
 """The values of `NodeDescription.volume_features`. A node with HOMES reports its volumes and follows orders."""
 
 SHORTEST_INTERVAL = 10 * SECOND
@@ -78,6 +78,14 @@ class BackupMode(StrEnum):
     PAUSE = "pause"
     STOP = "stop"
     LIVE = "live"
+
+
+class BackupState(StrEnum):
+    """Whether a backup can be read without the volume's home."""
+
+    READABLE = "readable"
+    UNREADABLE = "unreadable"
+    UNCHECKED = "unchecked"
 
 
 @dataclass(frozen=True, slots=True)

@@ -3236,6 +3236,7 @@ class VolumeRuns(_message.Message):
     PLACE_FIELD_NUMBER: _builtins.int
     HAS_STOPPED_FIELD_NUMBER: _builtins.int
     SCHEDULE_FIELD_NUMBER: _builtins.int
+    HOSTNAME_FIELD_NUMBER: _builtins.int
     run_id: _builtins.str
     started_at: _builtins.int
     finished_at: _builtins.int
@@ -3246,6 +3247,7 @@ class VolumeRuns(_message.Message):
     place: _builtins.str
     has_stopped: _builtins.bool
     schedule: _builtins.str
+    hostname: _builtins.str
     def __init__(
         self,
         *,
@@ -3259,14 +3261,62 @@ class VolumeRuns(_message.Message):
         place: _builtins.str = ...,
         has_stopped: _builtins.bool = ...,
         schedule: _builtins.str = ...,
+        hostname: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "has_stopped", b"has_stopped", "place", b"place", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "enabled_at", b"enabled_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "has_stopped", b"has_stopped", "hostname", b"hostname", "place", b"place", "run_id", b"run_id", "schedule", b"schedule", "started_at", b"started_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___VolumeRuns: _TypeAlias = VolumeRuns  # noqa: Y015
+
+@_typing.final
+class BackupCheck(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DATA_AT_FIELD_NUMBER: _builtins.int
+    WRITER_FIELD_NUMBER: _builtins.int
+    HOME_ID_FIELD_NUMBER: _builtins.int
+    RUN_ID_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    TRIED_FIELD_NUMBER: _builtins.int
+    FINISHED_AT_FIELD_NUMBER: _builtins.int
+    FAILURES_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    READ_AT_FIELD_NUMBER: _builtins.int
+    data_at: _builtins.int
+    writer: _builtins.str
+    home_id: _builtins.str
+    run_id: _builtins.str
+    node_id: _builtins.str
+    finished_at: _builtins.int
+    failures: _builtins.int
+    error: _builtins.str
+    read_at: _builtins.int
+    @_builtins.property
+    def tried(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        data_at: _builtins.int = ...,
+        writer: _builtins.str = ...,
+        home_id: _builtins.str = ...,
+        run_id: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        tried: _abc.Iterable[_builtins.str] | None = ...,
+        finished_at: _builtins.int = ...,
+        failures: _builtins.int = ...,
+        error: _builtins.str = ...,
+        read_at: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_at", b"data_at", "error", b"error", "failures", b"failures", "finished_at", b"finished_at", "home_id", b"home_id", "node_id", b"node_id", "read_at", b"read_at", "run_id", b"run_id", "tried", b"tried", "writer", b"writer"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupCheck: _TypeAlias = BackupCheck  # noqa: Y015
 
 @_typing.final
 class VolumeRemoval(_message.Message):
@@ -3425,6 +3475,7 @@ class VolumeJobStatus(_message.Message):
     TOTAL_FIELD_NUMBER: _builtins.int
     DATA_AT_FIELD_NUMBER: _builtins.int
     SNAPSHOTS_FIELD_NUMBER: _builtins.int
+    IS_REMOTE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     is_ready: _builtins.bool
     is_done: _builtins.bool
@@ -3432,6 +3483,7 @@ class VolumeJobStatus(_message.Message):
     copied: _builtins.int
     total: _builtins.int
     data_at: _builtins.int
+    is_remote: _builtins.bool
     @_builtins.property
     def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackupSnapshot]: ...
     def __init__(
@@ -3445,10 +3497,11 @@ class VolumeJobStatus(_message.Message):
         total: _builtins.int = ...,
         data_at: _builtins.int = ...,
         snapshots: _abc.Iterable[Global___BackupSnapshot] | None = ...,
+        is_remote: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied", b"copied", "data_at", b"data_at", "error", b"error", "id", b"id", "is_done", b"is_done", "is_ready", b"is_ready", "snapshots", b"snapshots", "total", b"total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copied", b"copied", "data_at", b"data_at", "error", b"error", "id", b"id", "is_done", b"is_done", "is_ready", b"is_ready", "is_remote", b"is_remote", "snapshots", b"snapshots", "total", b"total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3615,6 +3668,7 @@ class VolumeJob(_message.Message):
     TAG_FIELD_NUMBER: _builtins.int
     SNAPSHOT_FIELD_NUMBER: _builtins.int
     OF_VOLUME_FIELD_NUMBER: _builtins.int
+    DATA_AT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     kind: _builtins.int
     volume_id: _builtins.str
@@ -3629,6 +3683,7 @@ class VolumeJob(_message.Message):
     tag: _builtins.str
     snapshot: _builtins.str
     of_volume: _builtins.str
+    data_at: _builtins.int
     @_builtins.property
     def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeImage]: ...
     @_builtins.property
@@ -3652,10 +3707,11 @@ class VolumeJob(_message.Message):
         tag: _builtins.str = ...,
         snapshot: _builtins.str = ...,
         of_volume: _builtins.str = ...,
+        data_at: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "generation", b"generation", "id", b"id", "images", b"images", "kind", b"kind", "labels", b"labels", "name", b"name", "of_volume", b"of_volume", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "repository", b"repository", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copy_id", b"copy_id", "credentials", b"credentials", "data_at", b"data_at", "generation", b"generation", "id", b"id", "images", b"images", "kind", b"kind", "labels", b"labels", "name", b"name", "of_volume", b"of_volume", "peer_addr", b"peer_addr", "peer_id", b"peer_id", "repository", b"repository", "snapshot", b"snapshot", "tag", b"tag", "ticket", b"ticket", "volume_id", b"volume_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4006,6 +4062,7 @@ class Volume(_message.Message):
     REMOVALS_FIELD_NUMBER: _builtins.int
     REMOVAL_ERROR_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
+    BACKUP_CHECK_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     node_id: _builtins.str
     hostname: _builtins.str
@@ -4037,6 +4094,8 @@ class Volume(_message.Message):
     def standby(self) -> Global___VolumeRuns: ...
     @_builtins.property
     def removals(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeRemoval]: ...
+    @_builtins.property
+    def backup_check(self) -> Global___BackupCheck: ...
     def __init__(
         self,
         *,
@@ -4062,10 +4121,11 @@ class Volume(_message.Message):
         removals: _abc.Iterable[Global___VolumeRemoval] | None = ...,
         removal_error: _builtins.str = ...,
         removed: _builtins.bool = ...,
+        backup_check: Global___BackupCheck | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "left", b"left", "meta", b"meta", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_check", b"backup_check", "left", b"left", "meta", b"meta", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_check", b"backup_check", "first_generation", b"first_generation", "generation", b"generation", "has_data", b"has_data", "hostname", b"hostname", "id", b"id", "is_installed", b"is_installed", "left", b"left", "meta", b"meta", "mount_labels", b"mount_labels", "moved_from", b"moved_from", "node_id", b"node_id", "origin", b"origin", "removal_error", b"removal_error", "removals", b"removals", "removed", b"removed", "service_name", b"service_name", "slot", b"slot", "snapshots", b"snapshots", "spec", b"spec", "standby", b"standby", "transfer", b"transfer"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -159,7 +159,7 @@ def check_path(order: PathOrder) -> PathState:
     try:
         found = path.stat()
         kind = PathKind.EMPTY if _is_empty(path, found) else PathKind.CONTENT
-        is_network, device = _filesystem_type(path) in _NETWORK_TYPES, _device(found)
+        is_network, device = is_on_network(path), _device(found)
     except (FileNotFoundError, NotADirectoryError):
         return PathState(order.path_id, order.since)
     except (OSError, ValueError) as error:
@@ -192,6 +192,11 @@ def _device(found: os.stat_result) -> int:
     """Return a number for the filesystem. Clones of a virtual machine have equal device and inode numbers."""
     digest = sha256(Path("/proc/sys/kernel/random/boot_id").read_bytes() + str(found.st_dev).encode()).digest()
     return int.from_bytes(digest[:8]) & _INT63
+
+
+def is_on_network(path: Path) -> bool:
+    """Return whether the path is on a network filesystem. This call may block, and raises OSError."""
+    return _filesystem_type(path) in _NETWORK_TYPES
 
 
 def _filesystem_type(path: Path) -> str:

@@ -139,6 +139,7 @@ from core.model.status import (
     UpdateStatus,
 )
 from core.model.volumes import (
+    BackupCheck,
     BackupSnapshot,
     BackupTargetSpec,
     CopyKind,
@@ -170,6 +171,7 @@ __all__ = [
     "AutoscaleStep",
     "Availability",
     "Backend",
+    "BackupCheck",
     "BackupSnapshot",
     "BackupTarget",
     "BackupTargetSpec",

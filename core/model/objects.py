@@ -36,6 +36,7 @@ from core.model.status import (
 )
 from core.model.tunnels import Tunnel
 from core.model.volumes import (
+    BackupCheck,
     BackupSnapshot,
     BackupTargetSpec,
     DataLeft,
@@ -356,6 +357,7 @@ class Volume:
     backup: VolumeRuns = field(default_factory=VolumeRuns)
     snapshots: tuple[BackupSnapshot, ...] = ()
     """The newest snapshots on the target `backup.place`, oldest first."""
+    backup_check: BackupCheck = field(default_factory=BackupCheck)
     standby: VolumeRuns = field(default_factory=VolumeRuns)
     removals: tuple[VolumeRemoval, ...] = ()
     removal_error: str = ""

@@ -129,6 +129,33 @@ class VolumeRuns:
     """Whether the tasks were stopped for the run in progress (backup mode `stop`)."""
     schedule: str = ""
     """The cron expression with its time zone; empty for an interval."""
+    hostname: str = ""
+    """The standby node's name, for messages after the node's removal."""
+
+
+@dataclass(frozen=True, slots=True)
+class BackupCheck:
+    """Whether a volume's newest backup can be read without its home. Nodes try this one after the other."""
+
+    data_at: int = 0
+    """The time of the backup that the latest check concerns."""
+    writer: str = ""
+    """The name of the node that has made this backup."""
+    home_id: str = ""
+    """The volume's home at the time of the check."""
+    run_id: str = ""
+    """Set while a node tries to read the backup."""
+    node_id: str = ""
+    """The node that tries, or has tried last."""
+    tried: tuple[str, ...] = ()
+    """The ids of the nodes that have failed in the check in progress."""
+    finished_at: int = 0
+    failures: int = 0
+    """The number of checks that have failed in a row. The backup counts only if this is 0."""
+    error: str = ""
+    """Why the last node that has failed could not read the backup."""
+    read_at: int = 0
+    """The time of the newest backup that has passed a check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,6 +246,8 @@ class VolumeJobStatus:
     """For BACKUP and SEND_STANDBY: the time of the copied data."""
     snapshots: tuple[BackupSnapshot, ...] = ()
     """For BACKUP: the newest snapshots in the repository, oldest first."""
+    is_remote: bool = False
+    """For CHECK_BACKUP: the repository is on another machine, judging by its URL and its filesystem."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -279,6 +308,8 @@ class VolumeJobKind(IntEnum):
     """Pull `images`, and fill the copy INCOMING from `snapshot`. Done when the data is on disk."""
     REMOVE = 6
     """Delete the copy `copy_id`; if that is empty, the engine's volume and all copies."""
+    CHECK_BACKUP = 7
+    """Open the repository, and list its snapshots."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -313,6 +344,8 @@ class VolumeJob:
     snapshot: str = ""
     of_volume: str = ""
     """For RESTORE from STANDBY: the volume whose standby copy is used."""
+    data_at: int = 0
+    """For CHECK_BACKUP, and RESTORE from LATEST: fail if all snapshots are older than this."""
 
 
 @dataclass(frozen=True, slots=True)

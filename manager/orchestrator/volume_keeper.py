@@ -21,7 +21,7 @@ from manager.sidecars import main_task_of
 from manager.store import Event, EventKind, Transaction, View
 from manager.store.level import level_of
 from manager.tasks import is_live, neighbours, node_changed, spec_changed, successor, want
-from manager.volumes import homes, runs, transfers
+from manager.volumes import backup_checks, homes, runs, transfers
 from manager.volumes.binding import (
     Binding,
     bindings_of,
@@ -169,10 +169,12 @@ class VolumeKeeper:
                 _note_data(tx, task, claim)
         volume = tx.get(Volume, volume_id) or volume
         changed = _after_reports(tx, volume)
-        if changed is None:
+        kept_until = transfers.placeholder_expiry(tx, volume)
+        if changed is None or (kept_until is not None and kept_until <= now):
             tx.delete(Volume, volume.id)
             return
         changed, backup_time = runs.with_backups(tx, changed, self._ids, now)
+        changed, check_time = backup_checks.with_check(tx, changed, self._ids, now)
         changed, standby_time = runs.with_standby(tx, changed, self._ids, now)
         if changed.backup.run_id:
             # A job that is repeated after a restart of its node asks for the stop again.
@@ -183,8 +185,8 @@ class VolumeKeeper:
         if changed != volume:
             tx.update(changed)
             return  # the event of this write brings the volume back
-        times = [time for time in (backup_time, standby_time, self._check_transfer(tx, volume, now)) if time]
-        if times:
+        due = (backup_time, check_time, standby_time, kept_until, self._check_transfer(tx, volume, now))
+        if times := [time for time in due if time]:
             self._timers.set(volume.id, min(times))
 
     def _check_transfer(self, tx: Transaction, volume: Volume, now: int) -> int | None:

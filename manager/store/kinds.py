@@ -124,7 +124,9 @@ def devices_in(spec: TaskSpec) -> list[str]:
 
 def _nodes_of_volume(volume: Volume) -> Iterable[str]:
     target = volume.transfer.to_node if volume.transfer is not None and volume.transfer.is_active else ""
-    return filter(None, (volume.node_id, target, volume.standby.place, *(item.node_id for item in volume.removals)))
+    reader = volume.backup_check.node_id if volume.backup_check.run_id else ""
+    removers = (item.node_id for item in volume.removals)
+    return filter(None, (volume.node_id, target, reader, volume.standby.place, *removers))
 
 
 def without_key(image: Image) -> Image:

@@ -4,12 +4,13 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 
 from core.clock import SECOND
-from core.model import Availability, Node, NodeState, Volume, VolumeCopy, VolumeTransfer
+from core.model import Availability, BackupTarget, Node, NodeState, Volume, VolumeCopy, VolumeTransfer
 from core.model.volumes import STANDBY
+from core.volumes import BackupState
 from core.words import pluralize
 from manager.store import View
 from manager.volumes.binding import leaves_with_drain
-from manager.volumes.homes import hostname_of, is_missing
+from manager.volumes.homes import backup_state, hostname_of, is_missing
 
 REMOVED, DOWN, DRAINED, PAUSED = "was removed from the cluster", "is down", "is drained", "is paused"
 NOT_CONNECTED, LOST = "has not connected to the leader yet", "has lost the volume"
@@ -46,6 +47,11 @@ def on_obstacle(view: View, volume: Volume, obstacle: str) -> str:
             f"volume {name} is missing on {host}. If you have changed that node's executor or its engine's folder, "
             f"change it back. Otherwise, {_recovery(view, volume, '', 0)}"
         )
+    if obstacle == REMOVED and any(hostname_of(node) == host for node in view.nodes()):
+        return (
+            f"volume {name} is on the earlier node {host}, which {obstacle}; the present node {host} does not have "
+            f"its data. Let the earlier node join again. If it is lost for good, {_recovery(view, volume, '', 0)}"
+        )
     if obstacle == REMOVED:
         return f"{is_there}. Let {host} join again. If it is lost for good, {_recovery(view, volume, '', 0)}"
     if obstacle == DOWN and home is not None:
@@ -79,10 +85,24 @@ def _recovery(view: View, volume: Volume, flag: str, lost_at: int) -> str:
             f"return to the copy that a move left on {hostname_of(node)} at {time_of(copy.at)}{loss(copy.at)} with "
             f"`pyswarm volume adopt {name} --node {hostname_of(node)} --copy {copy.id}{flag}`"
         )
+    remark = ""
     if volume.snapshots:
-        at = volume.snapshots[-1].at
-        ways.append(f"restore the backup of {time_of(at)}{loss(at)} with `pyswarm volume restore {name}{flag}`")
-    return ", or ".join([*ways, f"start with an empty volume with `pyswarm volume forget {name}{flag}`"])
+        at, state = volume.snapshots[-1].at, backup_state(volume)
+        if state is BackupState.UNREADABLE:
+            remark = f". Its backup of {time_of(at)} {where_backup_lies(view, volume)}"
+        else:
+            doubt = ", which no other node has read yet," if state is BackupState.UNCHECKED else ""
+            restore = f"`pyswarm volume restore {name}{flag}`"
+            ways.append(f"restore the backup of {time_of(at)}{loss(at)}{doubt} with {restore}")
+    return ", or ".join([*ways, f"start with an empty volume with `pyswarm volume forget {name}{flag}`"]) + remark
+
+
+def where_backup_lies(view: View, volume: Volume) -> str:
+    """Describe a backup that has failed its check. The text follows a subject such as `the backup`."""
+    check, target = volume.backup_check, view.named(BackupTarget, volume.backup.place)
+    url = f"{target.spec.url.rstrip('/')}/{volume.spec.name}" if target is not None else volume.backup.place
+    place = f"{url} on {check.writer}" if url.startswith("/") or not check.error else url
+    return f"lies in {place}, and no other node has read it" + (f" ({check.error})" if check.error else "")
 
 
 def standby_copies(view: View, name: str) -> list[tuple[Node, VolumeCopy]]:
@@ -114,9 +134,10 @@ def on_transfer(view: View, name: str, transfer: VolumeTransfer) -> str:
     return f"volume {name} is {'moving to' if transfer.is_move else 'being restored on'} {target}"
 
 
-def name_of_node(view: View, node_id: str) -> str:
+def name_of_node(view: View, node_id: str, former: str = "") -> str:
+    """Return the node's hostname. For a removed node, return `former` or the id."""
     node = view.node(node_id)
-    return hostname_of(node) if node is not None else node_id
+    return hostname_of(node) if node is not None else former or node_id
 
 
 def time_of(at: int) -> str:

@@ -283,7 +283,8 @@ def _restore(tx: Transaction, request: _Request) -> None:
     _check_home_is_off(tx, volume, command)
     if wanted is None and volume.node_id and advice.obstacle_of(tx, volume) in ("", advice.LOST):
         wanted = tx.node(volume.node_id)
-    node = transfers.choose_node(tx, [volume], RSYNC if snapshot == STANDBY else RESTIC, wanted)
+    reader = source.backup_check.node_id if source is not None and not source.backup_check.failures else ""
+    node = transfers.choose_node(tx, [volume], RSYNC if snapshot == STANDBY else RESTIC, wanted, prefer=reader)
     transfer = VolumeTransfer(
         id=request.new_id,
         to_node=node.id,

@@ -4,6 +4,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from core.model import (
+    BackupCheck,
     DataLeft,
     LocalState,
     LocalVolume,
@@ -17,7 +18,7 @@ from core.model import (
     VolumeRuns,
     VolumeSpec,
 )
-from core.volumes import HOMES, Policy
+from core.volumes import HOMES, BackupState, Policy
 from manager.store import View
 from manager.tasks import in_order, is_live, is_usable, was_evicted
 from manager.volumes.binding import Binding, present, slots_using, tasks_using
@@ -150,6 +151,20 @@ def left_behind(volume: Volume, reason: str, now: int) -> DataLeft:
     if volume.left is not None and volume.left.reason != OTHER_COPY:
         return volume.left
     return DataLeft(volume.node_id, volume.hostname, now, reason)
+
+
+def is_checked(volume: Volume, check: BackupCheck) -> bool:
+    """Return whether a check has ended for the volume's newest backup and its present home."""
+    return bool(check.finished_at) and (check.data_at, check.home_id) == (volume.snapshots[-1].at, volume.node_id)
+
+
+def backup_state(volume: Volume) -> BackupState:
+    """Return the state of the newest backup, which must exist. During a check, the last result still holds."""
+    check = volume.backup_check
+    if check.failures:
+        return BackupState.UNREADABLE
+    is_read = check.read_at and (check.run_id or is_checked(volume, check))
+    return BackupState.READABLE if is_read else BackupState.UNCHECKED
 
 
 def report_of(view: View, volume: Volume) -> LocalVolume | None:

@@ -14,12 +14,12 @@ from core.model import (
     VolumeOrders,
     VolumeTransfer,
 )
-from core.model.volumes import INCOMING, STANDBY
+from core.model.volumes import INCOMING, LATEST, STANDBY
 from core.volumes import own_labels, settings_of
 from manager.path_access import orders_of
 from manager.store import View
 from manager.volumes.binding import users_of
-from manager.volumes.transfers import job_id, sender_kind, status_of
+from manager.volumes.transfers import backed_up_volume, job_id, sender_kind, status_of
 
 _Job = tuple[str, VolumeJob]
 """A node's id, and its job."""
@@ -67,6 +67,9 @@ def _home(volume: Volume, node_id: str) -> VolumeHome | None:
 def _jobs(view: View, volume: Volume) -> Iterator[_Job]:
     for removal in volume.removals:
         yield removal.node_id, replace(_job(removal.id, volume, VolumeJobKind.REMOVE), copy_id=removal.copy_id)
+    if (check := volume.backup_check).run_id:
+        job = replace(_job(check.run_id, volume, VolumeJobKind.CHECK_BACKUP), data_at=check.data_at)
+        yield check.node_id, _with_repository(view, job, volume.backup.place, volume.spec.name)
     transfer = volume.transfer
     if transfer is not None and transfer.is_active:
         if transfer.is_move:
@@ -109,12 +112,14 @@ def _copy_jobs(view: View, volume: Volume, run_id: str, to_node: str, kind: Volu
 
 
 def _restore_job(view: View, volume: Volume, transfer: VolumeTransfer) -> VolumeJob:
+    source = backed_up_volume(view, transfer) if transfer.snapshot == LATEST else None
     job = replace(
         _job(transfer.id, volume, VolumeJobKind.RESTORE),
         copy_id=INCOMING,
         images=_images(view, volume),
         snapshot=transfer.snapshot,
         of_volume=transfer.of_volume,
+        data_at=source.snapshots[-1].at if source is not None else 0,
     )
     return _with_repository(view, job, transfer.target, transfer.of_volume)
 

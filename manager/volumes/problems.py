@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from core.clock import SECOND
 from core.model import (
     CopyKind,
     Node,
@@ -39,11 +38,10 @@ from manager.volumes.binding import (
 from manager.volumes.mounts import Mounted, has_named_volumes, mounted_by
 from manager.volumes.placement import WAITS
 from manager.volumes.runs import Plan, is_overdue, why_no_target
+from manager.volumes.transfers import CANCELLED, FAILURE_SHOWN
 
 _MOST = 20
 """The maximum number of texts about one service."""
-_FAILURE_SHOWN = 3600 * SECOND
-"""How long (ns) a failed move or restore counts as a problem."""
 
 
 def of_volume(view: View, volume: Volume, now: int) -> list[str]:
@@ -66,13 +64,18 @@ def _of_data(view: View, volume: Volume, now: int) -> Iterator[str]:
     if transfer is not None and transfer.step is TransferStep.FAILED:
         if leaves_with_drain(view, volume):
             yield f"volume {name} cannot leave the drained node {volume.hostname}, and tries again: {transfer.error}"
-        elif transfer.error != transfers.CANCELLED and not transfer.attempt and now < transfer.step_at + _FAILURE_SHOWN:
+        elif transfer.error != CANCELLED and not transfer.attempt and now < transfer.step_at + FAILURE_SHOWN:
             yield (
                 f"the {'move' if transfer.is_move else 'restore'} of volume {name} has failed: {transfer.error}. "
                 f"To end this warning, run `pyswarm volume move {name} --cancel`"
             )
     if settings.backup is not None:
         yield from _of_runs(f"the backup of volume {name}", volume.backup, settings.backup, now)
+        if volume.backup_check.failures:
+            yield (
+                f"the backup of volume {name} does not count: it {advice.where_backup_lies(view, volume)}. Use a "
+                "target that other nodes can read, such as S3, SFTP or a network filesystem that they mount"
+            )
     if settings.standby is not None:
         yield from _of_runs(f"the standby copy of volume {name}", volume.standby, settings.standby, now)
     if volume.removal_error:

@@ -133,7 +133,7 @@ def with_standby(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
         status = status_of(view, volume.node_id, runs.run_id, volume, VolumeJobKind.SEND_STANDBY)
         error = status_of(view, runs.place, runs.run_id, volume, VolumeJobKind.RECEIVE).error
         if must_leave(view.node(runs.place)):
-            error = f"{advice.name_of_node(view, runs.place)} is down, drained or removed"
+            error = f"{advice.name_of_node(view, runs.place, runs.hostname)} is down, drained or removed"
         if error and not (status.is_done and not status.error):
             status = VolumeJobStatus(is_done=True, error=error)
         runs = _continued(view, volume, runs, status, now)
@@ -141,8 +141,9 @@ def with_standby(view: View, volume: Volume, ids: IdSource, now: int) -> tuple[V
     if due is not None and due <= now:
         runs = started(runs, ids(), now)
         try:
-            place = _standby_node(view, volume, plan).id
-            runs = runs if place == runs.place else replace(runs, place=place, data_at=0)
+            node = _standby_node(view, volume, plan)
+            data_at = runs.data_at if node.id == runs.place else 0
+            runs = replace(runs, place=node.id, hostname=hostname_of(node), data_at=data_at)
         except PyswarmError as refusal:
             runs = _finished(runs, VolumeJobStatus(error=refusal.message), now)
         due = _due_time(view, volume, runs, plan, now)

@@ -28,6 +28,8 @@ from manager.volumes.homes import has_feature, hostname_of, is_missing, next_gen
 from manager.volumes.mounts import mounted_by
 
 CANCELLED = "it was cancelled"
+FAILURE_SHOWN = 3600 * SECOND
+"""How long (ns) a failed move or restore counts as a problem."""
 FIRST_RETRY = 10 * SECOND
 LONGEST_RETRY = 600 * SECOND
 """After a failure, a drain tries its move again. The pause doubles from FIRST_RETRY up to this time (ns)."""
@@ -76,6 +78,18 @@ def install_error(view: View, volume: Volume) -> str:
         return advice.on_obstacle(view, volume, advice.obstacle_of(view, volume))
     local = home.volumes.named(volume.spec.name) if home.volumes is not None else None
     return local.error if local is not None else ""
+
+
+def placeholder_expiry(view: View, volume: Volume) -> int | None:
+    """Return when (ns) to delete a volume that exists only because of a failed restore; None for other volumes.
+
+    It stays while its failure is shown, and while a service mounts it, whose tasks would else start without data.
+    """
+    name, transfer = volume.spec.name, volume.transfer
+    is_placeholder = volume.has_data and not volume.node_id and volume.generation == 1
+    if not is_placeholder or volume.removals or is_busy(volume) or users_of(view, name):
+        return None
+    return 0 if transfer is None or transfer.error == CANCELLED else transfer.step_at + FAILURE_SHOWN
 
 
 def stops_tasks(volume: Volume) -> bool:
@@ -133,17 +147,23 @@ def missing_feature(node: Node, feature: str) -> str:
 
 
 def choose_node(
-    view: View, group: Sequence[Volume], feature: str, wanted: Node | None, exclude: str = "", avoid: str = ""
+    view: View,
+    group: Sequence[Volume],
+    feature: str,
+    wanted: Node | None,
+    exclude: str = "",
+    avoid: str = "",
+    prefer: str = "",
 ) -> Node:
     """Return `wanted`, or the least loaded node that can take the volumes and their tasks.
 
-    The node `avoid` is chosen last. Raises FailedPrecondition with the reasons if no node is suitable.
+    The node `prefer` is chosen first, and `avoid` last. Raises FailedPrecondition with the reasons if none is suitable.
     """
-    others = (node for node in view.nodes() if node.id != exclude)
-    nodes = [wanted] if wanted is not None else sorted(others, key=lambda node: (node.id == avoid, *_load(view, node)))
+    nodes = [wanted] if wanted is not None else [node for node in view.nodes() if node.id != exclude]
+    nodes.sort(key=lambda node: (node.id != prefer, node.id == avoid, *_load(view, node)))
     reasons = []
     for node in nodes:
-        reason = _why_unsuitable(view, group, node, feature)
+        reason = why_unsuitable(view, group, node, feature)
         if not reason:
             return node
         reasons.append(f"{hostname_of(node)}: {reason}")
@@ -156,7 +176,7 @@ def _load(view: View, node: Node) -> tuple[int, str]:
     return sum(map(is_live, view.tasks_of_node(node.id))), hostname_of(node)
 
 
-def _why_unsuitable(view: View, group: Sequence[Volume], node: Node, feature: str) -> str:
+def why_unsuitable(view: View, group: Sequence[Volume], node: Node, feature: str) -> str:
     if not is_usable(node):
         is_ready = node.status.state is NodeState.READY
         return f"its availability is {node.spec.availability.name.lower()}" if is_ready else "it is not ready"
@@ -259,7 +279,16 @@ def _failure(view: View, volume: Volume, transfer: VolumeTransfer) -> str:
     if transfer.attempt and transfer.step is TransferStep.COPYING and not leaves_with_drain(view, volume):
         return CANCELLED
     received = status_of(view, transfer.to_node, transfer.id, volume, VolumeJobKind.RECEIVE)
-    return received.error or progress_of(view, volume).error
+    error, source = received.error or progress_of(view, volume).error, backed_up_volume(view, transfer)
+    if error and source is not None and source.backup_check.failures:
+        return f"{error}. The backup {advice.where_backup_lies(view, source)}"
+    return error
+
+
+def backed_up_volume(view: View, transfer: VolumeTransfer) -> Volume | None:
+    """Return the volume whose backups the transfer restores, if it has known backups on that target."""
+    source = view.named(Volume, transfer.of_volume) if transfer.target else None
+    return source if source is not None and source.snapshots and source.backup.place == transfer.target else None
 
 
 def _has_stopped(view: View, volume: Volume, transfer: VolumeTransfer) -> bool:

@@ -338,3 +338,35 @@ async def test_update_that_needs_an_engine_is_refused_while_the_volume_is_on_a_n
     assert (planned.exit, "its volume shop_data is on w1" in planned.stderr) == (1, True)
     assert [service.spec for service in cluster.store.services()] == [before.spec]
     await pyswarm("service", "update", "--detach", "--log-driver=local", "shop_db")
+
+
+async def test_backup_that_other_nodes_cannot_read_is_not_called_a_backup(pyswarm, nodes):
+    await add_backups(pyswarm)
+    await nodes.follow_orders(3)
+    assert " Readable:\tby w2\n" in (await pyswarm("volume", "inspect", "--pretty", "shop_data")).stdout
+    nodes.check_error = "there is no repository"
+    done = await nodes.run("volume backup shop_data")
+    assert done.lines[-1].startswith("shop_data has a new snapshot, but it does not count as a backup.")
+    listed, explained = await pyswarm("volume", "ls"), await pyswarm.run("service", "explain", "shop_db")
+    for text in (done.stderr, listed.stderr, explained.stdout):
+        assert "lies in /mnt/nas/shop_data on w1, and no other node has read it" in " ".join(text.split())
+    assert re.search(r"\(only w1 can read it\) .* needs attention", listed.stdout)
+    assert " Readable:\tonly by w1\n" in (await pyswarm("volume", "inspect", "--pretty", "shop_data")).stdout
+
+
+@pytest.mark.parametrize("line", ["typo --target nas", "shop_data --as trial"])
+async def test_failed_restore_leaves_no_new_volume(pyswarm, nodes, line):
+    await add_backups(pyswarm)
+    await nodes.follow_orders(3)
+    done = await nodes.run(f"volume restore {line}", error="wrong password")
+    assert (done.exit, "wrong password" in done.stderr) == (1, True), done.stderr
+    assert (await pyswarm("volume", "ls", "-q")).stdout == "shop_data\n"
+
+
+async def test_failed_restore_that_nobody_waits_for_is_listed_until_it_is_cancelled(pyswarm, nodes):
+    await add_backups(pyswarm)
+    await pyswarm("volume", "restore", "-d", "typo", "--target", "nas")
+    await nodes.follow_orders(error="wrong password")
+    assert cells(await pyswarm("volume", "ls"))[-1][::7] == ["typo", "restore failed"]
+    assert (await pyswarm("volume", "move", "typo", "--cancel")).stdout == "Cancelled. Nothing was restored.\n"
+    assert (await pyswarm("volume", "ls", "-q")).stdout == "shop_data\n"

@@ -3,9 +3,11 @@
 import pytest
 
 from core.errors import PyswarmError
+from pyswarm.tools.dev import OWN_FOLDER
 from tests.support.file_trees import describe, fill
 from tests.support.lab import HOST_NETWORK, SLOW_HEARTBEAT, new_hosts
 from tests.support.moves import data_folder, inspect
+from tests.support.repositories import CREDENTIALS, new_repository
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.lab
@@ -94,3 +96,26 @@ def test_move_takes_the_task_and_its_last_write_to_the_other_node(hosts):
     assert (data_folder(target, "data") / "stopped").read_text() == f"{source.name}\n"
     (copy,) = wait_for("the source's data is set aside", lambda: inspect(hosts, "data")["Copies"])
     assert copy["Hostname"] == source.name
+
+
+def test_backup_counts_only_in_a_folder_that_the_other_node_reads(hosts, tmp_path):
+    hosts.pyswarm("m1", "secret", "create", "keys", "-", input=CREDENTIALS)
+    deploy(hosts, "orders", "--constraint", "node.role==worker")
+    wait_for_log(hosts, "orders", "start")
+
+    def back_up(target, folder):
+        hosts.pyswarm("m1", "volume", "target", "create", target, str(folder), "--secret", "keys")
+        hosts.pyswarm("m1", "volume", "update", "orders", "--backup", f"{target} cron=0 0 1 1 *")
+        return hosts.pyswarm("m1", "volume", "backup", "orders")
+
+    assert "does not count as a backup" in back_up("local", f"{OWN_FOLDER}/backups")
+    explained = " ".join(hosts.pyswarm("m1", "service", "explain", "orders", check=False).split())
+    assert f"lies in {OWN_FOLDER}/backups/orders on w1, and no other node has read it (m1: " in explained
+    failure = hosts.pyswarm("m1", "volume", "restore", "orders", "--as", "trial", "--to", "m1", check=False)
+    assert f"The backup lies in {OWN_FOLDER}/backups/orders on w1" in failure
+    wait_for("the trial is gone", lambda: "trial" not in hosts.pyswarm("m1", "volume", "ls", "-q").split())
+
+    new_repository(tmp_path / "orders")
+    assert "orders is backed up. " in back_up("shared", tmp_path)
+    assert inspect(hosts, "orders")["Backup"]["Check"]["Reader"] == "m1"
+    assert inspect(hosts, "orders")["Problems"] == []

@@ -34,6 +34,7 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
+from core.volumes import SHORTEST_INTERVAL
 from identity.certificates import root_fingerprint
 from manager.autoscaler.controller import Autoscaler
 from manager.ca import signing
@@ -46,6 +47,7 @@ from manager.images.orders import record_status
 from manager.ingress_network import create_ingress_network
 from manager.orchestrator import CanarySupervisor
 from manager.orchestrator.cron import CronScheduler
+from manager.orchestrator.volume_keeper import VolumeKeeper
 from manager.replicator import Replicator
 from manager.routing.traffic import ServiceTraffic
 from manager.store import Commit, Event, Store, Transaction, encode_entry
@@ -193,6 +195,14 @@ class _CronWithoutTimer(CronScheduler):
         return now if wake_up == now else None
 
 
+class _VolumesWithShortTimer(VolumeKeeper):
+    """Advances the clock only by the shortest interval of backups, because a check can wait for a node for ever."""
+
+    def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        wake_up = super().step(tx, events, now)
+        return wake_up if wake_up is not None and wake_up <= now + SHORTEST_INTERVAL else None
+
+
 class _Settling(LoneConsensus):
     """Commits a change, then runs the controllers until no work is left. Advances the clock to each wake-up time."""
 
@@ -204,6 +214,7 @@ class _Settling(LoneConsensus):
         usual = (item for item in new_controllers(new_id, lambda _: False) if not isinstance(item, left_out))
         controllers = (canaries if isinstance(item, CanarySupervisor) else item for item in usual)
         controllers = (_CronWithoutTimer(lambda _: False) if isinstance(c, CronScheduler) else c for c in controllers)
+        controllers = (_VolumesWithShortTimer(new_id) if isinstance(c, VolumeKeeper) else c for c in controllers)
         self._runner = ControllerRunner([*controllers, _ImageKeeperWithoutTimer(), agents])
         self._wake_up: int | None = None
         self._events: list[Event] = []

@@ -25,7 +25,7 @@ from core.model import (
     VolumeJobKind,
     VolumeJobStatus,
 )
-from core.volumes import HOMES, RESTIC, RSYNC
+from core.volumes import BACKUP_CHECKS, HOMES, RESTIC, RSYNC
 from manager.volumes.orders import orders_for
 from tests.support.memory_cluster import MemoryCluster
 
@@ -37,6 +37,8 @@ class VolumeAgents:
 
     def __init__(self, cluster: MemoryCluster) -> None:
         self.cluster = cluster
+        self.check_error = ""
+        """Why the nodes cannot read the backups of other nodes."""
 
     def __getitem__(self, hostname: str) -> Node:
         return next(node for node in self.cluster.store.nodes() if node.description.hostname == hostname)
@@ -46,7 +48,7 @@ class VolumeAgents:
 
     async def add(self, hostname: str) -> None:
         node = await self.cluster.add_node(hostname)
-        description = replace(node.description, volume_features=(HOMES, RSYNC, RESTIC), version="0.3.0")
+        description = replace(node.description, volume_features=(HOMES, RSYNC, RESTIC, BACKUP_CHECKS), version="0.3.0")
         await self.change(hostname, description=description, volumes=NodeVolumes())
 
     async def set_state(self, hostname: str, state: NodeState) -> None:
@@ -73,6 +75,8 @@ class VolumeAgents:
     def _status(self, job: VolumeJob, result: dict) -> VolumeJobStatus:
         if job.kind is VolumeJobKind.RECEIVE:
             return VolumeJobStatus(job.id, is_ready=True)
+        if job.kind is VolumeJobKind.CHECK_BACKUP:
+            return VolumeJobStatus(job.id, is_done=True, error=self.check_error)
         now = 0 if result.get("error") else self.cluster.clock.now()
         snapshots = (BackupSnapshot("4f2a9c1e", now, 10 * MIB, job.tag),) if now else ()
         return replace(VolumeJobStatus(job.id, is_done=True, data_at=now, snapshots=snapshots), **result)

@@ -24,7 +24,7 @@ from core.model import (
     VolumeJobStatus,
     VolumeOptions,
 )
-from core.volumes import HOMES, PREFIX, RESTIC, RSYNC
+from core.volumes import BACKUP_CHECKS, HOMES, PREFIX, RESTIC, RSYNC
 from manager.volumes import commands, problems
 from manager.volumes.orders import orders_for
 from tests.support.small_cluster import SmallCluster, spec
@@ -50,7 +50,9 @@ class VolumeCluster(SmallCluster):
         self.set_default(placement)
         for name in "abc":
             node = make_node(name)
-            description = replace(node.description, hostname=name, volume_features=(HOMES, RSYNC, RESTIC))
+            description = replace(
+                node.description, hostname=name, volume_features=(HOMES, RSYNC, RESTIC, BACKUP_CHECKS)
+            )
             self.put_node(replace(node, description=description, volumes=NodeVolumes()))
 
     def set_default(self, placement: str) -> None:

@@ -1,6 +1,7 @@
 """The jobs BACKUP and RESTORE."""
 
 import asyncio
+import re
 import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -8,9 +9,10 @@ from pathlib import Path
 
 from core import volumes
 from core.logs import logger
-from core.model.volumes import INCOMING, STANDBY, CopyKind, VolumeJob, VolumeJobStatus
+from core.model.volumes import INCOMING, LATEST, STANDBY, BackupSnapshot, CopyKind, VolumeJob, VolumeJobStatus
 from core.text import printable
 from core.volumes import BackupMode, Settings
+from worker.paths import is_on_network
 from worker.volumes import local_copy, trees
 from worker.volumes.engine import Pauses, RunningContainer
 from worker.volumes.interfaces import Report, Storage, VolumeError
@@ -24,6 +26,7 @@ _PROGRESS_SECONDS = 2.0
 _TOP_FOLDERS = (["data"], ["_data"])
 """The top level of a snapshot: the folder of the mirror, or in the mode `live` that of the engine."""
 _LINK_ATTEMPTS = 3
+_LOOPBACK = re.compile(r"[:/@](localhost|127(\.[0-9]+){3}|\[::1\])[:/]")
 _JOB_FILE = "restore-job"
 """The file in the copy INCOMING with the id of the job that has filled it."""
 
@@ -63,6 +66,24 @@ class Backups:
             )
         newest = tuple(snapshots[-LISTED_SNAPSHOTS:])
         return VolumeJobStatus(error=error, copied=size, total=size, data_at=source.at, snapshots=newest)
+
+    async def check(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
+        """Check that this node can read the newest backup, and find out whether it is on another machine."""
+        await self._find(job, LATEST)
+        if job.repository.startswith("/"):
+            return VolumeJobStatus(is_remote=await asyncio.to_thread(is_on_network, Path(job.repository)))
+        return VolumeJobStatus(is_remote=not _LOOPBACK.search(job.repository))
+
+    async def _find(self, job: VolumeJob, wanted: str) -> tuple[Repository, BackupSnapshot]:
+        repository = Repository(job.repository, job.credentials, self._cache)
+        await repository.open()
+        snapshot = await repository.find(wanted)
+        if snapshot.at < job.data_at:  # such as in a local folder of an earlier home
+            raise VolumeError(
+                "the repository that this node sees lacks the newest backup. To restore its older data, add "
+                f"--from {snapshot.id}"
+            )
+        return repository, snapshot
 
     async def restore(self, job: VolumeJob, report: Report) -> VolumeJobStatus:
         """Fill the copy INCOMING. After an error, no such copy is left."""
@@ -120,9 +141,7 @@ class Backups:
 
     async def _from_backup(self, job: VolumeJob, folder: Path, report: Report) -> int:
         """Create `folder/data`. Return the data's time."""
-        repository = Repository(job.repository, job.credentials, self._cache)
-        await repository.open()
-        snapshot = await repository.find(job.snapshot)
+        repository, snapshot = await self._find(job, job.snapshot)
         restored = folder / "restored"
         async with local_copy.leaving_space(folder, snapshot.size), _reporting(restored, snapshot.size, report):
             await repository.restore(snapshot.id, restored)

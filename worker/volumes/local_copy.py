@@ -57,9 +57,10 @@ async def leaving_space(folder: Path, needed: int) -> AsyncIterator[None]:
     usage = shutil.disk_usage(folder)
     reserve = min(usage.total // 10, _LARGEST_RESERVE)
     if usage.free < needed + reserve:
+        start = f"the copy needs {format_size(needed)}, and " if needed else ""
         raise DiskTooFull(
-            f"the copy needs {format_size(needed)}, and {format_size(reserve)} must stay free for the containers, "
-            f"but the node's disk has {format_size(usage.free)}: free space"
+            f"{start}{format_size(reserve)} must stay free for the containers, but the node's disk has "
+            f"{format_size(usage.free)}: free space"
         )
 
     async def watch(limit: asyncio.Timeout) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 from weakref import WeakValueDictionary
 
 from core import volumes
-from core.model import CopyKind, VolumeJob
+from core.model import CopyKind, VolumeJob, VolumeJobKind
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes import local_copy, rsync, trees
 from worker.volumes.engine import Pauses
@@ -77,9 +77,8 @@ class Mirrors:
                     at = await (self._clone if has_reflinks else self._synchronize)(job, source, folder, quiesce)
             except (local_copy.DiskTooFull, rsync.NoSpace) as error:
                 await self._storage.delete_copy(job.name, MIRROR)
-                raise VolumeError(
-                    f"cannot make a local copy of the volume: {error}. The backup mode `live` needs no such copy"
-                ) from error
+                remedy = ". The backup mode `live` needs no such copy" if job.kind is VolumeJobKind.BACKUP else ""
+                raise VolumeError(f"cannot make a local copy of the volume: {error}{remedy}") from error
             try:
                 await self._storage.complete(job.name, MIRROR, at)
                 yield PointInTimeCopy(folder / "data", at)

@@ -4,6 +4,7 @@ from functools import partial
 
 import click
 
+from core.volumes import BackupState
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.completion import complete_nodes
@@ -11,17 +12,22 @@ from pyswarm.cli.volume.calls import (
     complete_targets,
     find_volume,
     node_is_off_option,
+    print_problems,
     read_volume,
     send,
     volume_argument,
 )
 from pyswarm.cli.volume.progress import backup_report, transfer_report
 from pyswarm.cli.volume.waiting import wait_for_volume
-from pyswarm.client.connection import Client
+from pyswarm.client.connection import Client, Json
 from pyswarm.client.formatting import local_time
 from pyswarm.client.lookups import resolve_node
 from pyswarm.client.texts.volumes import set_aside
 
+_BACKUP_RESULTS = {
+    BackupState.UNREADABLE: "has a new snapshot, but it does not count as a backup",
+    BackupState.UNCHECKED: "is backed up, but no other node has checked that it can read the backup",
+}
 _detach_option = click.option("-d", "--detach", is_flag=True, help="Exit immediately instead of waiting for the end.")
 _to_option = partial(click.option, "--to", "node", default="", metavar="NODE", shell_complete=complete_nodes)
 
@@ -40,8 +46,9 @@ def move(client: Client, name: str, node: str, cancel: bool, detach: bool) -> No
     if cancel and node:
         raise click.UsageError("--cancel cannot be used with --to")
     if cancel:
+        has_home = (find_volume(client, name) or {}).get("NodeID")
         send(client, name, "cancel")
-        print_text(f"Cancelled. The data of {name} is unchanged.")
+        print_text(f"Cancelled. The data of {name} is unchanged." if has_home else "Cancelled. Nothing was restored.")
         return
     before = find_volume(client, name)
     started = send(client, name, "move", Node=resolve_node(client, node))
@@ -62,7 +69,10 @@ def backup(client: Client, name: str, detach: bool) -> None:
         print_text(name)
         return
     wait_for_volume(client, name, partial(backup_report, started))
-    print_text(f"{name} is backed up. `pyswarm volume backups {name}` lists the snapshots.")
+    volume = read_volume(client, name)
+    result = _BACKUP_RESULTS.get(volume["Backup"].get("Check", {}).get("State"), "is backed up")
+    print_text(f"{name} {result}. `pyswarm volume backups {name}` lists the snapshots.")
+    print_problems([volume])
 
 
 @command(
@@ -103,7 +113,11 @@ def restore(
     print_text(f"Restoring {restored} on {destination}")
     if detach:
         return
-    wait_for_volume(client, started["Name"], partial(transfer_report, started))
+    try:
+        wait_for_volume(client, started["Name"], partial(transfer_report, started))
+    except click.ClickException:
+        _dismiss_failure(client, started)
+        raise
     data_at = (read_volume(client, started["Name"]).get("Transfer") or {}).get("DataAt")
     print_text(
         f"Restored {restored} on {destination}" + (f", with the data of {local_time(data_at)}." if data_at else ".")
@@ -112,3 +126,11 @@ def restore(
         print_text(f"{name} is unchanged. A service that mounts {new_name} gets the restored data.")
     elif before is not None and before["Hostname"]:
         print_text(set_aside(before))
+
+
+def _dismiss_failure(client: Client, started: Json) -> None:
+    """Let the cluster delete a volume that only this failed restore has created. The command prints the error."""
+    volume = find_volume(client, started["Name"])
+    transfer = volume.get("Transfer", {}) if volume and not (volume["NodeID"] or volume["Services"]) else {}
+    if (transfer.get("ID"), transfer.get("Step")) == (started["Transfer"]["ID"], "failed"):
+        send(client, started["Name"], "cancel")

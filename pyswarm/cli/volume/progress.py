@@ -72,6 +72,9 @@ def backup_report(started: Json, volume: Json | None) -> Report:
     if backup.get("Error"):
         error = f"the backup of {name} failed: {backup['Error']}\nEarlier backups are unchanged."
         return Report([Line(name, "failed")], error=error)
+    check = backup.get("Check") or {}
+    if check.get("Running") and check.get("FinishedAt") == first.get("Check", {}).get("FinishedAt"):
+        return Report([Line(name, "checking that another node can read the backup")])
     return Report([Line(name, "complete")], done=True)
 
 

@@ -3,10 +3,12 @@
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
+from core.volumes import BackupState
 from core.words import shortened
 from pyswarm.client.connection import Json
 from pyswarm.client.formatting import ago
 
+UNCHECKED = "not checked"
 _NODE_STATES = {"down": "node down", "drain": "node drained", "removed": "node removed", "": "no node"}
 _WAITS = re.compile(r"(\S+) waits for its data: (.+)", re.DOTALL)
 _LONGEST_TASK_LIST = 60
@@ -27,6 +29,8 @@ def status_of(volume: Json) -> str:
         return "removing"
     if is_active(transfer := volume.get("Transfer")):
         return f"{'moving to' if transfer['Kind'] == 'move' else 'restoring on'} {transfer['Hostname']}"
+    if not volume["NodeState"] and transfer is not None and transfer["Step"] == "failed":
+        return "restore failed"
     if volume["NodeState"] in _NODE_STATES:
         return _NODE_STATES[volume["NodeState"]]
     if volume["Problems"]:
@@ -39,7 +43,29 @@ def age_of_copy(runs: Json | None, now: float) -> str:
     if runs is None:
         return "-"
     age = ago(runs["DataAt"], now) if runs.get("DataAt") else "none yet"
-    return f"{age} (failed)" if runs.get("Error") else f"{age} (overdue)" if runs["Overdue"] else age
+    return f"{age} ({flaw})" if (flaw := flaw_of_copy(runs)) else age
+
+
+def flaw_of_copy(runs: Json) -> str:
+    """Return why the newest backup or standby copy cannot be relied on, such as `failed`; else an empty string."""
+    check = runs.get("Check") or {}
+    flaws = {
+        "failed": runs.get("Error"),
+        f"only {check.get('Writer')} can read it": check.get("State") == BackupState.UNREADABLE,
+        "overdue": runs["Overdue"],
+        UNCHECKED: check.get("State") == BackupState.UNCHECKED,
+    }
+    return next((text for text, applies in flaws.items() if applies), "")
+
+
+def readability_of(check: Json) -> str:
+    """Return whether other nodes can read the newest backup. `check` is the field Check of the volume's Backup."""
+    if check["State"] == BackupState.UNCHECKED:
+        needs = "this needs restic and pyswarm 0.4 on another node, and this version on all managers"
+        return "being checked" if check["Running"] else f"{UNCHECKED}: {needs}"
+    if check["State"] == BackupState.UNREADABLE:
+        return f"only by {check['Writer']}"
+    return f"by {check['Reader']}" if check["Reader"] else f"without {check['Writer']}"
 
 
 def without_repeats(problems: Iterable[str], shown: str = "") -> list[str]:
@@ -63,9 +89,10 @@ def _subject(tasks: list[str]) -> str:
 
 def set_aside(volume: Json) -> str:
     """Return what becomes of a volume's data after other data has taken its place. `volume` was read before."""
-    when = " when the node is back" if volume["NodeState"] in ("down", "removed") else ""
+    place = "the earlier node " * (volume["NodeState"] == "removed") + volume["Hostname"]
+    when = {"down": " when the node is back", "removed": " if that node joins again"}.get(volume["NodeState"], "")
     return (
-        f"Old data on {volume['Hostname']} is set aside{when}, and kept until you remove it. "
+        f"Old data on {place} is set aside{when}, and kept until you remove it. "
         f"`pyswarm volume inspect --pretty {volume['Name']}` lists the copies."
     )
 

@@ -26,6 +26,7 @@ HELP = {
     "started_without_data": "Whether a task has started with an empty volume while the data is on another node",
     "transfer_active": "Whether the volume is being moved or restored",
     **{f"backup_{name}": text.format("backup") for name, text in _OF_RUNS.items()},
+    "backup_unreadable": "Whether the newest backup does not count, because no other node has been able to read it",
     **{f"standby_{name}": text.format("standby copy") for name, text in _OF_RUNS.items()},
 }
 
@@ -71,10 +72,13 @@ def _values(view: View, volume: Volume, now: int) -> Iterator[tuple[str, float]]
         yield "size_bytes", local.size
     yield "started_without_data", volume.left is not None and volume.left.reason != OTHER_COPY
     yield "transfer_active", volume.transfer is not None and volume.transfer.is_active
-    settings = settings_of(volume.labels)
-    for kind, plan, runs in (("backup", settings.backup, volume.backup), ("standby", settings.standby, volume.standby)):
+    settings, backup, check = settings_of(volume.labels), volume.backup, volume.backup_check
+    if settings.backup is not None:
+        yield "backup_unreadable", bool(check.failures)
+    counted = {"backup": min(backup.data_at, check.read_at)} if check.failures else {}
+    for kind, plan, runs in (("backup", settings.backup, backup), ("standby", settings.standby, volume.standby)):
         if plan is not None:
-            yield f"{kind}_data_timestamp_seconds", runs.data_at / SECOND
+            yield f"{kind}_data_timestamp_seconds", counted.get(kind, runs.data_at) / SECOND
             yield f"{kind}_interval_seconds", interval_at(plan, now) / SECOND
             yield f"{kind}_failures", runs.failures
             yield f"{kind}_overdue", is_overdue(runs, plan, now)

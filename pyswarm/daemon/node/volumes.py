@@ -8,7 +8,7 @@ from core.clock import WallClock
 from core.faults import keep_all_running
 from core.model import Task, VolumeJobKind, VolumeOrders
 from core.paths import PATHS
-from core.volumes import HOMES, RESTIC, RSYNC
+from core.volumes import BACKUP_CHECKS, HOMES, RESTIC, RSYNC
 from pyswarm.daemon.node.state import StateDir
 from worker.bulk.port import BulkPort
 from worker.executor.backend import Backend
@@ -45,6 +45,7 @@ class VolumeServices:
         jobs: dict[VolumeJobKind, RunJob] = {
             **transfers.jobs,
             VolumeJobKind.BACKUP: backups.back_up,
+            VolumeJobKind.CHECK_BACKUP: backups.check,
             VolumeJobKind.RESTORE: backups.restore,
             VolumeJobKind.REMOVE: Removal(self.storage, find_task).run,
         }
@@ -56,7 +57,7 @@ class VolumeServices:
 
     @property
     def features(self) -> tuple[str, ...]:
-        return (HOMES, PATHS, *(program for program in (RSYNC, RESTIC) if shutil.which(program)))
+        return (HOMES, PATHS, BACKUP_CHECKS, *(program for program in (RSYNC, RESTIC) if shutil.which(program)))
 
     def offer(self, orders: VolumeOrders, send: Send) -> None:
         self._paths.offer(orders.paths, send)

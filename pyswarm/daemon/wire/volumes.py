@@ -20,6 +20,8 @@ from core.model import (
 from core.volumes import settings_of
 from manager.store import View
 from manager.volumes import binding, problems, transfers
+from manager.volumes.advice import name_of_node
+from manager.volumes.homes import backup_state
 from manager.volumes.runs import Plan, backup_status, interval_at, is_overdue, next_time
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.json_types import Json, omit_none, show_meta, show_time, sorted_by_key
@@ -92,7 +94,7 @@ def _show_place(view: View, volume: Volume, is_bound: bool) -> Json:
         "Name": volume.spec.name,
         "Bound": is_bound,
         "NodeID": volume.node_id,
-        "Hostname": _hostname(view, volume.node_id, volume.hostname) if volume.node_id else "",
+        "Hostname": name_of_node(view, volume.node_id, volume.hostname) if volume.node_id else "",
         "Services": sorted(service.spec.name for service in binding.users_of(view, volume.spec.name)),
     }
 
@@ -102,7 +104,7 @@ def _show_transfer(view: View, volume: Volume, transfer: VolumeTransfer) -> Json
     return {
         "ID": transfer.id,
         "Kind": "move" if transfer.is_move else "restore",
-        "Hostname": _hostname(view, transfer.to_node),
+        "Hostname": name_of_node(view, transfer.to_node),
         "Step": api_name(transfer.step),
         "Copied": progress.copied,
         "Total": progress.total,
@@ -124,10 +126,25 @@ def _show_schedules(view: View, volume: Volume, now: int) -> Json:
         if volume.backup.run_id:
             progress = backup_status(view, volume)
             shown["Backup"] |= {"Copied": progress.copied, "Total": progress.total}
+        if volume.snapshots:
+            shown["Backup"]["Check"] = _show_check(view, volume)
     if (standby := settings.standby) is not None or volume.standby.place:
-        host = _hostname(view, volume.standby.place or (standby.node if standby else ""))
+        host = name_of_node(view, volume.standby.place or (standby.node if standby else ""), volume.standby.hostname)
         shown["Standby"] = {"Hostname": host, **_show_runs(volume.standby, standby, now)}
     return shown
+
+
+def _show_check(view: View, volume: Volume) -> Json:
+    """Return the check of the newest backup. `Reader` is the other node that has read it, if there is one."""
+    check = volume.backup_check
+    has_reader = check.finished_at and not (check.run_id or check.failures) and check.node_id != volume.node_id
+    return {
+        "State": backup_state(volume).value,
+        "Running": bool(check.run_id),
+        "Writer": check.writer,
+        "Reader": name_of_node(view, check.node_id) if has_reader else "",
+        **_times(FinishedAt=check.finished_at),
+    }
 
 
 def _show_runs(runs: VolumeRuns, plan: Plan | None, now: int) -> Json:
@@ -142,7 +159,7 @@ def _show_runs(runs: VolumeRuns, plan: Plan | None, now: int) -> Json:
 
 def _show_copies(view: View, volume: Volume, node: Node) -> Iterator[Json]:
     """Yield the node's copies of the volume. An engine's volume with the same name counts, except on the home."""
-    place = {"NodeID": node.id, "Hostname": _hostname(view, node.id)}
+    place = {"NodeID": node.id, "Hostname": name_of_node(view, node.id)}
     if node.id != volume.node_id and (local := _local(node, volume.spec.name)) is not None:
         yield {**place, "ID": "", "Kind": "volume", "Size": local.size}
     for copy in node.volumes.copies_of(volume.spec.name) if node.volumes is not None else ():
@@ -162,12 +179,6 @@ def _node_state(node: Node | None) -> str:
     if node.status.state is not NodeState.READY:
         return "down"
     return "drain" if node.spec.availability is Availability.DRAIN else "ready"
-
-
-def _hostname(view: View, node_id: str, former: str = "") -> str:
-    """Return the node's hostname. For a removed node, return `former` or the id."""
-    node = view.node(node_id)
-    return (node.description.hostname if node is not None and node.description else "") or former or node_id
 
 
 def _times(**times: int) -> Json:

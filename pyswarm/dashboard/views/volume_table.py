@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from pyswarm.client.formatting import natural_sort_key, seconds_of
-from pyswarm.client.texts.volumes import is_active, status_of
+from pyswarm.client.texts.volumes import UNCHECKED, flaw_of_copy, is_active, status_of
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.figures import show_size
 from pyswarm.dashboard.views.parts import Column, Context, age, cell, link, table
@@ -90,9 +90,8 @@ def show_runs(runs: Json) -> Json:
     if not runs:
         return ""
     at = _data_at(runs)
-    if runs.get("Error") or runs["Overdue"]:
-        text = "failed" if runs.get("Error") else "overdue"
-        return cell(f"{text}, data from" if at else text, tone="bad", at=at)
+    if flaw := flaw_of_copy(runs):
+        return cell(f"{flaw}, data from" if at else flaw, tone="busy" if flaw == UNCHECKED else "bad", at=at)
     return age(at, tone="good") or cell("running" if runs["Running"] else "none yet", tone="busy")
 
 

@@ -4,6 +4,7 @@ import shlex
 
 from core.units import format_duration
 from pyswarm.client.formatting import seconds_of
+from pyswarm.client.texts.volumes import readability_of
 from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.home import show_problems
@@ -72,6 +73,7 @@ def _facts(cluster: Cluster, volume: Json) -> list[Json]:
         Backups=backup and _schedule(backup, backup["Target"]),
         Next_backup=zoned_time(backup["NextAt"], backup["Timezone"]) if backup and "NextAt" in backup else "",
         Last_backup=show_runs(backup),
+        Readable=readability_of(backup["Check"]) if backup and "Check" in backup else "",
         Standby=standby and _schedule(standby, standby["Hostname"]),
         Last_copy=show_runs(standby),
     )

@@ -135,6 +135,13 @@ groups:
         annotations:
           summary: "the backup of {{ $labels.volume }} is overdue; see `pyswarm volume inspect {{ $labels.volume }}`"
 
+      - alert: SwarmVolumeBackupUnreadable
+        expr: max by (volume) (swarm_volume_backup_unreadable) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "no other node can read the backup of {{ $labels.volume }}; `pyswarm volume inspect {{ $labels.volume }}` shows where it lies"
+
       - alert: SwarmVolumeStandbyTooOld
         expr: max by (volume) (swarm_volume_standby_overdue) == 1
         for: 1m

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 FAILURE_RATE = 0.06
 """The share of a job's steps that fail, as on a full disk."""
 LONGEST_STEP = 2 * SECOND
+LOCAL_FOLDER = "/local"
+"""A backup target that is a separate folder on each node."""
 
 Run = Generator[int, None, VolumeJobStatus]
 Ready = Callable[[], None]
@@ -32,6 +34,8 @@ def run(node: "VolumeAgent", job: VolumeJob, ready: Ready) -> Run:
             return _send_last(node, job)
         case VolumeJobKind.BACKUP:
             return _back_up(node, job, ready)
+        case VolumeJobKind.CHECK_BACKUP:
+            return _check_backup(node, job)
         case VolumeJobKind.RESTORE:
             return _restore(node, job)
         case VolumeJobKind.REMOVE:
@@ -124,9 +128,27 @@ def _back_up(node: "VolumeAgent", job: VolumeJob, ready: Ready) -> Run:
                 yield SECOND
     rows, at = _read(node, job), node.world.now
     yield from _work(node)
-    repository = node.world.repositories.setdefault(job.repository, {})
+    repository = node.world.repositories.setdefault(location(node.agent.id, job.repository), {})
     repository[BackupSnapshot(f"{len(repository):08x}", at, tag=job.tag)] = rows
     return VolumeJobStatus(data_at=at, snapshots=tuple(repository))
+
+
+def location(node_id: str, url: str) -> str:
+    """Return the key in `World.repositories` of the repository that a node finds at the URL."""
+    return f"{node_id}:{url}" if url.startswith(LOCAL_FOLDER) else url
+
+
+def _repository(node: "VolumeAgent", job: VolumeJob) -> dict[BackupSnapshot, frozenset[int]]:
+    repository = node.world.repositories.get(location(node.agent.id, job.repository), {})
+    if all(snapshot.at < job.data_at for snapshot in repository):
+        raise VolumeError("the repository lacks the newest backup")
+    return repository
+
+
+def _check_backup(node: "VolumeAgent", job: VolumeJob) -> Run:
+    yield node.world.rng.randrange(LONGEST_STEP)
+    _repository(node, job)
+    return VolumeJobStatus(is_remote=not job.repository.startswith(LOCAL_FOLDER))
 
 
 def _restore(node: "VolumeAgent", job: VolumeJob) -> Run:
@@ -136,7 +158,7 @@ def _restore(node: "VolumeAgent", job: VolumeJob) -> Run:
     if job.snapshot == STANDBY:
         found = [rows for key, (_, rows) in node.disk.copies.items() if key == (job.of_volume, STANDBY)]
     else:
-        repository = node.world.repositories.get(job.repository, {})
+        repository = _repository(node, job)
         found = [rows for snapshot, rows in repository.items() if job.snapshot in (snapshot.id, LATEST)]
     if not found:
         raise VolumeError(f"{job.snapshot} not found")

@@ -1,4 +1,5 @@
-"""The rules for volumes: one home, one writer, and no acknowledged row is lost.
+"""The rules for volumes: one home, one writer, no acknowledged row is lost, and a backup counts only if
+it can be read without the home.
 
 A container writes and acknowledges a row when it starts, when it stops, and after each copy of its volume.
 """
@@ -9,14 +10,16 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 from core.clock import SECOND
-from core.model import Availability, Node, Task, TaskState, TransferStep, Volume, VolumeJob, VolumeJobKind
-from core.volumes import MOVE_ON_DRAIN, Policy, settings_of
+from core.model import Availability, BackupTarget, Node, Task, TaskState, TransferStep, Volume, VolumeJob, VolumeJobKind
+from core.volumes import MOVE_ON_DRAIN, BackupState, Policy, settings_of
 from manager.store import Commit, EventKind, View
 from manager.tasks import is_live
 from manager.volumes import problems
 from manager.volumes.binding import claimants, policy_of
+from manager.volumes.homes import backup_state
 from manager.volumes.transfers import job_id
 from tests.support.cluster_sim.volume_agent import VolumeAgent, names_of
+from tests.support.cluster_sim.volume_jobs import location
 from tests.support.small_cluster import Writer
 from worker.volumes.rules import Marker
 
@@ -60,6 +63,8 @@ class VolumeRules:
                 self._check_claims(volume)
             if not isinstance(volume, Volume):
                 continue
+            if volume.snapshots and not volume.backup_check.run_id and self._world.cluster.writer is not Writer.USERS:
+                self._check_backup_state(volume)
             if event.kind is EventKind.DELETE:
                 if volume.removed:
                     self.reset(volume.spec.name)
@@ -67,6 +72,17 @@ class VolumeRules:
                 self._begin_generation(volume, old if isinstance(old, Volume) else Volume())
             elif volume.backup.started_at > old.backup.started_at and self._world.cluster.writer is not Writer.USERS:
                 self._check_backup_time(volume, old)
+
+    def _check_backup_state(self, volume: Volume) -> None:
+        """Check that a backup counts only if a node other than the home can read it, and always if all nodes can."""
+        name, state = volume.spec.name, backup_state(volume)
+        url = f"{self._store.named(BackupTarget, volume.backup.place).spec.url}/{name}"
+        places = {location(node_id, url) for node_id in (*self._world.agents, "new") if node_id != volume.node_id}
+        if state is BackupState.READABLE:
+            is_readable = any(volume.snapshots[-1] in self._world.repositories.get(place, ()) for place in places)
+            assert is_readable, f"the backup of {name} counts, although only its home can read it"
+        assert state is not BackupState.UNREADABLE or places != {url}, f"the shared backup of {name} does not count"
+        self.outcomes[f"backup {state}"] += 1
 
     def _check_backup_time(self, volume: Volume, old: Volume) -> None:
         """Check that a backup with a cron schedule has a time of its own, unless it repeats a backup."""
@@ -170,6 +186,7 @@ class VolumeRules:
             assert (volume.removed, volume.removals) == (False, ()), f"the removal of {name} has not ended"
             folders = {node.id: disks[node.id].volumes.get(name) for node in self._store.nodes()}
             marked = {key for key, folder in folders.items() if folder and folder.marker.volume_id == volume.id}
+            assert not volume.backup_check.run_id, f"the check of the backup of {name} has not ended"
             if name == SOMETIMES_BOUND:
                 continue
             if not volume.is_installed and self._store.node(volume.node_id) is None:

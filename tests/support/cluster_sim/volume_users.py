@@ -35,6 +35,7 @@ from manager.volumes import commands
 from tests.support.cluster_sim import images
 from tests.support.cluster_sim.log_rules import is_live
 from tests.support.cluster_sim.users import Users
+from tests.support.cluster_sim.volume_jobs import LOCAL_FOLDER
 from tests.support.cluster_sim.volume_rules import SOMETIMES_BOUND
 from tests.support.cluster_sim.world import World
 from tests.support.small_cluster import spec
@@ -50,7 +51,7 @@ SERVICES = {
 }
 """The highest number of replicas of each service, and its volumes. Only `reader` may have any mode, or mount its
 volume read-only."""
-_TARGET = "offsite"
+_TARGETS = {"offsite": "/backups", "local": LOCAL_FOLDER}
 _ADVICE = re.compile(
     r"`pyswarm volume (forget|adopt|move|restore) ([\w-]+)"
     r"(?: --to ([\w-]+)| --from (\w+)| --node ([\w-]+) --copy ([\w-]+))?"
@@ -76,7 +77,8 @@ class VolumeUsers(Users):
         default = replace(tx.cluster.spec, volume_placement=self._rng.choice(self._policies).value)
         tx.update(replace(tx.cluster, spec=default, level=LEVEL))
         secrets_and_configs.create(tx, "keys", SecretSpec("keys", data=b"RESTIC_PASSWORD=secret"))
-        tx.create(BackupTarget(_TARGET, spec=BackupTargetSpec(_TARGET, url="/backups", secret="keys")))
+        for name, url in _TARGETS.items():
+            tx.create(BackupTarget(name, spec=BackupTargetSpec(name, url=url, secret="keys")))
 
     # Services
 
@@ -187,7 +189,8 @@ class VolumeUsers(Users):
     def schedule_copies(self) -> None:
         mode = self._rng.choice(list(BackupMode)).value
         times = self._rng.choice(["every=30s", "cron=10,40 * * * * * timezone=Europe/Berlin"])
-        labels = {BACKUP: f"{_TARGET} {times}", BACKUP_MODE: mode, STANDBY_LABEL: "20s"}
+        target = self._rng.choice(["offsite", "offsite", "local"])
+        labels = {BACKUP: f"{target} {times}", BACKUP_MODE: mode, STANDBY_LABEL: "20s"}
         self._command(VolumeAction.UPDATE, self._name(), labels=labels)
 
     def back_up(self) -> None:

@@ -48,7 +48,8 @@ async def inspect(request: web.Request) -> web.Response:
 async def command(request: web.Request) -> web.Response:
     """Start the action that the path's last word names, and return the volume. The work continues afterwards.
 
-    The actions are those of `pyswarm volume`; `cancel` is `move --cancel`. The body may have these fields:
+    The actions are those of `pyswarm volume`; `cancel` is `move --cancel`. If it has deleted a volume that only a
+    failed restore had created, the status is 204. The body may have these fields:
 
     - `update`: `Labels`, `RemovedLabels`
     - `adopt`: `Node`, `Copy`, `NodeIsOff`
@@ -59,7 +60,12 @@ async def command(request: web.Request) -> web.Response:
     cluster, action = control(request), VolumeAction[request.path.rpartition("/")[2].upper()]
     wanted = read_command(action, request.match_info["ref"], await read_body(request))
     await cluster.command_volume(wanted)
-    return await _respond_volume(request, wanted.new_name or wanted.name)
+    try:
+        return await _respond_volume(request, wanted.new_name or wanted.name)
+    except NotFound:
+        if action is not VolumeAction.CANCEL:
+            raise
+        return done(204)
 
 
 async def remove(request: web.Request) -> web.Response:

@@ -15,6 +15,7 @@ VOLUME_GAUGES = [
     ("started_without_data", 0, 1),
     ("backup_failures", 0, 2),
     ("backup_overdue", 0, 1),
+    ("backup_unreadable", 0, 1),
     ("standby_overdue", 0, 1),
 ]
 """Each metric with a good and a bad value."""
@@ -25,6 +26,7 @@ VOLUME_ALERTS = {
     "SwarmVolumeStartedWithoutData": f"a task has started on w1 without the data of db; {INSPECT} shows where it is",
     "SwarmVolumeBackupFailed": f"the last backup of db has failed; {INSPECT} shows why",
     "SwarmVolumeBackupOverdue": f"the backup of db is overdue; see {INSPECT}",
+    "SwarmVolumeBackupUnreadable": f"no other node can read the backup of db; {INSPECT} shows where it lies",
     "SwarmVolumeStandbyTooOld": f"the standby copy of db is too old; see {INSPECT}",
 }
 

@@ -1,4 +1,4 @@
-from pyswarm.client.texts.volumes import kept_volumes, without_repeats
+from pyswarm.client.texts.volumes import kept_volumes, set_aside, without_repeats
 
 
 def test_long_list_of_waiting_tasks_is_shortened():
@@ -13,3 +13,8 @@ def test_kept_volume_is_listed_once_with_its_nodes():
     assert list(kept_volumes([{"Name": "data", "Hostname": host} for host in reversed(hosts)])) == [
         f"Volume data stays on {', '.join(hosts)}. To delete its data: pyswarm volume rm data"
     ]
+
+
+def test_data_of_a_removed_node_is_not_attributed_to_a_new_node_with_its_name():
+    text = set_aside({"Name": "data", "Hostname": "m1", "NodeState": "removed"})
+    assert text.startswith("Old data on the earlier node m1 is set aside if that node joins again")

@@ -66,6 +66,7 @@ def test_backups_and_standby_copies_show_their_time_interval_and_failures():
         "backup_interval_seconds": 4 * 3600,
         "backup_failures": 0,
         "backup_overdue": 0,
+        "backup_unreadable": 0,
         "standby_data_timestamp_seconds": 0,
         "standby_interval_seconds": 3600,
         "standby_failures": 1,

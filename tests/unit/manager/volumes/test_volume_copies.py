@@ -12,7 +12,9 @@ from core.model import (
     BackupTarget,
     BackupTargetSpec,
     CopyKind,
+    Node,
     NodeState,
+    NodeVolumes,
     Placement,
     RestartCondition,
     RestartPolicy,
@@ -27,7 +29,7 @@ from core.model import (
 from core.model import VolumeJobKind as Job
 from core.volumes import HOMES, MOVE_ON_DRAIN
 from manager.control import secrets_and_configs
-from manager.volumes import commands
+from manager.volumes import commands, problems
 from manager.volumes.orders import orders_for
 from tests.support.volume_cluster import VolumeCluster, mount, using
 
@@ -128,6 +130,7 @@ def test_backups_follow_their_schedule_and_failures_show(cluster):
     ((_, job),) = cluster.jobs()
     assert (job.repository, job.credentials) == ("/backups/data", b"RESTIC_PASSWORD=x")
     back_up(cluster)
+    cluster.respond(Job.CHECK_BACKUP)
     cluster.wait(3599)
     assert (cluster.jobs(), cluster.problems(db)) == ([], "")
     cluster.wait(1900)
@@ -265,8 +268,8 @@ def test_empty_start_displaces_neither_backups_nor_the_standby_copy(cluster):
     cluster.set_state(cluster.volume().node_id, NodeState.DOWN)
     cluster.follow()
     assert cluster.volume().backup.data_at == 0
-    assert [job.kind for _, job in cluster.jobs()] == [Job.BACKUP]
-    assert cluster.jobs()[0][1].tag != tag
+    assert [job.kind for _, job in cluster.jobs()] == [Job.CHECK_BACKUP, Job.BACKUP]
+    assert cluster.jobs(Job.BACKUP)[0][1].tag != tag
     assert "the copy of that data is not replaced" in cluster.problems(db)
     back_up(cluster, "bbbb")
     with pytest.raises(FailedPrecondition, match="add --from ID"):
@@ -375,3 +378,49 @@ def test_task_that_waits_for_an_unbound_user_of_its_volume_says_so(cluster):
     cluster.command(VolumeAction.FORGET)
     cluster.create(using(mount(read_only=True), name="reader", replicas=None, mode=ServiceMode.GLOBAL))
     assert "db.1 waits for its data: task reader." in cluster.problems(db)
+
+
+def fail_restore(cluster, name):
+    cluster.command(VolumeAction.RESTORE, name, target="offsite")
+    cluster.respond(Job.RESTORE, is_done=True, error="there is no repository")
+
+
+def test_volume_of_a_failed_restore_is_deleted_with_the_warning(cluster):
+    for name in ("cancelled", "expired"):
+        fail_restore(cluster, name)
+    cluster.command(VolumeAction.CANCEL, "cancelled")
+    cluster.wait(3599)
+    assert [volume.transfer.error for volume in cluster.store.all(Volume)] == ["there is no repository"]
+    cluster.wait(2)
+    cluster.command(VolumeAction.RESTORE, "running", target="offsite")
+    cluster.command(VolumeAction.CANCEL, "running")
+    assert cluster.store.all(Volume) == []
+
+
+def test_volume_of_a_failed_restore_stays_while_a_task_waits_for_it(cluster):
+    fail_restore(cluster, "data")
+    db = cluster.deploy(using())
+    cluster.command(VolumeAction.CANCEL)
+    cluster.wait(4000)
+    assert (cluster.volume().has_data, cluster.only_task(db).node_id) == (True, "")
+
+
+def test_removed_home_is_told_from_a_new_node_with_its_name(cluster):
+    db = cluster.deploy(using())
+    home = cluster.node(cluster.volume().node_id)
+    cluster.write(lambda tx: tx.delete(Node, home.id))
+    cluster.put_node(replace(home, id="new", volumes=NodeVolumes()))
+    cluster.settle()
+    text = "\n".join(problems.of_volume(cluster.store, cluster.volume(), cluster.now))
+    assert f"is on the earlier node {home.id}, which was removed from the cluster; the present node" in text
+    assert cluster.only_task(db).node_id != "new"
+
+
+def test_removed_standby_node_is_named_by_its_hostname(cluster):
+    for node_id in "abc":
+        cluster.change_node(node_id, description=replace(cluster.node(node_id).description, hostname=f"host-{node_id}"))
+    db = cluster.deploy(using(mount(standby="30s")))
+    place = cluster.volume().standby.place
+    cluster.write(lambda tx: tx.delete(Node, place))
+    cluster.settle()
+    assert f"host-{place} is down, drained or removed" in cluster.problems(db)

@@ -7,7 +7,7 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Any
 
-from pyswarm.client.compose.unsupported import DEPRECATED, IGNORED, IGNORED_PATHS, REFUSED
+from pyswarm.client.compose.unsupported import IGNORED_PATHS, REFUSED
 from scripts.reference.markdown import code, table
 
 _SCHEMA = json.loads((files("pyswarm.client.compose") / "compose-spec.json").read_text("utf-8"))
@@ -67,8 +67,7 @@ def schema_keys(node: Any = _SCHEMA, path: str = "") -> Iterator[str]:
 def treatments() -> dict[str, tuple[str, str]]:
     """Return the treatment and its description for each path. What is ignored or refused includes its nested keys."""
     found = {path: ("ignored", reason) for path, reason in IGNORED_PATHS.items()}
-    for treatment, keys in (("ignored", IGNORED), ("ignored", DEPRECATED), ("refused", REFUSED)):
-        found |= {f"services.*.{key}": (treatment, reason) for key, reason in keys.items()}
+    found |= {f"services.*.{key}": ("refused", reason) for key, reason in REFUSED.items()}
     for prefix, keys in tomllib.loads(Path(__file__).with_name("compose_keys.toml").read_text()).items():
         for key, text in keys.items():
             path = f"{prefix}.{key}".lstrip(".")

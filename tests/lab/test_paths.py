@@ -17,8 +17,9 @@ def test_tasks_run_where_the_project_is_and_stay_with_their_folder(cluster: Clus
     m2.path(f"{PROJECT}/html/index.html").write_text("shop")
     w1.path(f"{PROJECT}/html").mkdir(parents=True)
     plan = stack(m2, "plan")
-    assert f"shop_db mounts {PROJECT}/data at /data: a path on the nodes" in plan
-    assert "if no node has it, one creates an empty folder" in plan
+    assert f"shop_db mounts {PROJECT}/data at /data: it does not exist here" in plan
+    assert "Unless a node has it, one node gets an empty folder" in plan
+    assert f"shop_web mounts {PROJECT}/html at /www: a path on the nodes" in plan
     assert not m2.path(f"{PROJECT}/data").exists()
 
     stack(m2, "deploy")

@@ -13,6 +13,7 @@ from pyswarm.cli.parsing.completion import complete_names
 from pyswarm.cli.parsing.options import POSITIVE_DURATION, Choice
 from pyswarm.cli.service.flags import quiet_progress_option
 from pyswarm.client.compose.load import Stack, load
+from pyswarm.client.compose.repeats import once_each
 from pyswarm.client.compose.unsupported import check
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.inputs.files import read_all
@@ -63,7 +64,7 @@ def read_stack(given: Mapping[str, Any], name: str = "", interpolate: bool = Tru
         directory=given["project_directory"] or "",
         env_files=given["env_files"],
     )
-    for warning in (*stack.warnings, *check(stack)):
+    for warning in once_each((*stack.warnings, *check(stack))):
         print_text(warning, err=True)
     return stack
 

@@ -1,8 +1,10 @@
 """Classifies the bind mounts of a stack."""
 
 import os
+from collections.abc import Iterable
 from typing import NamedTuple
 
+from core.words import shortened
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import service_name
 from pyswarm.client.compose.normal import SHORT_FORM
@@ -28,10 +30,6 @@ class Bind(NamedTuple):
     section: Section
     """The mount in the file, for errors that name its line."""
 
-    def plan_line(self, meaning: str) -> str:
-        """Return the line with which `stack plan` says what the mount means."""
-        return f"service {self.service} mounts {self.source} at {self.target}: {meaning}"
-
 
 def bind_mounts(stack: Stack, name: str) -> list[Bind]:
     """Return the bind mounts of all services of the stack called `name`."""
@@ -50,6 +48,12 @@ def bind_mounts(stack: Stack, name: str) -> list[Bind]:
         for volume in Section(service, f"services.{key}").sections("volumes")
         if volume.text("type") == "bind"
     ]
+
+
+def subject(services: Iterable[str]) -> str:
+    """Return the beginning of a line with which `stack plan` says what mounts mean."""
+    names = list(dict.fromkeys(services))
+    return f"service {names[0]} mounts" if len(names) == 1 else f"services {shortened(', '.join(names), 80)} mount"
 
 
 def _path(volume: Section, stack: Stack) -> str:

@@ -99,9 +99,20 @@ def load(
     add_linked_services(stack.services, like_docker)
     stack.services = in_start_order(stack.services)
     warnings += _remove_unused_without_data(stack)
-    warnings += [f"{place}: the variable {key} is not set, so it is empty" for key, place in reader.missing.items()]
+    warnings += _unset_variables(reader.missing)
     stack.warnings = list(dict.fromkeys(warnings))
     return stack
+
+
+def _unset_variables(places: Mapping[str, Place]) -> Iterator[str]:
+    """Yield one warning for each file that uses variables without a value."""
+    for file in dict.fromkeys(place.file for place in places.values()):
+        first, *others = sorted((name for name in places if places[name].file == file), key=places.__getitem__)
+        more = ", ".join(f"{name} (line {places[name].line})" for name in others)
+        yield (
+            f"{places[first]}: the variable {first} is not set, so it is empty{more and f'; so are {more}'}: write "
+            f"`{first}=VALUE` in .env, or `${{{first}:-}}` if it may be empty"
+        )
 
 
 def _profiles(given: Iterable[str], environment: Mapping[str, str], variables: Mapping[str, str]) -> set[str]:

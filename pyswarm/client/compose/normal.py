@@ -28,6 +28,7 @@ _NESTED = frozenset(
 _MOUNT_OPTIONS = ("bind", "volume", "tmpfs", "image")
 _SELINUX = ("z", "Z")
 _PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
+_ONLY_ON_MACOS = ("cached", "consistent", "delegated")
 _RESTRICTIONS = ("ro", "rro", "readonly", "read_only", "read-only", "noexec", "nosuid", "nodev")
 """Other unknown options of a volume are ignored with a warning. These must not be."""
 _PORT_KEYS = {
@@ -237,10 +238,10 @@ def _short_volume(key: str, readings: Readings, text: str, place: Place) -> Tabl
             volume["bind"].put("selinux" if option in _SELINUX else "propagation", option)
         elif option.strip().lower() in _RESTRICTIONS:
             raise InvalidArgument(f"invalid option {option!r} in {text!r}: the only option that limits access is ro")
-        else:
+        elif option not in _ONLY_ON_MACOS:
             readings.warnings.append(
                 f"{place}: {key}: the option {option} is ignored, because services support only ro, rw, nocopy, z, Z "
-                "and the propagation modes"
+                "and the propagation modes: remove it"
             )
     return volume
 

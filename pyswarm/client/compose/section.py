@@ -83,6 +83,10 @@ class Section:
         for number, item in enumerate(value if isinstance(value, Items) else ()):
             yield Section(item, f"{self.path}.{key}[{number}]")
 
+    def warning(self, key: str, message: str) -> str:
+        """Return the message with the place and path of `key`, like an error."""
+        return f"{self.table.place_of(key)}: {f'{self.path}.{key}' if key else self.path}: {message}"
+
     def fail(self, key: str, message: str) -> NoReturn:
         """Raise StackError for the value of `key`."""
         raise StackError(self.table.place_of(key), f"{self.path}.{key}" if key else self.path, message)

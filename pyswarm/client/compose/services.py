@@ -17,7 +17,7 @@ from pyswarm.client.compose.routes import labels_with_routes
 from pyswarm.client.compose.run_options import NO_NEW_PRIVILEGES, run_options
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.sidecars import stated_mode, stated_replicas
-from pyswarm.client.compose.start_order import dependencies, must_complete
+from pyswarm.client.compose.start_order import COMPLETED, dependencies, is_awaited
 from pyswarm.client.compose.workloads import family_labels
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.inputs.workloads import AUTOSCALE, CRON, SIDECAR
@@ -46,7 +46,7 @@ def service_body(stack: Stack, name: str, key: str) -> Json:
     template = {
         "ContainerSpec": _container(service, stack, name, key, image),
         "Resources": _resources(service, deploy),
-        "RestartPolicy": _restart_policy(service, deploy, must_end=must_complete(key, stack.services)),
+        "RestartPolicy": _restart_policy(service, deploy, must_end=is_awaited(key, stack.services, COMPLETED)),
         "Placement": _placement(deploy.section("placement")),
         "Networks": attachments(service, stack, name, key),
         "LogDriver": _log_driver(service),

@@ -9,7 +9,7 @@ from pyswarm.client.compose.canary import canary_labels
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.names import undefined
 from pyswarm.client.compose.section import Section
-from pyswarm.client.compose.start_order import awaited_by, must_complete
+from pyswarm.client.compose.start_order import COMPLETED, awaited_by, is_awaited
 from pyswarm.client.compose.workloads import family_labels
 from pyswarm.client.inputs.workloads import AUTOSCALE, CRON, SIDECAR
 
@@ -120,12 +120,12 @@ def _can_follow(name: str, main: str, sections: Mapping[str, Section], found: Ma
     service, other = sections[name], sections[main]
     services = {key: section.table for key, section in sections.items()}
     is_chain = main in found or other.texts("volumes_from") or any(item.main == name for item in found.values())
-    may_end = any(_is_not_restarted(sections[key]) or must_complete(key, services) for key in (name, main))
+    may_end = any(_is_not_restarted(sections[key]) or is_awaited(key, services, COMPLETED) for key in (name, main))
     has_own_count = stated_replicas(service) not in (None, stated_replicas(other) or 1)
     is_controlled = _has_own_rules(service) or _has_canary(service) or _has_canary(other)
     has_other_mode = (stated_mode(service) or "replicated") != (stated_mode(other) or "replicated")
-    is_awaited = name in awaited_by(main, services)
-    return not (is_chain or may_end or has_own_count or is_controlled or has_other_mode or is_awaited)
+    is_waited_for = name in awaited_by(main, services)
+    return not (is_chain or may_end or has_own_count or is_controlled or has_other_mode or is_waited_for)
 
 
 def _has_own_rules(service: Section) -> bool:

@@ -11,7 +11,7 @@ from pyswarm.client.compose.section import Section
 Json = dict[str, Any]
 
 _KEY = "depends_on"
-_STARTED = "service_started"
+_STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"
 
 
 def in_start_order(services: dict[str, Table]) -> dict[str, Table]:
@@ -46,7 +46,7 @@ def settle_dependencies(
             place, dependency = section.table.place_of(other), section.section(other)
             start = f"{place}: {dependency.path}"
             if dependency.flag("restart"):
-                yield f"{start}.restart: ignored, because the services restart independently"
+                yield f"{start}.restart: ignored, because the services restart independently: remove the key"
             if other in services:
                 section.table[other] = item = item.without()
                 item.put("condition", item.get("condition", _STARTED), item.place_of("condition"))
@@ -99,7 +99,7 @@ def dependencies(service: Section, services: Collection[str], stack: str) -> lis
     ]
 
 
-def must_complete(name: str, services: Mapping[str, Table]) -> bool:
-    """Return whether one of `services` waits until the service called `name` has completed."""
+def is_awaited(name: str, services: Mapping[str, Table], condition: str) -> bool:
+    """Return whether one of `services` waits until the service called `name` meets the condition."""
     waiting = (service.get(_KEY) or {} for service in services.values())
-    return any(table.get(name, {}).get("condition") == "service_completed_successfully" for table in waiting)
+    return any(table.get(name, {}).get("condition") == condition for table in waiting)

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from core.volumes import own_labels
 from pyswarm.client.compose.canary import KEY as CANARY_KEY
+from pyswarm.client.compose.differences import differences
 from pyswarm.client.compose.document import StackError, Table
 from pyswarm.client.compose.fixed_addresses import ignored_addresses, subnets_in_use
 from pyswarm.client.compose.implied_mounts import OF_CONTAINER, is_main_of
@@ -27,38 +28,25 @@ from pyswarm.client.compose.swarm_cronjob import cronjob_advice
 from pyswarm.client.compose.workloads import endless_retries, mistaken_workload_keys
 from pyswarm.client.inputs.workloads import FAMILIES
 
-_IGNORED_BY_REASON = {
-    "`stack deploy` does not watch files; run it again after a change": "develop",
-    "`stack deploy` shows no output of containers; use `stack logs`": "attach",
-    "containers in a shared network are found by their own names, without further aliases": "external_links",
-    "only Windows containers have this setting": "cpu_count cpu_percent credential_spec",
-    "Compose has no such key; use `cgroup`": "cgroupns_mode",
-    "a task's MAC address follows from its IP address": "mac_address",
-}
-IGNORED = {key: reason for reason, keys in _IGNORED_BY_REASON.items() for key in keys.split()}
-"""Keys of a service, with the reasons. One warning lists all that a stack has."""
 IGNORED_PATHS = {
+    "services.*.external_links": "containers in a shared network are found by their own names, without further aliases",
+    "services.*.cgroupns_mode": "Compose's key for this is `cgroup`",
+    "services.*.mac_address": "a task's MAC address follows from its IP address",
     **{
         f"services.*.networks.*.{key}": "the cluster chooses it"
         for key in ("interface_name", "link_local_ips", "mac_address")
     },
     "services.*.build.cache_to": "the cache stays in the engine that builds",
-    "services.*.build.isolation": "only Windows containers have this setting",
     **{f"services.*.build.{key}": "the cluster stores no attestations" for key in ("provenance", "sbom")},
     **{f"services.*.build.secrets.{key}": "`RUN --mount` sets it" for key in ("uid", "gid", "mode")},
     "services.*.build.tags": "the cluster names a build after its stack and service",
     "services.*.networks.*.priority": "the cluster chooses the order of a task's networks",
     "services.*.networks.*.gw_priority": "the cluster chooses the network with the default route",
-    "services.*.ports.app_protocol": "published ports forward all application protocols alike",
     "services.*.volumes.volume.labels": "a volume's labels come from the section `volumes`",
     "networks.*.ipam.options": "the cluster's address management has no options",
     "secrets.*.driver_opts": "pyswarm has no drivers for secrets",
 }
-"""Nested keys, with the reasons. `*` stands for any name. A key in a list's items follows the list's key."""
-DEPRECATED = {
-    "expose": "Exposing ports is unnecessary - services on the same network can access each other's containers on any "
-    "port.",
-}
+"""Keys with a warning, and the reasons. `*` stands for any name. A key in a list's items follows the list's key."""
 REFUSED = {
     "models": "run the model as a service",
     "pre_start": "run the command as a service, and wait for it with `depends_on`",
@@ -67,13 +55,11 @@ REFUSED = {
 
 
 def check(stack: Stack) -> Iterator[str]:
-    """Yield warnings for keys without effect. Raise StackError if a service has a key of `REFUSED`."""
-    used: dict[str, list[str]] = {}
+    """Yield warnings for keys that do less than with Compose. Raise StackError if a service has a key of `REFUSED`."""
     for name, service in stack.services.items():
         for key in service:
             if key in REFUSED:
                 raise StackError(service.places[key], f"services.{name}.{key}", f"not possible here: {REFUSED[key]}")
-            used.setdefault(key, []).append(str(service.places[key]))
         yield from _ignored_values(service, f"services.{name}", stack)
         yield from run_options(Section(service, f"services.{name}"), stack).warnings
         for meant in (ROUTES_KEY, CANARY_KEY, *(family.key for family in FAMILIES)):
@@ -85,19 +71,15 @@ def check(stack: Stack) -> Iterator[str]:
         yield from _ignored_network_keys(Section(service, f"services.{name}"), stack, name)
     for definition in (definition_of(stack, key) for key in stack.networks):
         for option in bridge_options(definition):
-            yield _ignored(definition.section("driver_opts"), option, "a bridge network becomes an overlay network")
+            reason = "a bridge network becomes an overlay network: remove the option"
+            yield _ignored(definition.section("driver_opts"), option, reason)
         ipam = definition.section("ipam")
         if "enable_ipv6" not in definition and len(subnets_in_use(definition)) < len(ipam.texts("config")):
-            yield f"{ipam.table.place}: {ipam.path}: the IPv6 subnet is ignored: add `enable_ipv6: true` to the network"
+            yield ipam.warning("", "the IPv6 subnet is ignored: add `enable_ipv6: true` to the network")
     for section in ("services", *SECTIONS):
         for name, table in getattr(stack, section).items():
             yield from _ignored_in(section, Section(table, f"{section}.{name}"))
-    if ignored := sorted(IGNORED.keys() & used.keys()):
-        places = ", ".join(f"{key} ({used[key][0]})" for key in ignored)
-        yield f"Ignoring unsupported options: {places}\n"
-    if deprecated := sorted(DEPRECATED.keys() & used.keys()):
-        lines = "\n\n".join(f"{key}: {DEPRECATED[key]}" for key in deprecated)
-        yield f"Ignoring deprecated options:\n\n{lines}\n"
+    yield from differences(stack)
 
 
 def _ignored_in(section: str, definition: Section) -> Iterator[str]:
@@ -106,11 +88,11 @@ def _ignored_in(section: str, definition: Section) -> Iterator[str]:
         first, _, *parents, key = path.split(".")
         for parent in _descendants(definition, parents) if first == section else ():
             if key in parent:
-                yield _ignored(parent, key, reason)
+                yield _ignored(parent, key, f"{reason}: remove the key")
     if section != "volumes" and is_external(definition):  # an external volume with such keys is refused
         for key in definition.table:
             if key not in ("external", "name") and not key.startswith("x-"):
-                yield _ignored(definition, key, f"the {section.removesuffix('s')} is external")
+                yield _ignored(definition, key, f"the {section.removesuffix('s')} is external: remove the key")
 
 
 def _descendants(parent: Section, keys: Sequence[str]) -> Iterator[Section]:
@@ -124,7 +106,7 @@ def _descendants(parent: Section, keys: Sequence[str]) -> Iterator[Section]:
 
 
 def _ignored(parent: Section, key: str, reason: str) -> str:
-    return f"{parent.table.place_of(key)}: {parent.path}.{key}: ignored, because {reason}\n"
+    return parent.warning(key, f"ignored, because {reason}")
 
 
 def _ignored_in_sidecar(service: Section, stack: Stack, name: str) -> Iterator[str]:
@@ -148,9 +130,10 @@ def _ignored_network_keys(service: Section, stack: Stack, name: str) -> Iterator
         reason = f"containers may be on different nodes; the supported values are {', '.join(MODES)} and service:NAME"
         yield _ignored(service, "network_mode", reason)
     if "ports" in service and is_on_host_network(service, stack):
-        yield _ignored(service, "ports", "the service uses the nodes' own network, on which all its ports are open")
+        reason = "the service uses the nodes' own network, on which all its ports are open: remove the key"
+        yield _ignored(service, "ports", reason)
     if "networks" in service and mode in MODES:
-        yield _ignored(service, "networks", f"the service has `network_mode: {mode}`")
+        yield _ignored(service, "networks", f"the service has `network_mode: {mode}`: remove one of the keys")
     for network in networks_of(service):
         for key, reason in ignored_addresses(service, network, definition_of(stack, network)):
             yield _ignored(service.section("networks").section(network), key, reason)
@@ -207,7 +190,7 @@ def _ignored_values(service: Table, path: str, stack: Stack) -> Iterator[str]:
             if key in settings and not volume.text("source"):
                 yield _ignored(settings, key, "the volume has no name")
     for host in service.get("extra_hosts") or ():
-        if ":" not in host:
+        if host and ":" not in host:
             yield (
                 f"{service.places['extra_hosts']}: {path}.extra_hosts: {host!r} is ignored: write it like "
                 "name:192.0.2.1\n"

@@ -7,20 +7,18 @@ from typing import NamedTuple
 
 from core.paths import PLACEHOLDERS, PREFIX, PathOptions, holds_data, is_everywhere, may_be_created, parse_options
 from core.socket_mounts import normal_path
-from pyswarm.client.compose.binds import Bind, bind_mounts
+from pyswarm.client.compose.binds import Bind, bind_mounts, subject
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.relative_paths import absolute
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.paths import stored_paths
-
-_ANY_NODE = "the path on the task's node"
 
 
 class OnNodes(NamedTuple):
     """Notes and warnings about the mounts that are paths on the nodes."""
 
     notes: list[str]
-    """A line of `stack plan` for each mount."""
+    """A line of `stack plan` for all mounts with the same meaning, unless a warning says it."""
     warnings: list[str]
 
 
@@ -39,10 +37,10 @@ def label_paths(
     homes = {path["Path"]: path["Hostname"] for path in stored or ()}
     earlier = dict(_earlier_sources(stored or (), existing))
     node_id = "" if stored is None or client.is_remote else client.get("/info")["Swarm"]["NodeID"]
-    found = OnNodes([], [])
+    by_meaning: dict[str, list[Bind]] = {}
+    missing: list[Bind] = []
     for bind, mount in kept:
         if stored is None or not _is_checked(bind, mount):
-            found.notes.append(bind.plan_line(_ANY_NODE))
             continue
         labels, key = bodies[bind.service]["Labels"], PREFIX + bind.source
         # An empty folder on a node must not take the place of files that only the client has.
@@ -54,13 +52,20 @@ def label_paths(
         other = parse_options(labels.get(key, ""))
         options = PathOptions(bind.in_project or other.in_project, creates or other.creates, node_id)
         labels[key] = str(options)
-        found.notes.append(bind.plan_line(_meaning(bind, options, home, is_only_here)))
         if creates and bind.in_project and normal_path(bind.source) not in homes and not os.path.exists(bind.source):
-            found.warnings.append(
-                f"{bind.path} does not exist here. Unless a node has it, one node gets an empty folder, and "
-                f"{bind.service} runs only there"
-            )
-    return found
+            missing.append(bind)
+        else:
+            by_meaning.setdefault(_meaning(bind, options, home, is_only_here), []).append(bind)
+    absent = (
+        "it does not exist here. Unless a node has it, one node gets an empty folder, and the tasks run only there. If "
+        "they need files in it, create them first"
+    )
+    return OnNodes([_line(*item) for item in by_meaning.items()], [_line(absent, missing)] if missing else [])
+
+
+def _line(meaning: str, binds: Sequence[Bind]) -> str:
+    mounts = ", ".join(dict.fromkeys(f"{bind.source} at {bind.target}" for bind in binds))
+    return f"{subject(bind.service for bind in binds)} {mounts}: {meaning}"
 
 
 def _bind_mounts(specs: Sequence[Json]) -> Mapping[tuple[str, str], Json]:

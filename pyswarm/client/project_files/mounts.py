@@ -14,7 +14,7 @@ from core.project_files import CONTENT_LABEL, FILES_LABEL, SINGLE_FILE_LABEL
 from core.units import format_size
 from core.volumes import GROUP, PLACEMENT, SHARING, Policy, Sharing
 from core.words import pluralize, shortened
-from pyswarm.client.compose.binds import Bind
+from pyswarm.client.compose.binds import Bind, subject
 from pyswarm.client.compose.names import labelled
 from pyswarm.client.connection import Json
 from pyswarm.client.project_files.archive import MountPoints, Tree, empty_folder, folder_with, scan
@@ -43,7 +43,7 @@ class Copied(NamedTuple):
     archives: Sequence[Archive] = ()
     """What the cluster must have before a service changes."""
     notes: Sequence[str] = ()
-    """A line of `stack plan` for each mount."""
+    """A line of `stack plan` for each mount that has no warning."""
     warnings: Sequence[str] = ()
 
 
@@ -109,8 +109,9 @@ class Conversion:
                 mounts[[PurePosixPath(old["Target"]) for old in mounts].index(use.target)] = mount
             else:
                 mounts.append(mount)
-            users.setdefault((use.path, use.target, meaning), []).append(use.service)
-        notes = [f"{_subject(names)} {path} at {target}: {meaning}" for (path, target, meaning), names in users.items()]
+            if folder is not None or (use.read_only and not self._is_absent(use)):
+                users.setdefault((use.path, use.target, meaning), []).append(use.service)
+        notes = [f"{subject(names)} {path} at {target}: {meaning}" for (path, target, meaning), names in users.items()]
         if lost := sorted({use.path for use, folder, _ in self._placed if folder is None and not use.read_only}):
             self._warnings[
                 f"what tasks write to {shortened(', '.join(lost), 300)} is lost when they end, because each task gets "
@@ -130,22 +131,24 @@ class Conversion:
     def _subpath(self, use: Use, folder: PurePosixPath) -> str:
         return folder.name if folder in self._files else "/".join(use.source.relative_to(folder).parts)
 
+    def _is_absent(self, use: Use) -> bool:
+        return use.content is Content.MISSING and all(item.outer != use for item in self._placed)
+
     def _copy(self, use: Use) -> tuple[Json, str]:
         """Return the mount of a copy, and what it means."""
         root, points = Path(use.source), self._mount_points(use, use.source)
-        if use.content is Content.MISSING and all(item.outer != use for item in self._placed):
+        if self._is_absent(use):
             # Compose creates a folder even in place of a file, where it is always a mistake.
             if not self._binds[use].creates or use.looks_like_file or root.is_symlink():
                 _refuse_missing(self._binds[use])
-            self._warnings[f"{root} does not exist, so {use.service} gets an empty folder at {use.target}"] = None
+            empty = f"{use.service} gets an empty folder at {use.target}"
+            self._warnings[f"{root} does not exist, so {empty}: create the folder, or remove the mount"] = None
         key = (root, frozenset(points.items()))
         if key not in self._copies:
             tree = empty_folder(root) if use.content is Content.MISSING else scan(root, points)
             archive = self._archive(use.path, tree.portable().with_mount_points(points))
             self._copies[key] = archive.reference, f"a copy that is deployed with the stack ({_amount(tree)})"
         files, meaning = self._copies[key]
-        if not use.read_only:
-            meaning += "; each task has its own, and what it writes is lost when it ends"
         # No node has this source. So a task fails if a client has dropped `Files`.
         source = f"/{CLUSTER_REGISTRY}/{volume_name(self._stack, use.path)}"
         # Tasks share the files, so `Z` would lock all but one out.
@@ -198,7 +201,8 @@ class Conversion:
         root, path = Path(folder), self._paths[folder]
         tree = self._scan(folder, hidden) if os.path.lexists(root) else empty_folder(root)
         labels = {CONTENT_LABEL: tree.fingerprint()} if len(tree.entries) > 1 else {}
-        meaning = f"filled once from {path} ({_amount(tree)})" if labels else "which starts empty"
+        filled = f"filled once from {path} ({_amount(tree)}); to deploy later changes too, add `:ro`"
+        meaning = filled if labels else "which starts empty"
         for use in (use for use in uses if use.read_only):
             tree = tree.with_mount_points(self._mount_points(use, folder))
         if tree != empty_folder(root):
@@ -315,11 +319,6 @@ def _is_global(mode: Json) -> bool:
 def _has_replicas(mode: Json) -> bool:
     counts = (mode.get("Replicated") or {}).get("Replicas"), (mode.get("ReplicatedJob") or {}).get("TotalCompletions")
     return any(count and count > 1 for count in counts)
-
-
-def _subject(services: Sequence[str]) -> str:
-    names = shortened(", ".join(services), 80)
-    return f"service {names} mounts" if len(services) == 1 else f"services {names} mount"
 
 
 def _amount(tree: Tree) -> str:

@@ -77,7 +77,10 @@ def test_dot_env_file_gives_values_to_variables(folder):
 
 def test_variables_without_a_value_are_reported_once():
     stack = load_text("services: {a: {image: $X}, b: {image: $X}}")
-    assert stack.warnings == ["standard input:1: the variable X is not set, so it is empty"]
+    assert stack.warnings == [
+        "standard input:1: the variable X is not set, so it is empty: write `X=VALUE` in .env, or `${X:-}` if it may "
+        "be empty"
+    ]
 
 
 def test_later_env_files_and_environment_override_earlier_values(folder):

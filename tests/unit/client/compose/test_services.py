@@ -81,15 +81,22 @@ def test_ports_are_ignored_on_an_external_network_named_host():
 @pytest.mark.parametrize(
     ("service", "rest", "warning"),
     [
-        ("cpu_count: 2", "", "Ignoring unsupported options: cpu_count (standard input:1)"),
+        ("mac_address: x", "", ":1: services.web.mac_address: ignored, because"),
         ("networks: {default: {priority: 5}}", "", ":1: services.web.networks.default.priority: ignored, because"),
         ("networks: {default: {gw_priority: 5}}", "", "services.web.networks.default.gw_priority: ignored"),
         ("networks: [default], network_mode: host", "", "services.web.networks: ignored"),
-        ("ports: [81, {target: 80, app_protocol: http}]", "", "services.web.ports[1].app_protocol: ignored"),
-        ("volumes: ['/a:/a:rslave,cached']", "", "services.web.volumes: the option cached is ignored"),
+        ("volumes: ['/a:/a:rslave,fast']", "", "services.web.volumes: the option fast is ignored"),
         ("volumes: [{type: bind, source: /a, target: /a, bind: {recursive: writable}}]", "", "recursive: ignored"),
-        ("volumes: [{type: volume, target: /a, volume: {nocopy: true}}]", "", "volume.nocopy: ignored"),
-        ("volumes: [{type: volume, target: /a, volume: {labels: {a: b}}}]", "", "volume.labels: ignored"),
+        (
+            "volumes: [{type: volume, target: /a, read_only: true, volume: {nocopy: true}}]",
+            "",
+            "volume.nocopy: ignored",
+        ),
+        (
+            "volumes: [{type: volume, source: v, target: /a, volume: {labels: {a: b}}}]",
+            "volumes: {v: }",
+            "volume.labels: ignored",
+        ),
         ("tty: true", "networks: {default: {ipam: {options: {a: b}}}}", ":2: networks.default.ipam.options: ignored"),
         ("tty: true", "networks: {n: {external: true, name: m, internal: true}}", "n.internal: ignored, because the"),
         ("tty: true", "secrets: {a: {name: a, driver_opts: {a: b}}}", "secrets.a.driver_opts: ignored"),

@@ -71,7 +71,8 @@ def test_ignored_parts_cause_warnings(tmp_path):
     stack = load([str(path)], {})
     assert sorted(stack.warnings) == [
         f"{path}:2: services.web.depends_on.db: ignored, because service db belongs to a profile that was not chosen",
-        f"{path}:4: services.api.depends_on.web.restart: ignored, because the services restart independently",
+        f"{path}:4: services.api.depends_on.web.restart: ignored, because the services restart independently: "
+        "remove the key",
     ]
     assert service_body(stack, "s", "web")["DependsOn"] == []
 

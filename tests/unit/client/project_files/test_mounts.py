@@ -67,9 +67,8 @@ def test_files_and_read_only_folders_are_copied_and_written_folders_become_volum
     assert project.sent() == {"./html": ["index.html"], "./app.conf": [], "./data": ["rows", "sub", "sub/more"]}
     assert [note.partition(" mounts ")[2] for note in project.result.notes] == [
         "./html at /www: a copy that is deployed with the stack (1 file, 4B)",
-        "./app.conf at /conf: a copy that is deployed with the stack (1 file, 4B); each task has its own, and what it "
-        "writes is lost when it ends",
-        "./data at /data: volume shop.data, filled once from ./data (2 files, 8B)",
+        "./data at /data: volume shop.data, filled once from ./data (2 files, 8B); to deploy later changes too, add "
+        "`:ro`",
         "./new/logs at /logs: volume shop.new.logs, which starts empty",
     ]
     assert all(mount["VolumeOptions"]["NoCopy"] for mount in mounts_of(project.specs[0])[2:4])

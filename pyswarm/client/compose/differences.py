@@ -1,0 +1,79 @@
+"""Warns of services that work with Compose, but would lose data or fail in a cluster."""
+
+import re
+from collections.abc import Iterator
+from pathlib import PurePosixPath
+
+from core.clock import SECOND
+from core.labels import COMPOSE_SERVICE
+from core.socket_mounts import is_engine_socket
+from core.units import format_duration
+from pyswarm.client.compose.load import Stack
+from pyswarm.client.compose.section import Section
+from pyswarm.client.compose.sidecars import stated_mode
+from pyswarm.client.compose.start_order import COMPLETED, HEALTHY, is_awaited
+
+_DEFAULT_INTERVAL, _DEFAULT_RETRIES = 30 * SECOND, 3
+_SHORT_START = 30 * SECOND
+"""Many servers need longer than this for their first start."""
+
+
+def differences(stack: Stack) -> Iterator[str]:
+    services = {key: Section(table, f"services.{key}") for key, table in stack.services.items()}
+    has_socket = any(map(_mounts_socket, services.values()))
+    states_restarts = any("restart" in service for service in services.values())
+    for key, service in services.items():
+        # In a file for a cluster, an unnamed volume is the way to give each task a folder to share with its sidecar.
+        if "deploy" not in service or all(attached.main != key for attached in stack.sidecars.values()):
+            yield from _unnamed_volumes(service, key)
+        if has_socket and "container_name" in service:
+            yield service.warning(
+                "container_name",
+                "tools on the Docker socket find no container with this name, which is only a DNS name here: let them "
+                f"filter by `label={COMPOSE_SERVICE}=SERVICE`, or remove the key",
+            )
+        if "deploy" in service or stated_mode(service) or key in stack.sidecars:
+            continue  # it was written for a cluster
+        is_server = not service.table.keys().isdisjoint(("restart", "ports", "expose", "healthcheck", "x-routes"))
+        if states_restarts and not is_server and not is_awaited(key, stack.services, COMPLETED):
+            yield service.warning(
+                "",
+                'unlike with Compose, it starts again when its command ends: write `restart: "no"` to run it once, or '
+                "`restart: always`",
+            )
+        # Compose also fails if a service for which others wait becomes unhealthy, so those times are known to suffice.
+        if not is_awaited(key, stack.services, HEALTHY):
+            yield from _short_start(service.section("healthcheck"))
+
+
+def _mounts_socket(service: Section) -> bool:
+    sources = (volume.text("source") for volume in service.sections("volumes") if volume.text("type") == "bind")
+    return bool(service.flag("use_api_socket")) or any(map(is_engine_socket, sources))
+
+
+def _unnamed_volumes(service: Section, key: str) -> Iterator[str]:
+    """Yield a warning for each unnamed volume, unless it only hides a part of a bind mount, like `node_modules`."""
+    volumes = list(service.sections("volumes"))
+    bound = {PurePosixPath(volume.text("target")) for volume in volumes if volume.text("type") == "bind"}
+    for volume in volumes:
+        target = PurePosixPath(volume.text("target"))
+        is_unnamed = volume.text("type") == "volume" and not volume.text("source")
+        if is_unnamed and not volume.flag("read_only") and bound.isdisjoint(target.parents):
+            name = "-".join(re.findall("[A-Za-z0-9]+", f"{key} {target}"))
+            yield volume.warning(
+                "",
+                f"the data in {target} is lost with each task, because the volume has no name: write "
+                f"`{name}:{target}`, and `{name}: {{}}` in the section `volumes`",
+            )
+
+
+def _short_start(check: Section) -> Iterator[str]:
+    if check.flag("disable") or "start_period" in check or check.texts("test") == ["NONE"]:
+        return
+    allowed = (check.duration("interval") or _DEFAULT_INTERVAL) * (check.whole("retries") or _DEFAULT_RETRIES)
+    if allowed < _SHORT_START:
+        yield check.warning(
+            "",
+            f"unlike with Compose, a task is stopped if it is not healthy about {format_duration(allowed)} after its "
+            "start: add a time for the start, like `start_period: 2m`",
+        )

@@ -38,8 +38,7 @@ def compare(
     What each program prints as `config` must also have the same meaning for pyswarm. Without `check`, Compose also
     accepts parts of projects, such as a service without an image.
     """
-    # `config` needs no engine. The socket in the variable does not exist, so that Compose finds none.
-    environment = {"HOME": str(folder / "home"), "DOCKER_HOST": f"unix://{folder}/none.sock", **variables}
+    environment = _environment(folder, variables)
     flags = [word for flag, values in (("-f", paths), ("--profile", profiles)) for it in values for word in (flag, it)]
     command = [str(PROGRAM), *flags, "config", *([] if check else ["--no-consistency"])]
     in_json = _output([*command, "--format", "json"], folder, environment)
@@ -62,6 +61,17 @@ def compare(
             except InvalidArgument as error:
                 found.append(f"pyswarm refuses the output of {program}: {error.message}")
     return found
+
+
+def printed_by_compose(folder: Path, paths: Sequence[str], variables: Mapping[str, str]) -> str:
+    """Return Compose's reading in JSON, or nothing if it refuses the project."""
+    command = [str(PROGRAM), *(f"--file={path}" for path in paths), "config", "--format", "json"]
+    return _output(command, folder, _environment(folder, variables))
+
+
+def _environment(folder: Path, variables: Mapping[str, str]) -> dict[str, str]:
+    # `config` needs no engine. The socket in the variable does not exist, so that Compose finds none.
+    return {"HOME": str(folder / "home"), "DOCKER_HOST": f"unix://{folder}/none.sock", **variables}
 
 
 def _output(command: Sequence[str], folder: Path, environment: Mapping[str, str]) -> str:

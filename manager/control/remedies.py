@@ -98,6 +98,8 @@ _REMEDIES = {
     "pyswarm service update --health-start-period DURATION {service}",
     "unable to start container process: exec:": _CORRECT_THE_COMMAND,
     "starting container process caused: exec:": _CORRECT_THE_COMMAND,
+    'namespace {"time"': "runc on {host} is too old for its Docker Engine: update runc there; `pyswarm check` on "
+    "{host} then tests it",
     "unable to find user": "use a user that the image has, or a numeric id: pyswarm service update --user ID {service}",
     "error mounting": "correct the target of the mount, secret or config",
     "remove it from the service too": "use `pyswarm service update` with --secret-rm or --config-rm",

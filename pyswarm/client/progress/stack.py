@@ -75,7 +75,9 @@ class ServiceProgress:
             return f"{report.summary}, waiting for {self.verification.awaited_route}"
         if self._wait is not None and self._wait.converged:
             return f"{report.summary}, waiting to verify that they are stable"
-        return f"{report.summary}, waiting for the health check" if waits_for_health_check else report.summary
+        if waits_for_health_check and not any(line.is_error for line in report.lines):
+            return f"{report.summary}, waiting for the health check"
+        return report.summary
 
     def _new_error(self, service: Json) -> str:
         """Return the service's error, unless the service had this error before the change."""
@@ -99,7 +101,7 @@ def _runs_later(service: Json) -> str:
 
 
 def _waits_for_health_check(service: Json, tasks: Sequence[Json]) -> bool:
-    """Return whether the service has a health check, and one of its tasks has started but is not healthy yet."""
+    """Return whether the service has a health check, and one of its tasks is starting or not healthy yet."""
     check = service["Spec"].get("TaskTemplate", {}).get("ContainerSpec", {}).get("Healthcheck")
     is_checked = bool(check) and check.get("Test") != ["NONE"]
     return is_checked and any(task["Status"]["State"] == "starting" for task in tasks)

@@ -12,9 +12,9 @@ _ADVICE = "update runc and containerd to the versions that this engine needs, or
 
 
 async def container_finding(url: str) -> Finding:
-    """Run this machine's `true` in a container without an image or a network. The engine then removes it."""
+    """Run this machine's shell in a container without an image or a network. The engine then removes it."""
     host = {"Mounts": system_mounts(), "NetworkMode": "none", "AutoRemove": True}
-    config = {"Cmd": ["/bin/true"], "User": "65534", "HostConfig": host}
+    config = {"Cmd": ["/bin/sh", "-c", ":"], "User": "65534", "HostConfig": host}
     engine, container = Engine(url), None
     try:
         async with asyncio.timeout(_SECONDS):

@@ -55,6 +55,13 @@ def test_line_names_the_health_check_for_which_a_started_task_waits(check: dict[
     assert last_line(ServiceProgress("web"), found, [task("preparing")]) == "0 out of 1 tasks"
 
 
+def test_line_names_a_failure_instead_of_the_health_check():
+    found = service()
+    found["Spec"]["TaskTemplate"] = {"ContainerSpec": {"Healthcheck": {"Test": ["CMD", "true"]}}}
+    tasks = [task("failed", "shutdown", "starting container failed"), task("starting")]
+    assert last_line(ServiceProgress("web"), found, tasks) == "0 out of 1 tasks: starting container failed"
+
+
 def test_update_fails_if_the_managers_roll_it_back():
     progress = ServiceProgress("web", service(UpdateStatus={"State": "completed", "StartedAt": "1"}))
     last_line(progress, service(), [task("failed", "shutdown", "exit (1)")])

@@ -121,6 +121,12 @@ def failures(explanation: Explanation) -> dict[str, str]:
             TaskState.COMPLETE,
             "the service needs no change; to see why vm stopped, run `journalctl --boot=-1 --pager-end` there",
         ),
+        (
+            "starting container failed: failed to create task for container: failed to create shim task: OCI runtime "
+            'create failed: runc create failed: namespace {"time" ""} does not exist',
+            TaskState.FAILED,
+            "runc on vm is too old for its Docker Engine: update runc there; `pyswarm check` on vm then tests it",
+        ),
         ("task: non-zero exit (1)", TaskState.FAILED, "read the tasks' output: pyswarm service logs web"),
     ],
 )

@@ -44,7 +44,7 @@ async def test_unnamed_volume_has_a_warning_whose_advice_ends_it(plan):
         "write `s0-var-state:/var/state`, and `s0-var-state: {}` in the section `volumes`"
     ]
     assert not await plan("volumes: [s0-var-state:/var/state]", rest="volumes: {s0-var-state: {}}")
-    assert not await plan("volumes: ['/var/log:/app', /app/node_modules]"), "it only hides a folder"
+    assert not await plan("volumes: ['/var/log:/app', /app/vendor, /lib/node_modules]"), "folders of the image"
     assert not await plan("volumes: [/www], deploy: {replicas: 2}", "volumes_from: [s0]"), "each task has its own"
 
 

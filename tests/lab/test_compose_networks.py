@@ -46,6 +46,10 @@ def test_names_and_the_fixed_address_lead_to_the_task_also_after_a_move(cluster:
 
     assert "root:" in cluster.pyswarm("m1", "exec", "old_app", "wget", "-qO-", "shop.index/passwd")
 
+    labels = ("--filter=label=com.docker.compose.project=old", "--filter=label=com.docker.compose.service=shop.index")
+    listed = [host.run("docker", "ps", "--format={{.Names}}", *labels).stdout.decode() for host in cluster.hosts]
+    assert [name.partition(".")[0] for name in "".join(listed).split()] == ["old_shop-index"]
+
     (task,) = cluster.running("old_db")
     cluster.pyswarm("m1", "service", "update", "--constraint-add", f"node.id!={task['NodeID']}", "old_db")
     assert cluster.running("old_db")[0]["NodeID"] != task["NodeID"]

@@ -52,13 +52,14 @@ def _mounts_socket(service: Section) -> bool:
 
 
 def _unnamed_volumes(service: Section, key: str) -> Iterator[str]:
-    """Yield a warning for each unnamed volume, unless it only hides a part of a bind mount, like `node_modules`."""
+    """Yield a warning for each unnamed volume, unless it is there to show a folder of the image."""
     volumes = list(service.sections("volumes"))
     bound = {PurePosixPath(volume.text("target")) for volume in volumes if volume.text("type") == "bind"}
     for volume in volumes:
         target = PurePosixPath(volume.text("target"))
         is_unnamed = volume.text("type") == "volume" and not volume.text("source")
-        if is_unnamed and not volume.flag("read_only") and bound.isdisjoint(target.parents):
+        shows_image = target.name == "node_modules" or not bound.isdisjoint(target.parents)
+        if is_unnamed and not shows_image and not volume.flag("read_only"):
             name = "-".join(re.findall("[A-Za-z0-9]+", f"{key} {target}"))
             yield volume.warning(
                 "",

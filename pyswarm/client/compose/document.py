@@ -40,6 +40,8 @@ _HINTS = {
     "found unexpected end of stream": "; a closing quote is missing",
     "found character that cannot start any token": "; quote text that begins with this character",
 }
+_NO_BREAK_SPACE = re.compile(r"^ *(?:-|[\w.-]+:)?\xa0", re.MULTILINE)
+"""One at a place where YAML needs a space: in the indentation, or after a dash or key."""
 NOT_COMPOSE = "this is not a compose file: it must begin with keys such as `services:`"
 _FIRST_EXPONENT = 6
 """From this power of ten, Go prints numbers with an exponent."""
@@ -292,5 +294,8 @@ def _explained(error: yaml.MarkedYAMLError, text: str) -> str:
     line = text.split("\n")[mark.line] if mark and mark.line < text.count("\n") + 1 else ""
     if "\t" in line[: len(line) - len(line.lstrip())] or "\\t" in (error.problem or ""):
         return "the line is indented with a tab: use spaces"
+    if found := _NO_BREAK_SPACE.search(text):
+        number = text.count("\n", 0, found.start()) + 1
+        return f"line {number} has a no-break space, as in text from a web page: replace it by a space"
     problem = error.problem or error.context
     return f"this is not YAML: {problem}{_HINTS.get(problem or '', '')}"

@@ -107,6 +107,7 @@ def test_tags_mark_values_for_removal_or_replacement():
         ("a: 1\nb: 2\na: 3\n", "stack.yml:3: the key 'a' is already defined in line 1"),
         ("a:\n\tb: 1\n", "stack.yml:2: the line is indented with a tab: use spaces"),
         ("a:\n  b: 1\n c: 2\n", "stack.yml:3: .*check the indentation of this line"),
+        ("a:\n  b:\xa01\n  c: 2\n", "stack.yml:3: line 2 has a no-break space"),
         ("a: 'b\n", "a closing quote is missing"),
         ("a: *b\n", "stack.yml:1: .*undefined alias"),
         ('a: "\\ud800"', "stack.yml:1: this is not YAML"),

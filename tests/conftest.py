@@ -6,9 +6,7 @@ import signal
 import pytest
 from hypothesis import HealthCheck, settings
 
-pytest_plugins = ["tests.quick"]
-collect_ignore = ["acceptance", "compose"]
-"""Slow tests, which run only if their folder or file is named, as by `scripts/test --volumes`."""
+pytest_plugins = ["tests.tiers"]
 
 # Disable Hypothesis's time limits, because tests must also pass on a slow machine.
 settings.register_profile("slow-machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])

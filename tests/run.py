@@ -1,11 +1,12 @@
 """Run pytest, then repeat each failed test once, alone.
 
-Usage: python -m tests.run [--tries-used=N] [pytest arguments]
+Usage: python -m tests.run [--tries-used=N] [--first-try-counts] [pytest arguments]
 
 The run succeeds if every failed test passes at its second try. These tests are listed at the end, because each failure
 needs an explanation. After more than MAX_SECOND_TRIES failures there are no second tries, and the run fails. Failures
 do not count if the kernel reported a stall of the machine during the test: on a virtual machine, a stall can last for
-minutes, and then the tests of all workers fail. N is the number of second tries in an earlier part of the same run."""
+minutes, and then the tests of all workers fail. N is the number of second tries in an earlier part of the same run.
+With --first-try-counts, the run also fails if a test passes only at its second try."""
 
 import argparse
 import os
@@ -79,6 +80,7 @@ def main(arguments: list[str]) -> int:
     """Run pytest with `arguments`, and return the exit code after the second tries."""
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--tries-used", type=int, default=0)
+    parser.add_argument("--first-try-counts", action="store_true")
     options, arguments = parser.parse_known_args(arguments)
     allowed = MAX_SECOND_TRIES - options.tries_used
     failures, stalls = Failures(), Stalls()
@@ -97,7 +99,7 @@ def main(arguments: list[str]) -> int:
     failed_twice = [test for test in failures.tests if not _passes_alone(test)]
     for test in failures.tests:
         print(f"{'failed twice' if test in failed_twice else 'passed at the second try'}: {test}")
-    return exit_code if failed_twice else 0
+    return exit_code if failed_twice or options.first_try_counts else 0
 
 
 def _passes_alone(test: str) -> bool:

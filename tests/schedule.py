@@ -1,7 +1,7 @@
 """A pytest plugin that decides which worker of a parallel run gets which test file.
 
-Tests in tests/lab mostly wait, and all other tests mostly compute. So half of the workers begin with the lab tests, and
-half with the other tests. Otherwise the lab tests would run last, and all workers would wait at the same time.
+Tests on the lab's hosts mostly wait, and all other tests mostly compute. So half of the workers begin with the former,
+and half with the latter. Otherwise the lab tests would run last, and all workers would wait at the same time.
 """
 
 from collections import Counter
@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 _SLOW_SECONDS = 20
+_LAB = ("tests/lab/", "tests/acceptance/")
 _SHARED = "all other files that use the shared cluster"
 FIRST = (
     "tests/lab/test_examples.py",
@@ -32,6 +33,8 @@ FIRST = (
     "tests/lab/test_jobs.py",
     _SHARED,
     # These files need hosts of their own.
+    "tests/acceptance/migration/test_07_databases.py",
+    "tests/acceptance/routes/test_19_canary.py",
     "tests/lab/test_log_cuts.py",
     "tests/lab/test_log_kills.py",
     "tests/lab/test_networks.py",
@@ -103,7 +106,7 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
     class Schedule(LoadFileScheduling):
         def _assign_work_unit(self, node: Any) -> None:
             begins_with_lab = self.nodes.index(node) % 2 == 0
-            first = min(self.workqueue, key=lambda file: file.startswith("tests/lab/") != begins_with_lab)
+            first = min(self.workqueue, key=lambda file: file.startswith(_LAB) != begins_with_lab)
             self.workqueue.move_to_end(first, last=False)
             super()._assign_work_unit(node)
 

@@ -1,4 +1,4 @@
-"""Settings for the acceptance tests, which run real databases on the lab's hosts."""
+"""Settings for the acceptance tests, which run on the lab's hosts."""
 
 from pathlib import Path
 

@@ -16,7 +16,7 @@ from tests.support.saved_credentials import load_credentials
 from tests.support.standstill import Standstill
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(300)]
 HOUR = 3600 * SECOND
 DAY = 24 * HOUR
 _CLOCK = "/run/clock"

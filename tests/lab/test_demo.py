@@ -13,7 +13,7 @@ from pyswarm.tools.dev import Lab, LabError
 from tests.support.lab import NUMBER
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(300)]
 NAME = f"psdem{NUMBER}"
 DEMO = [sys.executable, "-m", "pyswarm.tools.dev.demo"]
 

@@ -17,7 +17,7 @@ from tests.support.lab import SLOW_HEARTBEAT, Cluster, ignoring_errors, new_host
 from tests.support.vote import Voter, wait_for_result
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]  # the first run builds images, which takes minutes
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(3600)]  # the first run builds images
 DAEMON = "setsid pyswarm daemon --metrics-addr 0.0.0.0:9377 >>/var/log/pyswarm.log 2>&1 &"
 PROMETHEUS = 9090
 PASSWORD = "correct horse battery staple"

@@ -4,6 +4,7 @@ Ids in test names refer to docs/swarm-behaviour.md.
 """
 
 from collections import Counter
+from datetime import datetime
 
 import pytest
 
@@ -75,3 +76,15 @@ def test_rebalance_uses_a_node_that_is_active_again(cluster: Cluster) -> None:
     now = cluster.wait_running("web", 2)
     assert len({task["NodeID"] for task in now}) == 2
     assert len(before & {task["ID"] for task in now}) == 1
+
+
+def test_cron_job_runs_at_each_scheduled_time(cluster: Cluster) -> None:
+    flags = (*HOST_NETWORK, "--detach", "--mode=replicated-job", "--label=pyswarm.cron=*/3 * * * * *")
+    docker(cluster, "m1", "service", "create", "--name=tick", *flags, "busybox", "printenv", "PYSWARM_SCHEDULED_AT")
+
+    def times() -> list[datetime]:
+        return list(map(datetime.fromisoformat, cluster.pyswarm("m1", "service", "logs", "--raw", "tick").split()))
+
+    found = wait_for("two runs", ignoring_errors(lambda: len(found := times()) >= 2 and found))
+    assert len(set(found)) == len(found)
+    assert {time.second % 3 for time in found} == {0}

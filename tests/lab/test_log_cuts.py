@@ -21,7 +21,7 @@ from tests.support.raft_processes import TIMING, World, processes
 from tests.support.raft_writers import WRITERS, agreed_log, check_read, has_expected_message, writing
 from tests.support.standstill import Standstill
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(600)]
 # A busy machine must not cause elections. So the timeouts are long.
 SLOW_TIMING = replace(TIMING, election_min=1500 * MILLISECOND, election_max=3 * SECOND, check_quorum=3 * SECOND)
 ROUNDS = 3 if "PYSWARM_TEST_LONG" in os.environ else 1

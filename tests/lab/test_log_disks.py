@@ -13,7 +13,7 @@ from tests.support.member_process import Process
 from tests.support.raft_processes import World, processes
 from tests.support.raft_writers import Writers, writing
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(600)]
 FULL = r"cannot write {raft}/\S+: No space left on device\. To protect acknowledged data, this manager stops; .*"
 DAMAGED = (
     r"{file}: a record is damaged at byte (\d+)\. This manager cannot start\. The other managers have the "

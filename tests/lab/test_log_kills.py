@@ -17,7 +17,7 @@ from tests.support.member_process import Process
 from tests.support.raft_processes import TIMING, World, processes
 from tests.support.raft_writers import Writers, lost, writing
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 KILLS = int(os.environ.get("RAFT_KILLS", "10"))
 
 

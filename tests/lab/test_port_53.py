@@ -19,7 +19,7 @@ from tests.support.versions import RELEASE_0_2, unpack
 from tests.support.waiting import wait_for
 from worker.network.dns.rules import QUERIES
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(300)]
 
 OUTSIDE = "192.0.2.7"
 """The address of `outside.example`."""

@@ -20,7 +20,7 @@ from tests.support.images import BUILD, build_images
 from tests.support.lab import SLOW_HEARTBEAT
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(1800)]
 
 PROJECT = Path(__file__).parents[2]
 NEWER = "99.0"
@@ -274,9 +274,3 @@ def test_vagrant_cluster_is_accepted_after_a_failed_installation(machines, packa
     output = machines.vagrant("provision", "m1") + machines.accept(workers=2)
     assert output.endswith("All checks have passed\n")
     assert_tokens_are_in_no_file(machines, output)
-
-
-# These tests take minutes, so only `scripts/test --long` and `--vagrant` collect them. CI would count a skipped test as
-# failed.
-test_vagrant_cluster_elects_another_leader_while_the_first_is_halted.__test__ = "PYSWARM_TEST_LONG" in os.environ
-test_vagrant_cluster_is_accepted_after_a_failed_installation.__test__ = "PYSWARM_TEST_VAGRANT" in os.environ

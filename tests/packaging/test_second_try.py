@@ -68,6 +68,12 @@ def test_no_second_try_after_more_than_three_failures(tmp_path):
     assert done.stdout.splitlines()[-1] == "4 tests failed. No second tries after more than 3 failures."
 
 
+def test_second_try_fails_the_run_if_the_first_try_counts(tmp_path):
+    done = run(tmp_path, FAILS_ONCE, "--first-try-counts")
+    assert done.returncode == 1
+    assert "passed at the second try" in done.stdout
+
+
 def test_second_tries_of_an_earlier_part_count(tmp_path):
     done = run(tmp_path, FAILS_ONCE, "--tries-used=3")
     assert done.returncode == 1

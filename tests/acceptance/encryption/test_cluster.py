@@ -82,6 +82,7 @@ def wait_for_new_keys(cluster: Cluster, old: dict[str, str]) -> None:
     wait_for("the keys are replaced", are_replaced)
 
 
+@pytest.mark.merge
 def test_01_names_virtual_ips_ipv6_and_attached_containers(cluster: Cluster) -> None:
     servers, w2 = containers(cluster, "server", 3), cluster.host("w2")
     everyone = {server.id for server in servers}

@@ -156,6 +156,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 
 
 @pytest.mark.parametrize("network", [SECRET, PLAIN], ids=["encrypted", "plain"])
+@pytest.mark.merge
 def test_02_link_shows_only_the_data_of_plain_networks(world: World, network: int) -> None:
     with world.capture(1) as capture, world.stream(network, 1, 2) as stream:
         stream.wait()

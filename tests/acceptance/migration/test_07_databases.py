@@ -25,6 +25,7 @@ def cluster(swarm: Swarm) -> Cluster:
     return swarm.cluster
 
 
+@pytest.mark.merge
 def test_07_database_keeps_its_node_and_rows_when_moved_moved_back_and_moved_again(
     swarm: Swarm, cluster: Cluster
 ) -> None:

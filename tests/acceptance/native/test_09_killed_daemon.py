@@ -93,6 +93,7 @@ def test_09_output_and_exit_code_from_the_time_without_a_daemon_are_kept(two: Cl
     remove(two, "late")
 
 
+@pytest.mark.merge
 def test_09_container_serves_through_a_restart_and_its_health_is_checked_again(two: Cluster) -> None:
     host = two.host("w1")
     health = ("--health-cmd=! test -e /shared/ill", "--health-interval=200ms", "--health-start-period=1h")

@@ -89,6 +89,7 @@ def load_balancer(node: Host, before_validation: Callable[[], None]) -> Iterator
             server.shutdown()
 
 
+@pytest.mark.merge
 def test_14_pebble_validates_through_each_host_and_all_serve_the_one_certificate(cluster):
     with authority(cluster) as pebble:
         for count, host in enumerate(cluster.hosts, 1):

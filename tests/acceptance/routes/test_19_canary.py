@@ -95,6 +95,7 @@ def test_19_canary_gets_its_share_of_routes_and_nothing_of_published_ports(shop:
     assert (shop.tasks(), shop.tasks(is_canary=True)) == (old, set())
 
 
+@pytest.mark.merge
 def test_19_canary_that_responds_with_500_is_rolled_back(shop: Shop) -> None:
     old = shop.tasks()
     with route_load("shop.test", shop.addresses) as load:

@@ -1,4 +1,4 @@
-"""The whole run divides the tests into the quick ones, which the user nobody runs, and the others."""
+"""Each test is in one of three tiers. The user nobody runs the quick tier."""
 
 import os
 import re
@@ -20,10 +20,18 @@ def test_root(): os.chroot("/")
 def test_slow(): pass
 @pytest.mark.programs("sh", "no-such-program")
 def test_program(): pass
+@pytest.mark.nightly
+def test_nightly(): pass
 """
 LAB = """
 def test_own_hosts(): pass
 def test_more(): pass
+"""
+ACCEPTANCE = """
+import pytest
+def test_long(): pass
+@pytest.mark.merge
+def test_main_path(): pass
 """
 NOBODY = (sys.executable, "-m", "tests.unprivileged")
 
@@ -32,13 +40,14 @@ NOBODY = (sys.executable, "-m", "tests.unprivileged")
 def project(tmp_path: Path) -> Path:
     """Return a project with a few tests, in a folder that only its owner can enter."""
     tmp_path.chmod(0o700)
-    for folder in ("unit", "lab"):
+    for folder in ("unit", "lab", "acceptance"):
         (tmp_path / "tests" / folder).mkdir(parents=True)
-    for name in ("quick.py", "run.py", "schedule.py", "strict.py", "unprivileged.py"):
+    for name in ("tiers.py", "run.py", "schedule.py", "strict.py", "unprivileged.py"):
         shutil.copy(TESTS / name, tmp_path / "tests")
-    (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = -p tests.quick -rA\n")
+    (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = -p tests.tiers -rA\n")
     (tmp_path / "tests/unit/test_a.py").write_text(UNIT)
     (tmp_path / "tests/lab/test_b.py").write_text(LAB)
+    (tmp_path / "tests/acceptance/test_d.py").write_text(ACCEPTANCE)
     return tmp_path
 
 
@@ -48,14 +57,15 @@ def run(project: Path, *arguments: str, prefix: tuple[str, ...] = ()) -> subproc
     return subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True)
 
 
-def test_each_test_is_in_exactly_one_part(project):
+def test_each_test_is_in_exactly_one_tier(project):
     def collected(part: str) -> list[str]:
         done = run(project, "--collect-only", "-q", part)
         assert done.returncode == 0, done.stdout + done.stderr
         return sorted(re.findall(r"::test_(\w+)", done.stdout))
 
     assert collected("--quick") == ["plain", "unmarked"]
-    assert collected("--not-quick") == ["more", "own_hosts", "program", "root", "slow"]
+    assert collected("--tier=merge") == ["main_path", "more", "own_hosts", "program", "root", "slow"]
+    assert collected("--tier=nightly") == ["long", "nightly"]
 
 
 @pytest.mark.root
@@ -70,9 +80,9 @@ def test_quick_test_that_needs_root_fails_twice_as_nobody(project):
 
 @pytest.mark.root
 def test_skipped_tests_say_what_they_need_and_fail_the_run_in_ci(project):
-    done = run(project, "--not-quick", prefix=NOBODY)
+    done = run(project, "--tier=merge", prefix=NOBODY)
     assert done.returncode == 1, done.stdout + done.stderr
-    assert "3 passed, 2 skipped" in done.stdout
+    assert "4 passed, 2 skipped" in done.stdout
     assert ": needs root\n" in done.stdout
     assert ": needs no-such-program: run scripts/setup --dev as root\n" in done.stdout
 

@@ -8,12 +8,15 @@ from collections.abc import Callable
 from pathlib import Path
 
 from core.errors import DeadlineExceeded, FailedPrecondition, InvalidArgument, Unavailable
+from core.logs import logger
 from ingress.control import LENGTH_SIZE, Message, body_length, pack, unpack
 
 CALL_LIMIT = 10.0
 """The timeout of a call to the relay, in seconds."""
 
 _CREDENTIALS = struct.Struct("iII")
+
+log = logger("ingress")
 
 
 class Channel:
@@ -75,6 +78,8 @@ class Channel:
                 self._dispatch(unpack(await self._reader.readexactly(body_length(head))))
         except (asyncio.IncompleteReadError, OSError, InvalidArgument):
             return
+        except Exception:
+            log.exception("the connection to the relay failed")
         finally:
             self._writer.close()
             for call in self._calls:

@@ -1,6 +1,7 @@
 """An error in any background task of a daemon is shown, and ends no other part. The task's work starts again."""
 
 import json
+import re
 import time
 from pathlib import Path
 
@@ -25,18 +26,20 @@ def deploy(cluster: Cluster, file: Path, version: str) -> None:
         assert version in str(wait_for_status(host, "https://shop.test/").body)
 
 
-def fail_and_recover(daemon: Faulty, function: str, lasting: set[tuple[str, str]]) -> set[str]:
-    """Raise an error in the function's task, and wait until all work runs again. Return the functions that ended."""
-    before = daemon.raise_in(function)
-    wait_for(f"a task of {function} has ended", lambda: function in functions(before - daemon.tasks()), timeout=10)
-    ended = functions(before - daemon.tasks())
-    expected = functions(before & lasting) | {function}
+def fail_and_recover(daemon: Faulty, function: str, lasting: set[tuple[str, str]]) -> None:
+    """Raise an error in the function's task, and wait until all work runs again."""
+    before = wait_for(f"{function} waits", lambda: function in functions(found := daemon.raise_in(function)) and found)
+    time.sleep(0.3)  # for the error to spread
+    expected = functions(before) & functions(lasting)
     wait_for(f"all work runs again after an error in {function}", lambda: expected <= functions(daemon.tasks()))
-    return ended
 
 
 def functions(tasks: set[tuple[str, str]]) -> set[str]:
     return {function for function, _ in tasks}
+
+
+def logged(log: str) -> set[str]:
+    return set(re.findall(r"InjectedError\W+([\w.]+:[\w.<>]+)", log))
 
 
 def lasting_tasks(daemon: Faulty) -> set[tuple[str, str]]:
@@ -79,7 +82,9 @@ def test_each_task_of_a_manager_and_of_a_native_worker_starts_again(tmp_path: Pa
             lasting = lasting_tasks(daemon)
             assert len(functions(lasting)) > 30
             for function in sorted(functions(lasting)):
-                print(name, function, sorted(fail_and_recover(daemon, function, lasting)))
+                fail_and_recover(daemon, function, lasting)
+            log = cluster.host(name).run("cat", "/var/log/pyswarm.log").stdout.decode()
+            assert [function for function in functions(lasting) if function not in logged(log)] == []
             wait_for_warning(cluster, name)
         cluster.wait_ready(2)
         deploy(cluster, tmp_path / "stack.yml", "second")

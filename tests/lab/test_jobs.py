@@ -80,7 +80,9 @@ def test_rebalance_uses_a_node_that_is_active_again(cluster: Cluster) -> None:
 
 def test_cron_job_runs_at_each_scheduled_time(cluster: Cluster) -> None:
     flags = (*HOST_NETWORK, "--detach", "--mode=replicated-job", "--label=pyswarm.cron=*/3 * * * * *")
-    docker(cluster, "m1", "service", "create", "--name=tick", *flags, "busybox", "printenv", "PYSWARM_SCHEDULED_AT")
+    docker(
+        cluster, "m1", "service", "create", "--name=tick", *flags, "busybox", "sh", "-c", "echo $PYSWARM_SCHEDULED_AT"
+    )
 
     def times() -> list[datetime]:
         return list(map(datetime.fromisoformat, cluster.pyswarm("m1", "service", "logs", "--raw", "tick").split()))

@@ -11,6 +11,7 @@ from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
 
+from core.linux.filesystems import is_on_network
 from core.model import MountType, NodeVolumes, PathKind, PathOrder, PathState, Task
 from core.model.paths import is_lost, is_same
 from core.paths import PLACEHOLDERS, holds_data, is_everywhere
@@ -24,10 +25,6 @@ TIMEOUT = 2.0
 """Seconds after which a check counts as failed. A call on a lost network filesystem may never return."""
 START_TIMEOUT = 30.0
 """Replaces TIMEOUT before the start of a task, which fails with the check."""
-_NETWORK_TYPES = frozenset(
-    "nfs nfs4 cifs smb3 ceph glusterfs lustre gpfs beegfs gfs2 ocfs2 afs 9p virtiofs vboxsf fuse.glusterfs fuse.ceph "  # noqa: SIM905
-    "fuse.ceph-fuse fuse.sshfs fuse.s3fs fuse.rclone fuse.juicefs fuse.seaweedfs fuse.mfs fuse.gcsfuse".split()
-)
 _INT63 = 2**63 - 1
 
 
@@ -192,23 +189,3 @@ def _device(found: os.stat_result) -> int:
     """Return a number for the filesystem. Clones of a virtual machine have equal device and inode numbers."""
     digest = sha256(Path("/proc/sys/kernel/random/boot_id").read_bytes() + str(found.st_dev).encode()).digest()
     return int.from_bytes(digest[:8]) & _INT63
-
-
-def is_on_network(path: Path) -> bool:
-    """Return whether the path is on a network filesystem. This call may block, and raises OSError."""
-    return _filesystem_type(path) in _NETWORK_TYPES
-
-
-def _filesystem_type(path: Path) -> str:
-    descriptor = os.open(path, os.O_PATH)
-    try:
-        info = Path(f"/proc/self/fdinfo/{descriptor}").read_text().split()
-    finally:
-        os.close(descriptor)
-    return filesystem_type(Path("/proc/self/mountinfo").read_text(errors="replace"), info[info.index("mnt_id:") + 1])
-
-
-def filesystem_type(mountinfo: str, mount_id: str) -> str:
-    """Return the type of a mount in the text of /proc/self/mountinfo; empty if it is not listed."""
-    lines = (line for line in mountinfo.splitlines() if line.startswith(f"{mount_id} "))
-    return next(lines, "").partition(" - ")[2].partition(" ")[0]

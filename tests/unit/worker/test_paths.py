@@ -7,11 +7,12 @@ from pathlib import Path
 import pytest
 import uvloop
 
+from core.linux.filesystems import filesystem_type
 from core.model import NodeVolumes, PathKind, PathOrder, PathState, Task
 from tests.support.path_specs import mounting
 from worker import paths
 from worker.executor import NoVolumeGuard
-from worker.paths import PathGuard, PathWatch, check_path, filesystem_type
+from worker.paths import PathGuard, PathWatch, check_path
 from worker.task_errors import TaskError, TemporaryError
 
 LOOP = uvloop.Loop

@@ -7,7 +7,7 @@ import ipaddress
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import count
 from typing import Any
 
@@ -19,6 +19,8 @@ from core.words import shortened
 PREFIX = "pyswarm.route."
 SINCE = 5
 """The first feature level at which the labels take effect."""
+OPTIONS_SINCE = 6
+"""The first feature level with the protocol `https`, the key `idempotent` and the access log."""
 
 ROUTER_NAME = "pyswarm-router"
 ROUTER_RUNTIME = "pyswarm-router"
@@ -29,7 +31,7 @@ HTTPS_PORT = 8443
 
 AUTO, INTERNAL, OFF, SECRET = "auto", "internal", "off", "secret:"
 """The values of `Route.tls`. SECRET is followed by a secret's name, or by two names with `+`."""
-HTTP, H2C = "http", "h2c"
+HTTP, HTTPS, H2C = "http", "https", "h2c"
 """The values of `Route.protocol`."""
 INTERNAL_DOMAINS = ("test", "internal")
 """The top-level domains whose certificates come from the cluster's own authority."""
@@ -81,6 +83,16 @@ def valid_routes(labels: Mapping[str, str]) -> tuple[Route, ...]:
     if not route_fields(labels):  # most services have none, and each write asks many times
         return ()
     return tuple(route for _, _, route in _valid(labels))
+
+
+def level_for(route: Route) -> int:
+    """Return the first feature level that knows all settings of the route."""
+    return OPTIONS_SINCE if route.protocol == HTTPS or route.idempotent else SINCE
+
+
+def described(route: Route) -> str:
+    """Return "a route", with its settings if they need more than the first level with routes."""
+    return "a route" if level_for(route) == SINCE else f"a route with {settings_of(route)}"
 
 
 def route_fields(labels: Mapping[str, str]) -> dict[str, dict[str, str]]:
@@ -142,6 +154,7 @@ def fields_of(route: Route) -> dict[str, str]:
         "sticky": "true" if route.sticky else "",
         "redirect": ",".join(route.redirects),
         "allow": ",".join(route.allow),
+        "idempotent": "true" if route.idempotent else "",
     }
     return {key: value for key, value in fields.items() if value}
 
@@ -277,14 +290,16 @@ def _tls(text: str) -> str:
 
 
 def _protocol(text: str) -> str:
-    if text not in (HTTP, H2C, "grpc"):
-        raise InvalidArgument(f"invalid protocol {_quoted(text)}: use {HTTP} (also for WebSocket), {H2C} or grpc")
-    return HTTP if text == HTTP else H2C
+    if text not in (HTTP, HTTPS, H2C, "grpc"):
+        raise InvalidArgument(
+            f"invalid protocol {_quoted(text)}: use {HTTP} (also for WebSocket), {HTTPS}, {H2C} or grpc"
+        )
+    return H2C if text == "grpc" else text
 
 
-def _sticky(text: str) -> bool:
+def _flag(key: str, text: str) -> bool:
     if text.lower() not in ("true", "false"):
-        raise InvalidArgument(f"invalid sticky {_quoted(text)}: use true or false")
+        raise InvalidArgument(f"invalid {key} {_quoted(text)}: use true or false")
     return text.lower() == "true"
 
 
@@ -326,9 +341,11 @@ _PARSERS: Mapping[str, Callable[[str], object]] = {
     "port": _port,
     "tls": _tls,
     "protocol": _protocol,
-    "sticky": _sticky,
+    "sticky": partial(_flag, "sticky"),
     "redirect": _redirects,
     "allow": _networks,
+    "idempotent": partial(_flag, "idempotent"),
 }
 KEYS = tuple(_PARSERS)
 LIST_KEYS = ("redirect", "allow")
+FLAG_KEYS = ("sticky", "idempotent")

@@ -69,8 +69,9 @@ def _newer_value(message: Message, level: int) -> str:
         needs_newer_leader = proxy_protocol.LABEL in message.spec.labels and level < proxy_protocol.SINCE
         if needs_newer_leader:
             return f"label {proxy_protocol.LABEL}"
-        if level < routes.SINCE and routes.valid_routes(message.spec.labels):
-            return "a route"
+        for route in routes.valid_routes(message.spec.labels):
+            if level < routes.level_for(route):
+                return routes.described(route)
     if isinstance(message, pb.CreateObjectRequest):
         # The leader itself refuses a kind that it does not know.
         message = getattr(message.item, message.item.WhichOneof("object") or "")

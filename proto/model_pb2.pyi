@@ -4787,12 +4787,14 @@ class RouterSpec(_message.Message):
     REPLICAS_FIELD_NUMBER: _builtins.int
     IS_GLOBAL_FIELD_NUMBER: _builtins.int
     ACME_FIELD_NUMBER: _builtins.int
+    ACCESS_LOG_FIELD_NUMBER: _builtins.int
     http_port: _builtins.int
     https_port: _builtins.int
     tls: _builtins.bool
     image: _builtins.str
     replicas: _builtins.int
     is_global: _builtins.bool
+    access_log: _builtins.bool
     @_builtins.property
     def trusted_proxies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -4808,10 +4810,11 @@ class RouterSpec(_message.Message):
         replicas: _builtins.int = ...,
         is_global: _builtins.bool = ...,
         acme: Global___AcmeSettings | None = ...,
+        access_log: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "http_port", b"http_port", "https_port", b"https_port", "image", b"image", "is_global", b"is_global", "replicas", b"replicas", "tls", b"tls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_log", b"access_log", "acme", b"acme", "http_port", b"http_port", "https_port", b"https_port", "image", b"image", "is_global", b"is_global", "replicas", b"replicas", "tls", b"tls", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -44,6 +44,8 @@ class RouterSpec:
     """0 for a number that depends on the number of managers."""
     is_global: bool = False
     acme: AcmeSettings = field(default_factory=AcmeSettings)
+    access_log: bool = False
+    """Whether the router's tasks print a line for each request."""
 
 
 @dataclass(frozen=True, slots=True)

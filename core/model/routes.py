@@ -14,12 +14,14 @@ class Route:
     tls: str = "auto"
     """`auto`, `internal`, `off` or `secret:NAME`. See `core.routes.tls_of`."""
     protocol: str = "http"
-    """What the router speaks to the tasks: `http`, or `h2c` for HTTP/2 without TLS, as gRPC needs it."""
+    """What the router speaks to the tasks: `http`, `https`, or `h2c` for HTTP/2 without TLS, as gRPC needs it."""
     sticky: bool = False
     redirects: tuple[str, ...] = ()
     """Other host names, whose requests are all redirected to `host`."""
     allow: tuple[str, ...] = ()
     """The networks of the accepted clients, in CIDR notation. If empty, all clients are accepted."""
+    idempotent: bool = False
+    """Whether requests with any method may be repeated. Then they all reuse the connections to the tasks."""
 
     @property
     def key(self) -> str:

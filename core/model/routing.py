@@ -18,6 +18,7 @@ class RouterSettings:
     """The subnets of the clients whose X-Forwarded headers are kept."""
     acme_thumbprint: str = ""
     """Part of the response to an HTTP-01 challenge; empty without an ACME account."""
+    access_log: bool = False
 
 
 @dataclass(frozen=True, slots=True)

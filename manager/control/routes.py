@@ -8,7 +8,7 @@ from core.errors import InvalidArgument, ResourceExhausted
 from core.ids import IdSource
 from core.model import Protocol, Secret, SecretSpec, Service, ServiceSpec
 from core.model.routes import Route
-from core.routes import MAX_CLUSTER_ROUTES, SINCE, route_fields, routes_of, valid_routes, with_routes
+from core.routes import MAX_CLUSTER_ROUTES, described, level_for, route_fields, routes_of, valid_routes, with_routes
 from manager.certificates.secret_checks import check_own_certificates, uses_of
 from manager.control.router import check_router_can_run
 from manager.routing.ownership import new_routes, route_conflict
@@ -110,8 +110,9 @@ def _check_reachable(spec: ServiceSpec) -> None:
 
 def _check_cluster(view: View, added: Sequence[Route], now: int) -> None:
     """Raise an error if the cluster cannot serve the new or changed routes in `added`."""
-    if level_of(view) < SINCE:
-        raise TooNew("a route", SINCE)
+    for route in added:
+        if level_of(view) < (level := level_for(route)):
+            raise TooNew(described(route), level)
     total = sum(len(route.hosts) for service in view.services() for route in valid_routes(service.spec.labels))
     if total > MAX_CLUSTER_ROUTES:
         raise ResourceExhausted(

@@ -207,7 +207,7 @@ class RouterTable:
 def _settings_of(router: Router) -> RouterSettings:
     spec, account = router.spec, router.acme_account
     thumbprint = account.thumbprint if account is not None else ""
-    return RouterSettings(spec.http_port, spec.https_port, spec.tls, spec.trusted_proxies, thumbprint)
+    return RouterSettings(spec.http_port, spec.https_port, spec.tls, spec.trusted_proxies, thumbprint, spec.access_log)
 
 
 def _reach_of(node: Node) -> tuple[bool, int, tuple[str, ...]]:

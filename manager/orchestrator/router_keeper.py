@@ -12,6 +12,7 @@ from core.model import (
     ContainerSpec,
     EndpointSpec,
     Image,
+    LogDriver,
     Node,
     Rebalance,
     RestartPolicy,
@@ -44,6 +45,8 @@ STOP_GRACE_PERIOD = 30 * SECOND
 REBALANCE_INTERVAL = 60 * SECOND
 MAKING_IMAGE = "the leader is making the router's image"
 _CLUSTER = "the cluster"
+_ROTATED_LOG = LogDriver("json-file", {"max-size": "20m", "max-file": "5"})
+"""An engine's default log has no limit, so an access log would fill the disk."""
 
 
 class RouterKeeper:
@@ -147,11 +150,13 @@ def _image_problem(view: View) -> str:
 def _wanted_spec(view: View, current: Service | None) -> ServiceSpec:
     """Return the service's spec, with its old image until a new one is ready. Agents add the command and mounts."""
     settings, task = router_of(view).spec, current.spec.task if current is not None else TaskSpec()
+    has_log_driver = view.cluster is not None and view.cluster.spec.log_driver is not None
     spec = ServiceSpec(
         name=ROUTER_NAME,
         task=TaskSpec(
             ContainerSpec(image=_image(view) or task.container.image, stop_grace_period=STOP_GRACE_PERIOD),
             restart=RestartPolicy(delay=SECOND),
+            log_driver=_ROTATED_LOG if settings.access_log and not has_log_driver else None,
             force_update=task.force_update,
             runtime=ROUTER_RUNTIME,
         ),

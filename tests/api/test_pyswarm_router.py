@@ -38,12 +38,14 @@ async def test_each_flag_changes_only_its_settings(pyswarm, cluster):
             "--no-tls --trusted-proxy 10.0.0.1,10.1.0.0/16 --trusted-proxy FD00::/8",
             {"tls": False, "trusted_proxies": ("10.0.0.1/32", "10.1.0.0/16", "fd00::/8")},
         ),
+        ("--access-log", {"access_log": True}),
         ("--replicas 2 --image haproxy:3", {"replicas": 2, "is_global": False, "image": "haproxy:3"}),
         (
             "--tls --trusted-proxy none --replicas auto --default-image",
             {"tls": True, "trusted_proxies": (), "replicas": 0, "image": ""},
         ),
     ]
+    changes.append(("--no-access-log", {"access_log": False}))
     for flags, values in changes:
         assert (await pyswarm("router", "update", *flags.split())).lines == ["Router updated."]
         wanted = replace(wanted, **values)

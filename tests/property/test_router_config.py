@@ -45,7 +45,8 @@ ROUTES = st.builds(
     path=mostly("/x", texts("/", "/api", "/a:b/C")),
     port=mostly(80, NUMBERS),
     tls=texts("auto", "off"),
-    protocol=texts("http", "h2c"),
+    protocol=texts("http", "https", "h2c"),
+    idempotent=st.booleans(),
     sticky=st.booleans(),
     redirects=tuples(HOSTS),
     allow=NETWORKS,
@@ -61,7 +62,12 @@ PEMS = texts("-----BEGIN CERTIFICATE-----\nAA\n\nBB\n-----END CERTIFICATE-----\n
 STATES = st.builds(
     RouterState,
     settings=st.builds(
-        RouterSettings, https_port=NUMBERS, tls=st.booleans(), trusted_proxies=NETWORKS, acme_thumbprint=texts("a-B_1")
+        RouterSettings,
+        https_port=NUMBERS,
+        tls=st.booleans(),
+        trusted_proxies=NETWORKS,
+        acme_thumbprint=texts("a-B_1"),
+        access_log=st.booleans(),
     ),
     services=tuples(
         st.builds(RoutedService, texts("id"), texts("web"), tuples(ROUTES), tuples(SERVERS), st.integers(-5, 105))
@@ -70,11 +76,13 @@ STATES = st.builds(
 )
 
 HOST, URL_PATH, NAME = r"[a-z0-9.*-]+", r"/[\w./~@:+=-]*", r"[\w-]+\.[0-9a-f]{8}"
-OPTIONS = rf"[1-9][\d.]+:\d+ weight \d+ {config._POOL} {config._CHECKS}( proto h2)?"
+TLS = r"ssl verify none sni req\.fhdr\(host\),field\(1,:\) port \d+"
+OPTIONS = rf"[1-9][\d.]+:\d+ weight \d+ {config._POOL} {config._CHECKS}( proto h2| {TLS})?"
+BACKEND = r"route\d+/(?:all|safe|none)"
 ENTRY = (
-    rf"({HOST}):: \1:|{HOST}:no-acme 1|{HOST}:https?: route\d+"
+    rf"({HOST}):: \1:|{HOST}:no-acme 1|{HOST}:https?: {BACKEND}"
     rf"|{HOST}:normal({URL_PATH}) \2|[0-9a-f]{{32}}_(8|32)_[0-9A-F]* 1"
-    rf"|{HOST}:{URL_PATH} (route\d+)?\|1?\|[0-9a-f]*\|({URL_PATH})?\|({URL_PATH})?\|({HOST})?"
+    rf"|{HOST}:{URL_PATH} ({BACKEND})?\|1?\|[0-9a-f]*\|({URL_PATH})?\|({URL_PATH})?\|({HOST})?"
 )
 
 
@@ -102,7 +110,7 @@ def shapes(state: RouterState) -> set[str]:
 
 HARMLESS = RoutedService("id", "web", (Route("a.test", port=80),), (RouteServer("task", "10.0.0.1"),))
 EXPECTED = shapes(RouterState()) | shapes(
-    RouterState(1, RouterSettings(trusted_proxies=("10.0.0.0/8",), acme_thumbprint="a"), (HARMLESS,))
+    RouterState(1, RouterSettings(trusted_proxies=("10.0.0.0/8",), acme_thumbprint="a", access_log=True), (HARMLESS,))
 )
 
 

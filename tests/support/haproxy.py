@@ -72,7 +72,9 @@ class Backend:
             await self.release.wait()
         headers = {name.lower(): ", ".join(request.headers.getall(name)) for name in request.headers}
         found = {"task": self.name, "path": request.raw_path, "headers": headers}
-        return web.Response(text=json.dumps(found), status=int(request.query.get("status", self.status)))
+        cookies = [("Set-Cookie", f"c{number}={'x' * 4000}") for number in range(int(request.query.get("cookies", 0)))]
+        status = int(request.query.get("status", self.status))
+        return web.Response(text=json.dumps(found), status=status, headers=cookies)
 
 
 def service(
@@ -175,12 +177,13 @@ class RouterNode:
         names = ("requests", "client_errors", "server_errors", "failed_connections")
         return {name: total for name in names if (total := sum(getattr(part, name) for part in parts))}
 
-    async def backend(self, name: str, status: int = 200) -> Backend:
+    async def backend(self, name: str, status: int = 200, tls: ssl.SSLContext | None = None) -> Backend:
         backend = Backend(name, free_port(), status)
-        runner = web.ServerRunner(web.Server(backend.handle, access_log=None), shutdown_timeout=0.01)
+        server = web.Server(backend.handle, access_log=None, max_field_size=32_000, max_headers=300)
+        runner = web.ServerRunner(server, shutdown_timeout=0.01)
         await runner.setup()
         self._stack.push_async_callback(runner.cleanup)
-        await web.TCPSite(runner, "127.0.0.1", backend.port).start()
+        await web.TCPSite(runner, "127.0.0.1", backend.port, ssl_context=tls).start()
         return backend
 
     async def start(self, task_id: str = "router1") -> HAProxy:

@@ -7,7 +7,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from core.model.routing import RouterSettings
-from core.routes import CHALLENGE_PATH
+from core.routes import CHALLENGE_PATH, H2C, HTTPS
 from worker.router.layout import Layout, Server, networks_of
 
 CONFIG_FOLDER, SOCKET_FOLDER = "config", "sockets"
@@ -21,29 +21,31 @@ COOKIE = "pyswarm_route"
 HAND_OVER = ("experimental-mode on", "set var proc.replaced bool(1)")
 """Makes an old worker pass the further requests of its open connections to the current worker."""
 MAX_COMMAND = 15_000
-"""A command with its payload must fit into HAProxy's buffer of 16 kB."""
+"""A command with its payload must fit into HAProxy's buffer, which has 16 kB in the workers of earlier versions."""
 
 _MIN_SPARE_BACKENDS = 50
 _MIN_REMOVED_SERVERS = 2_000
 _MAX_TRUSTED_HOPS = 3
+_SMALL_BODY = 32_000
 _THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{1,128}")
 _POOL = "pool-max-conn -1 pool-purge-delay 5s"
 """HAProxy's defaults. Version 2.6 lacks them after `add server`, and would open a connection for each request."""
 _CHECKS = "check inter 30s fastinter 1s downinter 1s fall 3 rise 1 observe layer4 error-limit 1"
 """Failed connections count as failed checks, so regular checks can be rare."""
 _ERRORS = {
-    400: "Bad request",
+    400: "Bad request, or more than 30 kB or 250 lines of headers",
     403: "This address is not allowed",
     404: "No route for this host and path",
     408: "Request timeout",
     500: "Internal error of the router",
-    502: "Invalid response from the service",
+    502: "The service sent no response, an invalid one, or more than 30 kB or 250 lines of headers",
     503: "The service has no task that accepts connections",
     504: "The service did not respond in time",
 }
 
 # Only failed connections are retried: `retry-on empty-response` copies each request, which costs a fifth of the speed.
-# If a reused connection fails, HAProxy closes the client's connection or stream, and the client repeats the request.
+# The default window of HTTP/2 allows an upload only 64 kB for each round trip.
+# With zero-copy forwarding, HAProxy 3.0 can stall a client's connection after a task has ended during an upload.
 _PROCESS = f"""\
 global
   stats socket unix@{WORKER_SOCKET} mode 600 level admin
@@ -51,6 +53,12 @@ global
   mworker-max-reloads 10
   fd-hard-limit 200000
   max-spread-checks 1s
+  tune.bufsize 32768
+  tune.http.maxhdr 256
+  tune.h2.initial-window-size 524288
+.if version_atleast(2.9) && version_before(3.2)
+  tune.disable-zero-copy-forwarding
+.endif
   ssl-load-extra-files none
   ssl-default-bind-options ssl-min-ver TLSv1.2
   ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20
@@ -73,10 +81,28 @@ defaults
   srvtcpka-cnt 3
 """
 
+# If a task closes without a response, HAProxy may do the same to the client, which then repeats the request: 2.6 unless
+# it is the first request of an HTTP/1 connection, later versions if the task's connection was reused. So a request that
+# must not be repeated passes the frontend a second time, on a new connection. It then also gets a new one to the task.
+# 2.6 also closes without a response if it cannot send the body, so a small body is sent together with the headers.
+_SECOND_PASS = f"""\
+backend second-pass
+  option http-server-close
+  no option redispatch
+  http-request set-log-level silent
+  http-request unset-var(txn.attributes)
+  http-request wait-for-body time 1h if {{ req.hdr_val(content-length) 1:{_SMALL_BODY} }}
+  use-server %[so_name] if TRUE
+  server http unix@{SOCKET_FOLDER}/http send-proxy-v2
+  server https unix@{SOCKET_FOLDER}/https send-proxy-v2
+"""
+
 # The listeners' names are the URL schemes. `tcp-ut` exempts clients from the container's low tcp_retries2.
 _TLS = f"ssl crt-list {CERTIFICATE_LIST} strict-sni alpn h2,http/1.1"
 _LISTENERS = f"""\
 backend current-worker
+  no option redispatch
+  http-request set-log-level silent
   use-server %[so_name]%[fc_http_major] if TRUE
   default-server send-proxy-v2
   server http1 "$HTTP_PROXIED"
@@ -88,6 +114,8 @@ frontend routes
   bind "$HTTP_PROXIED" name http tcp-ut 5m accept-proxy
   bind "$HTTPS" name https tcp-ut 5m {_TLS}
   bind "$HTTPS_PROXIED" name https tcp-ut 5m {_TLS} accept-proxy
+  bind unix@{SOCKET_FOLDER}/http name http id 101 mode 600 accept-proxy
+  bind unix@{SOCKET_FOLDER}/https name https id 102 mode 600 accept-proxy
   acl replaced var(proc.replaced) -m found
   acl needs_tls var(req.route),field(2,|) -m len gt 0
   acl has_allow_list var(req.route),field(3,|) -m len gt 0
@@ -95,7 +123,8 @@ frontend routes
   acl has_paths var(req.route),field(5,|) -m len gt 0
   acl redirects var(req.route),field(6,|) -m len gt 0
   acl is_secure var(txn.scheme) -m str https
-  http-request allow if {{ stopping }} replaced
+  acl is_second_pass so_id 101 102
+  http-request allow if {{ stopping }} replaced !is_second_pass
   http-request set-var(txn.scheme) so_name
 """
 
@@ -129,6 +158,7 @@ _ROUTING = rf"""  http-request set-var(req.route) var(req.site),concat(,req.path
   http-request deny if has_allow_list !{{ var(req.allowed),map_beg({MAP}) -m found }}
 """.replace("\\\n", "")
 
+# A stopping worker no longer accepts a second pass, and gRPC would lose its trailers there.
 _FORWARDING = f"""\
   http-request set-var(txn.backend) var(req.route),field(1,|)
   http-request set-var-fmt(txn.attributes) "Path=%[var(req.route),field(4,|)]; HttpOnly" if is_sticky
@@ -137,7 +167,22 @@ _FORWARDING = f"""\
 req.fhdr(cookie),regsub('"^(.*?; *)??{COOKIE}="',),field(1,;) if is_sticky
   http-response add-header Set-Cookie "{COOKIE}=%[srv_name]; %[var(txn.attributes)]" \
 if {{ var(txn.attributes) -m found }} !{{ srv_name,strcmp(txn.server) eq 0 }}
-  use_backend %[var(txn.backend,current-worker)]
+  acl may_repeat var(txn.backend,/all) -m end /all
+  acl may_repeat req.fhdr(content-type) -m reg ^application/grpc([+;]|$)
+  acl is_safe method GET HEAD OPTIONS
+  use_backend %[var(txn.backend),field(1,/)] if is_safe {{ var(txn.backend) -m end /safe }}
+  use_backend second-pass unless is_second_pass || may_repeat || {{ stopping }}
+  use_backend %[var(txn.backend,current-worker),field(1,/)]
+"""
+
+# The query is left out, because it may have secrets.
+_ACCESS_LOG = """\
+  log stdout len 4096 format raw local0
+  option dontlognull
+  http-request set-var(txn.host) req.fhdr(host)
+  http-request set-var(txn.client) src
+  http-request set-var(txn.client) var(req.client)
+  log-format "%tr %[var(txn.client)] %HM %{+Q,+E}[var(txn.host)] %{+Q,+E}HPO %ST %B %Ta %s %ts"
 """
 
 
@@ -166,8 +211,10 @@ def files_of(layout: Layout) -> dict[str, str]:
     parts = (
         _PROCESS,
         _lines(errors),
+        _SECOND_PASS,
         _LISTENERS,
         _lines(_header_rules(layout.settings)),
+        _ACCESS_LOG * layout.settings.access_log,
         _HOSTS,
         _lines(_challenge_rules(layout.settings)),
         _ROUTING,
@@ -240,7 +287,10 @@ def _server_path(key: tuple[int, str]) -> str:
 
 
 def _server_options(server: Server) -> str:
-    return f"{server.address} weight {server.weight} {_POOL} {_CHECKS}{' proto h2' * server.is_h2c}"
+    # With `port`, a check only connects. Its handshake would lack the host name, which some servers require.
+    tls = f" ssl verify none sni req.fhdr(host),field(1,:) port {server.address.partition(':')[2]}"
+    protocol = {H2C: " proto h2", HTTPS: tls}.get(server.protocol, "")
+    return f"{server.address} weight {server.weight} {_POOL} {_CHECKS}{protocol}"
 
 
 def _challenge_rules(settings: RouterSettings) -> Iterator[str]:

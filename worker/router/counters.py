@@ -24,7 +24,10 @@ class Counts(NamedTuple):
     client_errors: int = 0
     server_errors: int = 0
     failed_connections: int = 0
+    response_errors: int = 0
     aborts: int = 0
+    unanswered: int = 0
+    """The requests that reached a server, and ended without a response. Too low while responses are being sent."""
 
 
 class Row(NamedTuple):
@@ -67,10 +70,25 @@ def rows_of(tables: str) -> dict[tuple[int, str], Row]:
 
 
 def increase(key: TrafficKey, old: Row, new: Row) -> RouteTraffic:
-    requests, client_errors, server_errors, failed, aborts = (
-        max(0, b - a) for a, b in zip(old.counts, new.counts, strict=True)
+    """Return the traffic between two readings of a row.
+
+    HAProxy often counts a response error or an abort twice if no response has begun, and otherwise once.
+    """
+    more = Counts(*(max(0, b - a) for a, b in zip(old.counts, new.counts, strict=True)))
+    counted = more.response_errors + more.aborts
+    unanswered = min(more.unanswered, counted)
+    failed = round(unanswered * more.response_errors / max(counted, 1))
+    aborted = unanswered - failed
+    server_errors = more.server_errors + max(failed, more.response_errors - failed)
+    return RouteTraffic(
+        *key,
+        requests=max(more.requests + failed, server_errors),
+        client_errors=more.client_errors,
+        server_errors=server_errors,
+        failed_connections=more.failed_connections,
+        latency=new.latency,
+        aborts=max(aborted, more.aborts - aborted),
     )
-    return RouteTraffic(*key, requests, client_errors, server_errors, failed, new.latency, aborts=aborts)
 
 
 def report(
@@ -90,14 +108,17 @@ def report(
 
 
 def _server_row(row: Mapping[str, str]) -> Row:
-    # These requests got HAProxy's own 502, 503 or 504, or their responses broke off.
-    failed = int(row["econ"]) + int(row["eresp"])
+    failed = int(row["econ"])  # these requests got HAProxy's own 503
+    responses = sum(int(row[name]) for name in _RESPONSES)
+    failed_connections = failed + int(row["wretr"]) + int(row["wredis"])
     counts = Counts(
-        requests=sum(int(row[name]) for name in _RESPONSES) + failed,
+        requests=responses + failed,
         client_errors=int(row["hrsp_4xx"]),
         server_errors=int(row["hrsp_5xx"]) + failed,
-        failed_connections=int(row["econ"]) + int(row["wretr"]) + int(row["wredis"]),
+        failed_connections=failed_connections,
+        response_errors=int(row["eresp"]),
         aborts=int(row["cli_abrt"]),
+        unanswered=int(row["stot"]) - int(row["scur"]) - responses - failed_connections,
     )
     is_refusing = row["status"].startswith("DOWN") and "refused" in row["last_chk"]
     return Row(counts, int(row["scur"]), int(row["rtime"]) * _MILLISECOND, is_refusing)

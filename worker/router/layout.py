@@ -7,7 +7,7 @@ cannot match each other's inputs:
 
 | key | value |
 | --- | --- |
-| `HOST:SCHEME:` | the backend, if all such requests go there without further rules |
+| `HOST:SCHEME:` | `_Target.backend`, if all such requests go there without further rules |
 | `HOST::` | `HOST:` |
 | `HOST:/PATH/` | the fields of `_Target`, separated by vertical bars |
 | `HOST:normal/path/` | the path in lower case; only for hosts with an allow-list |
@@ -26,7 +26,7 @@ from typing import NamedTuple
 
 from core.model.routes import Route
 from core.model.routing import RoutedService, RouteError, RouterSettings, RouterState, RouteServer
-from core.routes import AUTO, H2C, MAX_CLUSTER_ROUTES, MAX_PATH, OFF
+from core.routes import AUTO, H2C, HTTPS, MAX_CLUSTER_ROUTES, MAX_PATH, OFF
 from core.words import shortened
 
 HOST = re.compile(r"(?:\*\.)?[a-z0-9][a-z0-9.-]{0,252}")
@@ -45,7 +45,7 @@ RouteId = tuple[str, str]
 class Server(NamedTuple):
     address: str
     """With the port."""
-    is_h2c: bool
+    protocol: str
     is_canary: bool
     weight: int
 
@@ -65,6 +65,7 @@ class _Target(NamedTuple):
     """The rules in `config.py` read these fields by their positions. An empty field means no."""
 
     backend: str = ""
+    """Its name, a slash, and the methods whose requests clients may repeat: `all`, `safe` or `none`."""
     needs_tls: str = ""
     allow_list: str = ""
     cookie_path: str = ""
@@ -78,6 +79,7 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int]) -> Layout:
     errors: list[RouteError] = []
     numbers = dict(backends)
     servers: dict[tuple[int, str], Server] = {}
+    backend_fields: dict[RouteId, str] = {}
     by_host: dict[str, dict[str, tuple[RouteId, Route]]] = {}
     for service in state.services:
         usable = [server for server in service.servers if _is_usable(server)]
@@ -90,10 +92,12 @@ def layout_of(state: RouterState, backends: Mapping[RouteId, int]) -> Layout:
             route_id = (service.id, route.key)
             by_host.setdefault(route.host, {})[route.path] = (route_id, route)
             number = numbers.setdefault(route_id, len(numbers))
+            backend_fields[route_id] = f"route{number}/{_repeatable(route, usable)}"
             servers.update(((number, name), server) for name, server in _servers(service, route, usable))
     entries: dict[str, str] = {}
     for host, paths in by_host.items():
-        entries.update(_host_entries(host, [(numbers[id_], route) for id_, route in paths.values()], state.settings))
+        routes = [(backend_fields[route_id], route) for route_id, route in paths.values()]
+        entries.update(_host_entries(host, routes, state.settings))
     for (service_id, _), route in (item for paths in by_host.values() for item in paths.values()):
         if route.allow and not _allow_list(route.allow).is_complete:
             errors.append(_error(service_id, route, "its allow-list has an invalid network"))
@@ -150,14 +154,22 @@ def _quoted(text: str) -> str:
     return ascii(shortened(text, _LONGEST_QUOTE))
 
 
+def _repeatable(route: Route, servers: Sequence[RouteServer]) -> str:
+    """HAProxy does not count the failures that it leaves to clients to repeat, and a canary needs all of them."""
+    if any(server.is_canary for server in servers):
+        return "none"
+    return "all" if route.idempotent else "safe"
+
+
 def _servers(service: RoutedService, route: Route, usable: Sequence[RouteServer]) -> Iterator[tuple[str, Server]]:
     serving = [server for server in usable if _is_port(server.port_for(route))]
-    is_h2c = route.protocol == H2C
+    # Routers of all versions must compute the same names.
+    protocol_key = HTTPS if route.protocol == HTTPS else route.protocol == H2C
     for server, weight in _weighted(serving, min(max(service.canary_share, 0), 100)):
         address = f"{server.address}:{server.port_for(route)}"
         # A server's address and protocol cannot change in HAProxy, so other values need another name.
-        name = f"{server.task_id}.{digest(f'{address} {is_h2c}'.encode())[:8]}"
-        yield name, Server(address, is_h2c, server.is_canary, weight)
+        name = f"{server.task_id}.{digest(f'{address} {protocol_key}'.encode())[:8]}"
+        yield name, Server(address, route.protocol, server.is_canary, weight)
 
 
 def _weighted(servers: Sequence[RouteServer], share: int) -> list[tuple[RouteServer, int]]:
@@ -177,16 +189,16 @@ def _weighted(servers: Sequence[RouteServer], share: int) -> list[tuple[RouteSer
     ]
 
 
-def _host_entries(host: str, routes: Sequence[tuple[int, Route]], settings: RouterSettings) -> dict[str, str]:
+def _host_entries(host: str, routes: Sequence[tuple[str, Route]], settings: RouterSettings) -> dict[str, str]:
     entries = {f"{host}::": f"{host}:"}
     if all(route.tls != AUTO for _, route in routes):
         entries[f"{host}:no-acme"] = "1"
     has_paths = any(route.path != "/" for _, route in routes)
     is_guarded = has_paths and any(route.allow for _, route in routes)
-    for number, route in routes:
+    for backend, route in routes:
         prefix = route.path.removesuffix("/") + "/"
         target = _Target(
-            backend=f"route{number}",
+            backend=backend,
             needs_tls=_needs_tls(route, settings),
             allow_list=_allow_list(route.allow).name if route.allow else "",
             cookie_path=route.path if route.sticky else "",

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from core.routes import ROUTER_NAME
+from core.routes import OPTIONS_SINCE, ROUTER_NAME
 from manager.control.findings.finding import Finding, Kind, Severity
 from manager.control.findings.nodes import unserved_router_ports
 from manager.control.findings.service import of_service
@@ -11,6 +11,7 @@ from manager.orchestrator.router_keeper import MAKING_IMAGE, problem_of
 from manager.routing.settings import router_service
 from manager.store import View
 from manager.tasks import is_running, is_wanted
+from manager.volumes.homes import hostname_of
 
 
 def of_router(view: View, now: int) -> Iterator[Finding]:
@@ -28,6 +29,18 @@ def of_router(view: View, now: int) -> Iterator[Finding]:
         yield replace(_failed(causes[0].message), remedy=f"for details: pyswarm service explain {ROUTER_NAME}")
     else:
         yield _starting(causes[0].message if causes and causes[0].severity is Severity.WARNING else "")
+
+
+def outdated_routers(view: View) -> str:
+    """Return the names of the nodes whose router tasks ignore the settings of `OPTIONS_SINCE`."""
+    service = router_service(view)
+    nodes = (
+        (view.node(task.node_id) for task in view.tasks_of_service(service.id) if is_wanted(task)) if service else ()
+    )
+    names = {
+        hostname_of(node) for node in nodes if node and node.description and node.description.level < OPTIONS_SINCE
+    }
+    return ", ".join(sorted(names))
 
 
 def _starting(reason: str) -> Finding:

@@ -9,12 +9,12 @@ from core.model import NodeState, Service, ServiceMode, Task, TaskState
 from core.model.routes import Route
 from core.model.routing import RouteServer
 from core.model.traffic import RoutingStatus
-from core.routes import OFF, ROUTER_NAME, SINCE, routes_of, tls_of, valid_routes
+from core.routes import HTTPS, OFF, ROUTER_NAME, SINCE, routes_of, tls_of, valid_routes
 from core.words import pluralize
 from manager.certificates.choice import certificate_for
 from manager.control.findings.certificates import of_certificate
 from manager.control.findings.finding import START_TIME, Finding, Kind, Severity, in_order
-from manager.control.findings.router import of_router
+from manager.control.findings.router import of_router, outdated_routers
 from manager.control.findings.service import of_service
 from manager.distribution.route_claims import RouteClaims
 from manager.distribution.route_servers import ServiceServers
@@ -77,6 +77,7 @@ class RouteCheck:
                 found = [self._taken(service, route, url)]
             else:
                 found = [*self._router, *self._ack_errors(service, route), *self._certificates(route)]
+                found += self._ignored_settings(route, url)
                 if own := [(task, server) for task, server in servers if server.port_for(route)]:
                     found += self._of_servers(service, route, url, own, tuple(found))
                 else:
@@ -87,6 +88,19 @@ class RouteCheck:
     @cached_property
     def _router(self) -> list[Finding]:
         return list(of_router(self._view, self._now))
+
+    @cached_property
+    def _outdated(self) -> str:
+        return outdated_routers(self._view)
+
+    def _ignored_settings(self, route: Route, url: str) -> Iterator[Finding]:
+        if nodes := self._outdated:
+            cause = f"the router on {nodes} belongs to an earlier version of pyswarm"
+            remedy = f"update pyswarm on {nodes}"
+            if route.protocol == HTTPS:
+                yield Finding(Kind.ROUTER, Severity.ERROR, f"{cause}, which sends plain HTTP for {url}", remedy)
+            if router_of(self._view).spec.access_log:
+                yield Finding(Kind.ROUTER, Severity.WARNING, f"{cause}, which writes no access log", remedy)
 
     @cached_property
     def _errors(self) -> dict[str, tuple[str, str]]:

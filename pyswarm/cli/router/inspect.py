@@ -30,6 +30,7 @@ def _lines(router: Json) -> Iterator[str]:
     yield f"HTTP port:\t{spec['HTTPPort']}"
     yield f"HTTPS port:\t{spec['HTTPSPort'] if spec['TLS'] else 'none, because TLS is off'}"
     yield f"Trusted proxies: {', '.join(spec['TrustedProxies']) or 'none'}"
+    yield f"Access log:\t{'on' if spec.get('AccessLog') else 'off'}"
     yield f"Replicas:\t{'one on each node' if spec['Global'] else spec['Replicas'] or 'two more than managers'}"
     yield f"Image:\t\t{spec['Image'] or _default_image(router['DefaultImage'])}"
     yield from acme_lines(router)

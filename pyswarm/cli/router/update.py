@@ -19,7 +19,7 @@ from pyswarm.client.router import read_router, update_router
 
 _PORT = IntRange(1, 65535)
 _AUTO, _NONE = "auto", "none"
-_KEYS = {"http_port": "HTTPPort", "https_port": "HTTPSPort", "tls": "TLS", "image": "Image"}
+_KEYS = {"http_port": "HTTPPort", "https_port": "HTTPSPort", "tls": "TLS", "image": "Image", "access_log": "AccessLog"}
 
 
 def _parse_replicas(text: str) -> int:
@@ -39,6 +39,7 @@ def _parse_replicas(text: str) -> int:
     metavar="CIDR",
     help=f"Accept X-Forwarded headers from these addresses; repeatable. Replaces the list, and '{_NONE}' empties it.",
 )
+@click.option("--access-log/--no-access-log", default=None, help=f"Log each request; see `service logs {ROUTER_NAME}`.")
 @click.option("--image", help="An image with HAProxy 2.6 or later, like haproxy:3.2.")
 @click.option("--default-image", is_flag=True, help="Make the image again from the leader's installed HAProxy.")
 @click.option(

@@ -57,7 +57,7 @@ _NOUNS = "badger crane falcon ferret finch gecko heron ibex koala lemur lynx mar
     multiple=True,
     type=ROUTE,
     help="Answer at a host name over HTTPS: HOST[:PORT][/PATH], or host=HOST,port=PORT with the further keys path, "
-    "tls, protocol, sticky, redirect and allow.",
+    "tls, protocol, sticky, idempotent, redirect and allow.",
 )
 @click.option("--constraint", multiple=True, help="Placement constraints, like node.role==worker.")
 @click.option("--mount", multiple=True, type=MOUNT, help="Attach a filesystem mount: type=bind,source=/a,target=/b.")

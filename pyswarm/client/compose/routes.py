@@ -7,7 +7,17 @@ from typing import Any
 
 from core.errors import InvalidArgument
 from core.model.routes import Route
-from core.routes import AUTO, LIST_KEYS, OFF, SECRET, parse_field, parse_route, with_default_port, with_routes
+from core.routes import (
+    AUTO,
+    FLAG_KEYS,
+    LIST_KEYS,
+    OFF,
+    SECRET,
+    parse_field,
+    parse_route,
+    with_default_port,
+    with_routes,
+)
 from pyswarm.client.compose.document import Place, StackError, Table, text_of
 from pyswarm.client.compose.names import object_name, undefined
 from pyswarm.client.compose.section import Section
@@ -70,7 +80,7 @@ def _fields(item: Section) -> dict[str, str]:
             item.fail(key, "must be text or a list of texts" if key in LIST_KEYS else "must be a single value")
         if key == "tls" and isinstance(value, bool):
             values = [AUTO if value else OFF]
-        elif key == "sticky" and value is not None:
+        elif key in FLAG_KEYS and value is not None:
             values = [bool(item.flag(key))]
         fields[key] = ",".join(map(text_of, values))
         try:

@@ -8,7 +8,6 @@ from core.host_addresses import SINCE
 from core.levels import COMPLETE_SPEC_HEADER
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.routes import has_routes
 from pyswarm.client.inputs.workloads import FAMILIES
 
 _NEWER_FIELDS = {
@@ -30,10 +29,11 @@ def check_known_fields(client: Client, spec: Json) -> None:
             f"service {spec['Name']} has a port on {addresses[0]}, but the daemon at {client.host} runs a version of "
             "pyswarm that would open it on all addresses: update and restart the daemon"
         )
-    if has_routes([spec]) and client.feature_level() < routes.SINCE:
+    route = max(routes.valid_routes(spec.get("Labels") or {}), key=routes.level_for, default=None)
+    if route and client.feature_level() < routes.level_for(route):
         raise FailedPrecondition(
-            f"service {spec['Name']} has a route, but the daemon at {client.host} runs a version of pyswarm that "
-            "would ignore it: update and restart the daemon"
+            f"service {spec['Name']} has {routes.described(route)}, but the daemon at {client.host} runs a version of "
+            "pyswarm that would ignore it: update and restart the daemon"
         )
     for family in FAMILIES:
         if family.labels[family.first] in (spec.get("Labels") or {}) and client.feature_level() < _WORKLOADS_SINCE:

@@ -1,7 +1,7 @@
 """Parses the texts that describe routes in flags and compose files."""
 
 from core.errors import InvalidArgument
-from core.routes import LIST_KEYS, parse_field
+from core.routes import FLAG_KEYS, LIST_KEYS, parse_field
 from pyswarm.client.inputs.fields import fields
 
 
@@ -15,7 +15,7 @@ def parse_route_flag(text: str) -> dict[str, str]:
     for key, value in pairs or ():
         if key in found and key not in LIST_KEYS:
             raise InvalidArgument(f"{key} is given twice: use one flag for each route")
-        found[key] = f"{found[key]},{value}" if key in found else value or ("true" if key == "sticky" else "")
+        found[key] = f"{found[key]},{value}" if key in found else value or ("true" if key in FLAG_KEYS else "")
     for key, value in found.items():
         parse_field(key, value)
     return found

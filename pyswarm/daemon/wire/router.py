@@ -22,6 +22,7 @@ _SETTINGS = {
     "Image": "image",
     "Replicas": "replicas",
     "Global": "is_global",
+    "AccessLog": "access_log",
 }
 _ACME = {
     "Directory": "directory",

@@ -60,7 +60,7 @@ def test_values_get_their_normal_form(key: str, text: str, field: str, value: ob
         ("path", ["/.well-known/acme-challenge/x"], "the router itself"),
         ("port", ["", "0", "65536", "-1", "²", "80.0"], "from 1 to 65535"),
         ("tls", ["", "on", "secret:", "secret:a b", "secret:a+b+c"], "use auto, internal, off or secret:NAME"),
-        ("protocol", ["https"], "invalid protocol"),
+        ("protocol", ["tls"], "invalid protocol"),
         ("sticky", ["", "2"], "true or false"),
         ("redirect", ["a.test"], "cannot redirect to itself"),
         ("redirect", ["*.a.test"], "list its names"),

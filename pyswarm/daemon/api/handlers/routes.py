@@ -69,6 +69,7 @@ def _show(view: View, service: Service, route: Route, findings: list[Finding]) -
         "Sticky": route.sticky,
         "Redirects": route.redirects,
         "Allow": route.allow,
+        "Idempotent": route.idempotent,
         "ServiceID": service.id,
         "ServiceName": service.spec.name,
         "Stack": service.spec.labels.get(STACK, ""),

@@ -35,6 +35,7 @@ def test_all_forms_become_labels_and_survive_stack_config(tmp_path: Path, versio
       - ${NAME}.test
       - a.test:81/api
       - {host: b.test, port: "${PORT:-82}", tls: off, sticky: yes, redirect: www, allow: [10.0.0.0/8, "::1"]}
+      - {host: own-tls.test, port: 443, protocol: https, idempotent: yes}
       - {host: c.test, tls: false, protocol: grpc, redirect: [], x-note: text}
 """
     stack = loaded(tmp_path, version + WEB + text, NAME="Shop")
@@ -43,6 +44,7 @@ def test_all_forms_become_labels_and_survive_stack_config(tmp_path: Path, versio
         Route("shop.test", port=8000),
         Route("a.test", "/api", 81),
         Route("b.test", "/", 82, "off", sticky=True, redirects=("www.b.test",), allow=("10.0.0.0/8", "::1/128")),
+        Route("own-tls.test", "/", 443, protocol="https", idempotent=True),
         Route("c.test", "/", 8000, "off", "h2c"),
     )
     assert routes_in(stack) == expected

@@ -74,6 +74,21 @@ async def test_url_has_the_scheme_and_port_of_the_router(world: RouteWorld, sett
     assert url_of(world.store, replace(SHOP, tls=tls)) == url
 
 
+async def test_router_of_an_earlier_version_is_named_if_it_ignores_a_setting(world: RouteWorld) -> None:
+    await world.edit(Router, "router", spec=RouterSpec(access_log=True))
+    await world.edit_web(labels=route_labels([replace(SHOP, protocol="https")]))
+    assert [finding.severity for finding in found(world)] == [NOTE]
+    for node in list(world.store.nodes()):
+        await world.edit(Node, node.id, description=replace(node.description, level=5))
+    error, warning = found(world)
+    assert (error.severity, warning.severity) == (ERROR, WARNING)
+    assert error.message.endswith("sends plain HTTP for https://shop.test/")
+    assert warning.message.endswith("writes no access log")
+    await world.edit(Router, "router", spec=RouterSpec())
+    await world.edit_web(labels=route_labels([SHOP]))
+    assert [finding.severity for finding in found(world)] == [NOTE]
+
+
 async def test_route_without_tls_needs_no_certificate(world: RouteWorld) -> None:
     await world.add_certificate(SHOP.host, **UNISSUED)
     assert verdict(found(world)) == (PROGRESS, "the certificate for shop.test has not been issued yet", False)

@@ -162,6 +162,21 @@ def test_route_is_not_forwarded_to_an_old_leader() -> None:
         check_known(request, routes.SINCE - 1, "m1")
 
 
+@pytest.mark.parametrize(
+    ("values", "text"), [({"protocol": "https"}, "protocol=https"), ({"idempotent": True}, "idem")]
+)
+async def test_new_settings_wait_for_all_managers(world: ControlWorld, values: dict, text: str) -> None:
+    stored = labels("", replace(SHOP, **values))
+    with pytest.raises(FailedPrecondition, match=f"a route with port=80,{text}.* the leader, m1"):
+        check_known(pb.CreateServiceRequest(spec=encode(make_spec("web", labels=stored))), 5, "m1")
+    await world.add_node("m2", Role.MANAGER)
+    world.manager.consensus.members = lambda: [replace(member, level=5) for member in world.members]
+    await world.manager.replicator.update(lambda tx: tx.update(replace(tx.cluster, level=5)))
+    with pytest.raises(FailedPrecondition, match=f"a route with port=80,{text}.* Update pyswarm on host-m2"):
+        await world.create(labels=stored)
+    await world.create(labels=labels("", SHOP))
+
+
 async def test_numbers_of_routes_are_limited(world: ControlWorld) -> None:
     def many(name: str, count: int) -> dict[str, str]:
         return route_labels(Route(f"{name}{number}.test", port=80) for number in range(count))

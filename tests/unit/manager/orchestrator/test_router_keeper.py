@@ -39,6 +39,13 @@ def test_router_has_two_more_tasks_than_managers_on_different_nodes(nodes: int, 
     assert len(set(cluster.router_nodes())) == len(cluster.live(cluster.router.id)) == replicas
 
 
+def test_access_log_has_a_size_limit() -> None:
+    cluster = RouterCluster(1).with_route()
+    assert cluster.router.spec.task.log_driver is None
+    cluster.set_router(access_log=True)
+    assert cluster.router.spec.task.log_driver.options == {"max-size": "20m", "max-file": "5"}
+
+
 def test_promotion_adds_a_task() -> None:
     cluster = RouterCluster(6).with_route()
     cluster.change_node("node-3", role=Role.MANAGER)

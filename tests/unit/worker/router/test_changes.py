@@ -54,7 +54,7 @@ async def load(haproxy: HAProxy) -> AsyncIterator[Counter[int]]:
 
 async def test_server_added_at_run_time_keeps_its_connections(node: RouterNode, haproxy: HAProxy):
     backend = await node.backend("task")
-    await node.apply(service("web", [ROUTE], backend))
+    await node.apply(service("web", [replace(ROUTE, idempotent=True)], backend))
     async with load(haproxy) as statuses:
         await eventually("100 responses", lambda: statuses[200] >= 100)
     assert haproxy.reloads == 0

@@ -1,7 +1,9 @@
 """What clients and tasks see of the real HAProxy."""
 
 import asyncio
+import re
 import ssl
+import struct
 import subprocess
 from collections import Counter
 from dataclasses import replace
@@ -15,6 +17,7 @@ from core.model.routes import Route
 from tests.support.haproxy import Backend, HAProxy, RouterNode, certificate, haproxy, node, service
 from tests.support.ports import free_port
 from tests.support.routes import curl_command
+from tests.support.waiting import eventually
 
 __all__ = ["haproxy", "node"]
 pytestmark = pytest.mark.programs("haproxy", "curl")
@@ -289,3 +292,69 @@ async def test_websocket_and_grpc_stream_outlive_changes_and_reloads(node: Route
         await stream.done_writing()
         assert await stream.code() is grpc.StatusCode.OK
     await server.stop(None)
+
+
+@pytest.mark.parametrize("method", ["GET", "POST"])
+async def test_https_task_gets_tls_with_the_host_name(node: RouterNode, haproxy: HAProxy, tmp_path, method: str):
+    (tmp_path / "task.pem").write_bytes(certificate("self-signed").pem)
+    context, names = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), set()
+    context.load_cert_chain(tmp_path / "task.pem")
+    context.sni_callback = lambda _socket, name, _context: names.add(name)
+    await node.apply(service("web", [plain(protocol="https")], await node.backend("task", tls=context)))
+    assert await outcome(haproxy, "a.test:80", "/", f"-X{method}") == "task"
+    await node.reload()
+    assert await outcome(haproxy, "a.test", "/", f"-X{method}") == "task"
+    assert names == {"a.test"}
+
+
+@pytest.mark.parametrize("version", ["--http1.1", "--http2"])
+async def test_large_and_many_headers_reach_the_task(node: RouterNode, haproxy: HAProxy, version: str):
+    web = service("web", [Route("a.test")], await node.backend("task"))
+    await node.apply(web, certificates=[certificate("a.test")])
+    large = [f"-HX-{number}: {'x' * 7000}" for number in range(4)]
+    many = [f"-HX-{number}: x" for number in range(200)]
+    for headers in (large, many):
+        found = (await haproxy.curl("https://a.test", version, "-dx", *headers)).json["headers"]
+        assert sum(bool(re.fullmatch(r"x-\d+", name)) for name in found) == len(headers)
+
+
+async def test_large_cookies_reach_the_client_and_too_large_ones_are_explained(node: RouterNode, haproxy: HAProxy):
+    await node.apply(service("web", [plain()], await node.backend("task")))
+    for method in ("-XGET", "-XPOST"):
+        assert (await haproxy.curl("http://a.test/?cookies=7", method)).headers["set-cookie"].count("x") == 28_000
+        refused = await haproxy.curl("http://a.test/?cookies=9", method)
+        assert (refused.status, "more than 30 kB" in refused.body) == (502, True)
+
+
+async def test_client_may_send_half_a_megabyte_in_each_round_trip(node: RouterNode, haproxy: HAProxy):
+    await node.apply(service("web", [Route("a.test")]), certificates=[certificate("a.test")])
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.set_alpn_protocols(["h2"])
+    reader, writer = await asyncio.open_connection("127.0.0.1", haproxy.https, ssl=context, server_hostname="a.test")
+    writer.write(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 0]))  # with empty SETTINGS
+    length = int.from_bytes((await reader.readexactly(9))[:3])
+    settings = dict(struct.iter_unpack(">HI", await reader.readexactly(length)))
+    writer.transport.abort()
+    assert settings.get(4) == 512 << 10  # SETTINGS_INITIAL_WINDOW_SIZE
+
+
+async def test_access_log_has_one_line_for_each_request_without_its_query(node: RouterNode, haproxy: HAProxy):
+    def logged() -> list[list[str]]:
+        return [line.split() for line in haproxy.output.splitlines() if '.test"' in line]
+
+    web = service("web", [plain()], await node.backend("task"))
+    await node.apply(web)
+    await haproxy.curl("http://a.test/before")
+    await node.apply(web, access_log=True, trusted_proxies=("127.0.0.77/32",))
+    await haproxy.curl("http://a.test/get?token=secret")
+    await haproxy.curl("http://a.test/post?status=500", "-dx", "-HX-Forwarded-For: 192.0.2.1", *OTHER_CLIENT)
+    await haproxy.curl("http://b.test/", "--request-target", '/"x')
+    await eventually("the lines", lambda: len(logged()) >= 3)
+    assert sorted(line[1:6] for line in logged()) == [
+        ["127.0.0.1", "GET", '"a.test"', '"/get"', "200"],
+        ["127.0.0.1", "GET", '"b.test"', '"/#22x"', "404"],
+        ["192.0.2.1", "POST", '"a.test"', '"/post"', "500"],
+    ]
+    assert sum(line[8].startswith("task.") for line in logged()) == 2
+    assert "secret" not in haproxy.output

@@ -1,0 +1,133 @@
+"""A task gets a request, and ends the connection without a response."""
+
+import asyncio
+import socket
+import struct
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+import pytest
+
+from core.model.routes import Route
+from tests.support.haproxy import Backend, HAProxy, RouterNode, certificate, haproxy, node, service
+from tests.support.ports import free_port
+from tests.support.routes import curl_command
+from tests.support.waiting import eventually
+
+__all__ = ["haproxy", "node"]
+pytestmark = pytest.mark.programs("haproxy", "curl")
+LOOP = asyncio.new_event_loop
+ROUTE = Route("a.test")
+UPLOAD = 4 << 20
+VERSIONS = pytest.mark.parametrize("version", ["--http1.1", "--http2"])
+
+
+@dataclass
+class Shop:
+    """Responds to `/`. It records other requests, and ends their connections. Only for `/upload` it reads the body."""
+
+    backend: Backend
+    orders: list[str] = field(default_factory=list)
+    connections: int = 0
+    open: int = 0
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self.open += 1
+        with suppress(OSError, EOFError):
+            head = await reader.readuntil(b"\r\n\r\n")
+            self.connections += 1
+            while (path := head.split()[1].decode()) == "/":
+                writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+                head = await reader.readuntil(b"\r\n\r\n")
+            if path == "/upload":
+                await reader.readexactly(UPLOAD)
+            self.orders.append(path)
+            if path == "/reset":
+                writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            if path == "/half":
+                writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nx")
+                await asyncio.sleep(0.05)
+            if path == "/refuse":
+                writer.write(b"HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+                await reader.read()
+        self.open -= 1
+        writer.close()
+
+
+@pytest.fixture
+async def shop() -> AsyncIterator[Shop]:
+    made = Shop(Backend("shop", free_port()))
+    async with await asyncio.start_server(made.serve, "127.0.0.1", made.backend.port):
+        yield made
+
+
+async def statuses(haproxy: HAProxy, paths: list[str], *flags: str) -> list[int]:
+    """Request the paths one after the other, with one curl, which reuses its connection."""
+    *first, last = (f"https://a.test{path}" for path in paths)
+    command = curl_command(f"127.0.0.1:{haproxy.https}", last, *flags, "-w%{stderr}%{http_code} ", *first)
+    return list(map(int, (await asyncio.to_thread(subprocess.run, command, capture_output=True)).stderr.split()))
+
+
+@VERSIONS
+@pytest.mark.parametrize("end", ["/close", "/reset"])
+async def test_post_is_carried_out_once_gets_502_and_is_one_error(node, haproxy, shop, version: str, end: str):
+    await node.apply(service("web", [ROUTE], shop.backend), certificates=[certificate("a.test")])
+    assert await statuses(haproxy, ["/", "/"]) == [200, 200]  # leaves an idle connection to the task
+    assert await statuses(haproxy, [end, "/", end, "/", end], version, "-XPOST") == [502, 200, 502, 200, 502]
+    assert shop.orders == [end] * 3
+    assert await node.totals("web") == {"requests": 7, "server_errors": 3}
+
+
+@VERSIONS
+async def test_get_that_ends_a_canary_is_one_error(node: RouterNode, haproxy: HAProxy, shop: Shop, version: str):
+    web = service("web", [Route("a.test", idempotent=True)], Backend("old", 1), canaries=[shop.backend], share=100)
+    await node.apply(web, certificates=[certificate("a.test")])
+    assert await statuses(haproxy, ["/", "/close", "/", "/reset"], version) == [200, 502, 200, 502]
+    assert shop.orders == ["/close", "/reset"]
+    assert await node.totals("web", is_canary=True) == {"requests": 4, "server_errors": 2}
+
+
+async def test_response_that_breaks_off_is_one_error(node: RouterNode, haproxy: HAProxy, shop: Shop):
+    await node.apply(service("web", [ROUTE], shop.backend), certificates=[certificate("a.test")])
+    await statuses(haproxy, ["/half"] * 4, "-XPOST")
+    assert shop.orders == ["/half"] * 4
+    assert await node.totals("web") == {"requests": 4, "server_errors": 4}
+
+
+async def test_small_post_is_not_repeated_if_the_task_ends_before_it_reads_the_body(node, haproxy, shop):
+    await node.apply(service("web", [ROUTE], shop.backend), certificates=[certificate("a.test")])
+    assert await statuses(haproxy, ["/reset"] * 100, "--http2", "-dx") == [502] * 100
+    assert len(shop.orders) == 100
+
+
+@VERSIONS
+@pytest.mark.parametrize(("path", "status"), [("/upload", 502), ("/refuse", 413)])
+async def test_upload_is_not_repeated(node, haproxy, shop, version: str, path: str, status: int, tmp_path):
+    await node.apply(service("web", [ROUTE], shop.backend), certificates=[certificate("a.test")])
+    (tmp_path / "body").write_bytes(bytes(UPLOAD))
+    found = await statuses(haproxy, [path] * 5, version, "-HExpect:", "--data-binary", f"@{tmp_path}/body")
+    assert (shop.orders, found) == ([path] * 5, [status] * 5)
+
+
+async def test_only_idempotent_route_reuses_connections_for_posts(node: RouterNode, haproxy: HAProxy, shop: Shop):
+    own = [certificate("a.test")]
+    await node.apply(service("web", [ROUTE], shop.backend), certificates=own)
+    assert await statuses(haproxy, ["/"] * 20, "-XPOST") == [200] * 20
+    assert shop.connections == 20
+    await eventually("the connections are closed", lambda: not shop.open)
+    await node.apply(service("web", [Route("a.test", idempotent=True)], shop.backend), certificates=own)
+    assert await statuses(haproxy, ["/"] * 20, "-XPOST") == [200] * 20
+    assert shop.connections < 25
+
+
+@VERSIONS
+async def test_posts_that_the_client_gives_up_count_once_as_aborts(node: RouterNode, haproxy: HAProxy, version: str):
+    backend = await node.backend("task")
+    await node.apply(service("web", [ROUTE], backend), certificates=[certificate("a.test")])
+    for _ in range(3):
+        await haproxy.curl("https://a.test/hold", version, "-dx", "--max-time", "0.3")
+    await eventually("the reports", lambda: sum(part.aborts for part in node.traffic) >= 3)
+    assert await node.totals("web") == {}
+    assert sum(part.aborts for part in node.traffic) == 3

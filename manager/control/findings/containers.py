@@ -3,10 +3,10 @@
 import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from ipaddress import ip_address
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 
 from core.images import is_cluster_image
-from core.model import PortConfig, Protocol, Task, TaskState
+from core.model import PortConfig, Protocol, PublishMode, Task, TaskState
 from core.words import pluralize, shortened
 from manager.control.findings.finding import START_TIME, Finding, Kind, Severity
 from proto.streams_pb2 import ContainerFacts, ListeningSocket
@@ -29,7 +29,7 @@ def with_facts(finding: Finding, facts: ContainerFacts) -> list[Finding]:
     task = finding.task
     assert task is not None, "facts are requested only for findings with a task"
     if finding.port:
-        return [_with_route_port(finding, facts)]
+        return [_with_route_port(finding, task, facts)]
     if finding.kind is Kind.RUNNING:
         return [finding, *_not_listening(task, facts), *_health_of_running(task, facts)]
     if finding.kind is Kind.STARTING:
@@ -81,7 +81,7 @@ def _not_listening(task: Task, facts: ContainerFacts) -> Iterator[Finding]:
     if not facts.has_sockets:
         return
     targets = {(port.protocol, port.target_port): port for port in task.ports if port.protocol is not Protocol.SCTP}
-    closed = [port for port in targets.values() if all(map(_is_loopback, _on_port(port, facts.sockets)))]
+    closed = [port for port in targets.values() if not _is_open(task, port, facts.sockets)]
     is_unreachable = len(closed) == len(targets)
     is_undecided = is_unreachable and facts.run_time < START_TIME
     for port in closed:
@@ -94,7 +94,7 @@ def _not_listening(task: Task, facts: ContainerFacts) -> Iterator[Finding]:
         yield Finding(Kind.NOT_LISTENING, severity, message, remedy, task, is_undecided)
 
 
-def _with_route_port(finding: Finding, facts: ContainerFacts) -> Finding:
+def _with_route_port(finding: Finding, task: Task, facts: ContainerFacts) -> Finding:
     """Return why the port of the finding's route is closed, or the finding if the port is open.
 
     The routers may not have noticed yet that a new task has opened or lacks the port.
@@ -102,7 +102,7 @@ def _with_route_port(finding: Finding, facts: ContainerFacts) -> Finding:
     if not facts.has_sockets:
         return finding
     port, is_new = PortConfig(target_port=finding.port), facts.run_time < START_TIME
-    if not all(map(_is_loopback, _on_port(port, facts.sockets))):
+    if _is_open(task, port, facts.sockets):
         if finding.kind is Kind.ROUTE:
             return finding
         remedy = "the task listens on this port: check that the nodes reach each other, with `pyswarm check`"
@@ -121,7 +121,14 @@ def _why_closed(source: str, port: PortConfig, sockets: Sequence[ListeningSocket
     """Return a message and a remedy. `source` leads to the port, and `setting` is the name of the port's number."""
     leads = f"{source} leads to port {port.target_port}"
     if local := _on_port(port, sockets):
-        return f"{leads}, on which the task listens only at {local[0].address}", "let the program listen on 0.0.0.0"
+        address = min(map(_address, local), key=lambda item: item.is_loopback)
+        remedy = "let the program listen on 0.0.0.0"
+        if address.is_loopback:
+            return f"{leads}, on which the task listens only at {address}", remedy
+        return (
+            f"{leads}, on which the task listens only at {address}, not at its address in the ingress network",
+            f"{remedy}; if it listens on $HOSTNAME, as Next.js does, set the environment variable HOSTNAME=0.0.0.0",
+        )
     message = f"{leads}, on which nothing in the task listens"
     others = sorted({socket.port for socket in sockets if socket.protocol == port.protocol})
     if not others:
@@ -139,6 +146,18 @@ def _on_port(port: PortConfig, sockets: Sequence[ListeningSocket]) -> list[Liste
     return [socket for socket in sockets if (socket.protocol, socket.port) == (port.protocol, port.target_port)]
 
 
-def _is_loopback(socket: ListeningSocket) -> bool:
+def _is_open(task: Task, port: PortConfig, sockets: Sequence[ListeningSocket]) -> bool:
+    """Return whether a socket accepts the clients of a published port or route.
+
+    Except in mode host, they arrive at the task's address in the ingress network, which its spec does not name.
+    """
+    named = {reference.network_id for reference in task.spec.networks}
+    others = {ip_interface(item.address).ip for item in task.addresses if item.network_id in named}
+    if port.publish_mode is PublishMode.HOST or len(others) == len(task.addresses):
+        others = set()
+    return any(not (address.is_loopback or address in others) for address in map(_address, _on_port(port, sockets)))
+
+
+def _address(socket: ListeningSocket) -> IPv4Address | IPv6Address:
     address = ip_address(socket.address)
-    return (getattr(address, "ipv4_mapped", None) or address).is_loopback
+    return getattr(address, "ipv4_mapped", None) or address

@@ -73,6 +73,27 @@ def test_port_on_loopback_is_named(cluster: Cluster) -> None:
     explains(cluster, "local", "https://local.test/ leads to port 80, on which the task listens only at 127.0.0.1")
 
 
+def test_server_that_listens_on_its_hostname_is_named_and_the_remedy_works(cluster: Cluster) -> None:
+    def deploy(**environment: str) -> str:
+        script = "mkdir /www; echo ok >/www/index.html; at=$$(grep -m1 -F $$HOSTNAME /etc/hosts | cut -f1); "
+        script += "exec httpd -f -h /www -p $${at:-$$HOSTNAME}:3000"
+        server = {"image": "busybox", "command": ["sh", "-c", script], "environment": environment}
+        server |= {"stop_grace_period": "0s"}
+        routed = server | {"x-routes": [{"host": "next.test", "port": 3000}]}
+        file = json.dumps({"services": {"routed": routed, "published": server | {"ports": ["8301:3000"]}}})
+        command = ("stack", "deploy", "--resolve-image=never", "--timeout=60s", "-c", "-", "next")
+        return " ".join(cluster.pyswarm("m1", *command, input=file.encode(), check=False).split())
+
+    cause = "leads to port 3000, on which the task listens only at 10."
+    output = deploy()
+    assert all(text in output for text in ("did not come up", f"https://next.test/ {cause}", "HOSTNAME=0.0.0.0"))
+    explained = " ".join(cluster.pyswarm("m1", "service", "explain", "next_published").split())
+    assert f"the published port 8301/tcp {cause}" in explained
+    assert "Available at https://next.test/" in deploy(HOSTNAME="0.0.0.0")
+    assert curl(cluster.host("m2"), "https://next.test/").status == 200
+    assert cluster.answers(cluster.host("m2"), 8301, 1) == {"ok"}
+
+
 def test_missing_healthy_task_is_named_with_the_health_check(cluster: Cluster) -> None:
     flags = ("--detach", "--label", f"{STACK}=sick", "--route", "sick.test:80", "--no-resolve-image")
     check = ("--health-cmd", "echo no database; exit 1", "--health-interval", "1s", "--health-retries", "1")

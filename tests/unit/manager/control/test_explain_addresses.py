@@ -1,0 +1,41 @@
+"""A program that listens on only one of its task's addresses, such as that of $HOSTNAME."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.clock import SECOND
+from core.model import NetworkAddress, NetworkReference, PortConfig, PublishMode, Task, TaskSpec
+from manager.control.findings import Finding, Kind, Severity
+from manager.control.findings.containers import with_facts
+from proto.streams_pb2 import ContainerFacts, ListeningSocket
+
+OWN, INGRESS = NetworkAddress("own", "10.0.0.9/24"), NetworkAddress("ingress", "10.254.0.5/16")
+PORT = PortConfig(target_port=3000, published_port=8301)
+TASK = Task(spec=TaskSpec(networks=(NetworkReference("own"),)), addresses=(OWN, INGRESS), ports=(PORT,))
+
+
+def closed(task: Task, *addresses: str, is_route: bool = False) -> list[Finding]:
+    sockets = [ListeningSocket(address=address, port=3000) for address in addresses]
+    facts = ContainerFacts(has_sockets=True, sockets=sockets, run_time=60 * SECOND)
+    finding = Finding(Kind.ROUTE if is_route else Kind.RUNNING, Severity.NOTE, "", task=task, port=3000 * is_route)
+    return [item for item in with_facts(finding, facts) if item.kind is Kind.NOT_LISTENING]
+
+
+@pytest.mark.parametrize("is_route", [False, True])
+@pytest.mark.parametrize("addresses", [("10.0.0.9",), ("::ffff:10.0.0.9",), ("127.0.0.1", "10.0.0.9")])
+def test_address_in_another_network_is_named_with_the_remedy(addresses, is_route):
+    (finding,) = closed(TASK, *addresses, is_route=is_route)
+    assert "listens only at 10.0.0.9, not at its address in the ingress network" in finding.message
+    assert "HOSTNAME=0.0.0.0" in finding.remedy
+    assert finding.severity is (Severity.ERROR if is_route else Severity.WARNING)
+
+
+@pytest.mark.parametrize("addresses", [("10.254.0.5",), ("10.0.0.9", "10.254.0.5"), ("0.0.0.0",), ("::",)])
+def test_socket_at_the_address_of_the_clients_is_open(addresses):
+    assert not closed(TASK, *addresses)
+
+
+def test_clients_that_do_not_use_the_ingress_network_reach_the_other_address():
+    assert not closed(replace(TASK, ports=(replace(PORT, publish_mode=PublishMode.HOST),)), "10.0.0.9")
+    assert not closed(replace(TASK, addresses=(OWN,)), "10.0.0.9")

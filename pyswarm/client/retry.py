@@ -5,12 +5,16 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from core.errors import PyswarmError, Unavailable
-from pyswarm.client.errors import UNAVAILABLE, ApiError, CannotConnect, OperationFailed
+from pyswarm.client.errors import DAEMON_PREFIX, UNAVAILABLE, ApiError, CannotConnect, OperationFailed
 
 INTERVAL = 0.2
 """Seconds between two requests."""
 _TIMEOUT = 30.0
 """The maximum time for retries, in seconds."""
+RESTART_TIMEOUT = 300.0
+"""Seconds that suffice for a restart of the daemon, or a reboot of its host."""
+_QUIET_TIME = 2.0
+_LEADER_TIMEOUT = 504
 T = TypeVar("T")
 
 
@@ -20,19 +24,30 @@ def with_retries(call: Callable[[], T], advice: str) -> T:
     After that, raise OperationFailed with the last error and `advice`, a sentence about the state of the change.
     Other errors are raised at once.
     """
-    end = time.monotonic() + _TIMEOUT
+    return across_restarts(call, advice, lambda text: None, _TIMEOUT)
+
+
+def across_restarts(
+    call: Callable[[], T], advice: str, warn: Callable[[str], None], timeout: float = RESTART_TIMEOUT
+) -> T:
+    """Like `with_retries`, but for `timeout` seconds, and at least 30. After some seconds, `warn` gets the reason."""
+    begin, has_warned = time.monotonic(), False
     while True:
         try:
             return call()
         except PyswarmError as error:
             if not _is_temporary(error):
                 raise
-            if time.monotonic() > end:
+            waited = time.monotonic() - begin
+            if waited > max(timeout, _TIMEOUT):
                 raise OperationFailed(f"{error.message}\n{advice}") from None
+            if waited > _QUIET_TIME and not has_warned:
+                warn(f"Waiting for the daemon: {error.message.removeprefix(DAEMON_PREFIX)}".splitlines()[0])
+                has_warned = True
         time.sleep(INTERVAL)
 
 
 def _is_temporary(error: PyswarmError) -> bool:
     if isinstance(error, ApiError):
-        return error.status == UNAVAILABLE
+        return error.status in (UNAVAILABLE, _LEADER_TIMEOUT)
     return isinstance(error, CannotConnect | Unavailable)

@@ -7,10 +7,12 @@ import click
 from core.errors import InvalidArgument
 from pyswarm.cli.cert.show import CERTIFICATES, names_argument
 from pyswarm.cli.output.printing import print_text, remove_each
+from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import OperationFailed, fail_if
 from pyswarm.client.formatting import local_time
+from pyswarm.client.retry import across_restarts
 
 _ROOT = "@root"
 _POLL_INTERVAL = 0.2
@@ -52,8 +54,9 @@ def renew(client: Client, names: tuple[str, ...], detach: bool) -> None:
 
 def _wait_for_chain(client: Client, name: str, former: str = "") -> Json:
     """Return the certificate when it has another chain than `former`. Raise OperationFailed if the attempt fails."""
+    advice = "The cluster continues to get the certificate. See `pyswarm cert ls`."
     while True:
-        certificate: Json = client.get(path_to(CERTIFICATES, name))
+        certificate: Json = across_restarts(lambda: client.get(path_to(CERTIFICATES, name)), advice, Console().warn)
         if certificate["Chain"] != former:
             return certificate
         if certificate["Error"] or certificate["State"] == "unused":

@@ -10,11 +10,12 @@ from typing import Any
 import click
 
 from core.words import absent_nodes
+from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import PERIOD
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.inputs.files import read_text
-from pyswarm.client.retry import INTERVAL, with_retries
+from pyswarm.client.retry import INTERVAL, across_restarts
 
 _CONTINUES = (
     "The rotation continues. When it has ended, `pyswarm node ls --format '{{.Hostname}} {{.TLSStatus}}'` shows "
@@ -70,7 +71,7 @@ def _wait(client: Client, quiet: bool) -> None:
     """Print the rotation's progress until all nodes use the new root."""
     shown: list[str] = []
     while True:
-        swarm, nodes = with_retries(lambda: (client.get("/swarm"), client.get("/nodes")), _CONTINUES)
+        swarm, nodes = across_restarts(lambda: (client.get("/swarm"), client.get("/nodes")), _CONTINUES, Console().warn)
         lines, done = progress(swarm, nodes)
         if not quiet and lines != shown:
             if shown and sys.stdout.isatty():

@@ -12,7 +12,7 @@ from pyswarm.cli.volume.progress import DrainProgress
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.errors import ApiError
 from pyswarm.client.progress.report import Report
-from pyswarm.client.retry import INTERVAL, with_retries
+from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.volumes import VOLUMES
 
 _CONTINUES = "The operation continues in the cluster. Check it with `pyswarm volume ls`."
@@ -54,7 +54,7 @@ def _wait(poll: Callable[[], Report]) -> None:
     show = Console().start_progress()
     try:
         while True:
-            report = with_retries(poll, _CONTINUES)
+            report = across_restarts(poll, _CONTINUES, Console().warn)
             show(report.lines)
             if report.error:
                 raise click.ClickException(report.error)

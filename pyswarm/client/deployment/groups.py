@@ -7,6 +7,7 @@ from itertools import product
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.port_order import has_released_ports, port_holders
 from pyswarm.client.inputs.mounts import named_volumes
+from pyswarm.client.retry import with_retries
 from pyswarm.client.workloads import main_of
 
 _MAX_POLLS = 50
@@ -37,7 +38,8 @@ def _wait_for_release(client: Client, before: Json) -> None:
     by then, they refuse the other service, and their error names the port.
     """
     for _ in range(_MAX_POLLS):
-        if has_released_ports(before, client.get(path_to("/services", before["ID"]))):
+        service = with_retries(lambda: client.get(path_to("/services", before["ID"])), "Not all services were sent.")
+        if has_released_ports(before, service):
             return
         time.sleep(_POLL)
 

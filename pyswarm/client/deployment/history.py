@@ -16,6 +16,7 @@ from core.labels import STACK_RECORD
 from pyswarm.client.compose.names import labelled
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.lookups import objects_of, services_by_name
+from pyswarm.client.retry import with_retries
 
 _MAX_NAME = 64
 
@@ -55,7 +56,8 @@ def recorded_deployment(
             if _specs_and_updates(services_by_name(client, stack)) == _specs_and_updates(existing):
                 write_record(client, stack, former)
         raise
-    write_record(client, stack, Record(specs) if leaves_services(existing, specs) else None)
+    finished = Record(specs) if leaves_services(existing, specs) else None
+    with_retries(lambda: write_record(client, stack, finished), "The deployment is not recorded as finished.")
 
 
 def _specs_and_updates(services: Mapping[str, Json]) -> dict[str, tuple[Json, str | None]]:

@@ -10,7 +10,7 @@ from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import ApiError
 from pyswarm.client.lookups import name_of, objects_of
 from pyswarm.client.paths import folders_used_by
-from pyswarm.client.retry import INTERVAL, with_retries
+from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.volumes import kept_volumes
 from pyswarm.client.volumes import volumes_of_stack
 from pyswarm.client.workloads import main_of
@@ -66,8 +66,8 @@ def _wait_for_tasks(client: Client, stack: str, reporter: Reporter) -> None:
     checked.
     """
     advice = "The stack is removed. Its last containers may still be stopping."
-    while tasks := with_retries(lambda: objects_of(client, "tasks", stack), advice):
-        left = left_on_lost_nodes(tasks, with_retries(lambda: client.get("/nodes"), advice))
+    while tasks := across_restarts(lambda: objects_of(client, "tasks", stack), advice, reporter.warn):
+        left = left_on_lost_nodes(tasks, across_restarts(lambda: client.get("/nodes"), advice, reporter.warn))
         for host, number in left.items():
             count = f"{number} {pluralize(number, 'container')}"
             reporter.warn(f"{host} is down: {count} may still run there until the node is back")

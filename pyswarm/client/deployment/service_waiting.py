@@ -12,7 +12,7 @@ from pyswarm.client.lookups import sidecars_of
 from pyswarm.client.progress.groups import group_report
 from pyswarm.client.progress.report import VERIFY, WARNING, Line, Report
 from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification, url_lines
-from pyswarm.client.retry import INTERVAL, with_retries
+from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.findings import VOLUME, attention, findings_of, labelled
 from pyswarm.client.texts.workloads import schedule_line
 from pyswarm.client.workloads import main_of
@@ -39,10 +39,12 @@ def wait_until_converged(client: Client, before: Json, reference: str, reporter:
     from pyswarm.client.progress.convergence import Convergence
     from pyswarm.client.progress.job import JobProgress
 
-    def read(name: str) -> Json:
-        return with_retries(lambda: unless_not_found(client.get, path_to("/services", name)), _hint(reference))
+    retried = partial(across_restarts, advice=_hint(reference), warn=reporter.warn)
 
-    service = with_retries(lambda: client.get(path_to("/services", reference)), _hint(reference))
+    def read(name: str) -> Json:
+        return retried(lambda: unless_not_found(client.get, path_to("/services", name)))
+
+    service: Json = retried(lambda: client.get(path_to("/services", reference)))
     name, main = service["Spec"]["Name"], main_of(service["Spec"])
     if "Cron" in service:
         report_schedules([service], reporter)
@@ -53,9 +55,9 @@ def wait_until_converged(client: Client, before: Json, reference: str, reporter:
     elif "JobStatus" in service:
         wait_until_done(client, reference, lambda _: JobProgress(), reporter, verifies=True)
     else:
-        group = {main or name, *with_retries(lambda: sidecars_of(client, main or name), _hint(reference))}
+        group = {main or name, *retried(lambda: sidecars_of(client, main or name))}
         others = {other: Convergence(other, read(other)) for other in sorted(group - {name})}
-        wait = _GroupWait(client, Convergence(reference, before), others, _hint(reference))
+        wait = _GroupWait(client, Convergence(reference, before), others)
         wait_until_done(client, reference, lambda _: wait, reporter, verifies=True, members=list(others))
 
 
@@ -72,14 +74,13 @@ class _GroupWait(NamedTuple):
     client: Client
     own: Wait
     others: Mapping[str, Wait]
-    hint: str
 
     @property
     def converged(self) -> bool:
         return all(wait.converged for wait in (self.own, *self.others.values()))
 
     def report(self, service: Json, tasks: Sequence[Json], nodes: Sequence[Json], now: float) -> Report:
-        states = {name: with_retries(partial(_read_service, self.client, name), self.hint) for name in self.others}
+        states = {name: _read_service(self.client, name) for name in self.others}
         reports = {
             name: self.others[name].report(item, its_tasks, nodes, now) for name, (item, its_tasks) in states.items()
         }
@@ -105,22 +106,22 @@ def wait_until_done(
     """
     show = reporter.start_progress()
     wait: Wait | None = None
-    hint = _hint(reference)
 
     def read() -> list[Json]:
-        found = with_retries(lambda: read_findings(client, reference), hint)
+        found = read_findings(client, reference)
         for name in members:
-            theirs = with_retries(partial(read_findings, client, name), hint)
-            found += [{**item, "Message": f"{name}: {item['Message']}"} for item in theirs]
+            found += [{**item, "Message": f"{name}: {item['Message']}"} for item in read_findings(client, name)]
         return [item for item in found if verifies or item["Kind"] == VOLUME]
+
+    def poll() -> tuple[Json, Wait, Report]:
+        service, tasks, nodes = _read_state(client, reference)
+        own, now = wait or begin(service), time.monotonic()
+        return service, own, verification.checked(own.report(service, tasks, nodes, now), now)
 
     verification = Verification(read, FAILURE_TIMEOUT)
     try:
         while True:
-            service, tasks, nodes = with_retries(lambda: _read_state(client, reference), hint)
-            wait = wait or begin(service)
-            now = time.monotonic()
-            report = verification.checked(wait.report(service, tasks, nodes, now), now)
+            service, wait, report = across_restarts(poll, _hint(reference), reporter.warn)
             has_ended = report.done or bool(report.error)
             shown = () if has_ended else verification.shown(is_up=wait.converged)
             show([*_warnings(service), *report.lines, *shown])

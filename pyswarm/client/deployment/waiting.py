@@ -16,7 +16,7 @@ from pyswarm.client.lookups import filters_for, objects_of
 from pyswarm.client.progress.report import Report
 from pyswarm.client.progress.stack import ServiceProgress, report_of, warnings_of
 from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification, url_lines
-from pyswarm.client.retry import INTERVAL, with_retries
+from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.findings import VOLUME, attention, labelled
 
 DEFAULT_TIMEOUT = 600 * SECOND
@@ -44,20 +44,24 @@ def wait_for_services(
     def poll() -> Report:
         return report_of(services, *_read_state(client, stack), time.monotonic())
 
+    def time_left() -> float:
+        starts = (service.canary_seen_at or begin for service in services if timeout is None and not service.done)
+        return min(starts, default=begin) + limit / SECOND - time.monotonic() if limit else math.inf
+
+    def reasons() -> list[str]:
+        return list(failure_reasons(client, [service for service in services if not service.done]))
+
     try:
         while True:
-            report = with_retries(poll, hint)
+            report = across_restarts(poll, hint, reporter.warn, time_left())
             warnings = [] if report.error else warnings_of(services)  # the error repeats them
             show([*report.lines, *warnings])
             if report.done:
                 _conclude(stack, services, reporter)
                 return True
-            starts = (service.canary_seen_at or begin for service in services if timeout is None and not service.done)
-            is_late = limit and time.monotonic() - min(starts, default=begin) > limit / SECOND
-            if report.error or is_late:
+            if report.error or time_left() < 0:
                 period = "" if report.error else f" within {format_duration(limit)}"
-                unfinished = [service for service in services if not service.done]
-                lines = failure_reasons(client, unfinished)
+                lines = across_restarts(reasons, hint, reporter.warn, time_left())
                 raise OperationFailed("\n".join([f"{stack} did not come up{period}:", *lines]))
             time.sleep(INTERVAL)
     except KeyboardInterrupt:

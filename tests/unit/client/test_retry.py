@@ -3,7 +3,7 @@ import pytest
 from pyswarm.client import retry
 from pyswarm.client.connection import Client
 from pyswarm.client.errors import ApiError, OperationFailed
-from pyswarm.client.retry import with_retries
+from pyswarm.client.retry import across_restarts, with_retries
 
 
 @pytest.fixture(autouse=True)
@@ -39,3 +39,15 @@ def test_call_is_retried_during_an_election():
 def test_permanent_error_is_raised_at_once():
     with pytest.raises(ApiError, match="not found"):
         with_retries(answering(ApiError(404, "service web not found"), "service"), "")
+
+
+def test_call_is_retried_if_the_leader_does_not_respond_in_time():
+    assert with_retries(answering(ApiError(504, "timeout"), "service"), "") == "service"
+
+
+def test_long_outage_is_reported_once_and_outlasts_the_short_limit(monkeypatch):
+    monkeypatch.setattr(retry, "_TIMEOUT", 0)
+    monkeypatch.setattr(retry, "_QUIET_TIME", 0)
+    no_leader, warnings = ApiError(503, "the cluster has no leader\nmore"), []
+    assert across_restarts(answering(no_leader, no_leader, "service"), "", warnings.append) == "service"
+    assert warnings == ["Waiting for the daemon: the cluster has no leader"]

@@ -97,4 +97,6 @@ def test_service_is_sent_as_docker_sends_it(sent, number):
         assert port.pop("HostIP", "") in FORMS[number]  # Docker's command drops the address
     if (form := FORMS[number]) in ADDITIONS:
         docker["TaskTemplate"]["ContainerSpec"] |= ADDITIONS[form]
+    if form == "deploy: {restart_policy: {condition: always}}":  # Compose accepts the word, but a daemon refuses it
+        docker["TaskTemplate"]["RestartPolicy"]["Condition"] = "any"
     assert stated(ours) == stated(docker)

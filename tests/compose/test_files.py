@@ -107,3 +107,6 @@ def test_text_in_a_go_test(copy_of, name):
     if previous:
         (folder / "previous.yml").write_text(without_version(previous))
         record("texts in Go tests", compare(folder, ["previous.yml", "text.yml"], check=False), KNOWN)
+
+
+test_text_in_a_go_test.__test__ = bool(GO_TEXTS)  # without further files it has no cases, which is not a skip

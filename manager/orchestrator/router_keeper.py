@@ -29,7 +29,7 @@ from core.model import (
 from core.routes import ROUTER_NAME, ROUTER_RUNTIME, SINCE, is_router, valid_routes
 from manager.images.holders import copies_of
 from manager.orchestrator.update_status import is_under_way
-from manager.routing.image import default_image, lacks_image
+from manager.routing.image import build_of, default_image, failed_image, give_up_failed_image, lacks_image
 from manager.routing.ports import port_conflict, router_ports
 from manager.routing.settings import routed_service, router_of, router_service
 from manager.scheduler.filters import READY, filters_for, objection_of
@@ -96,6 +96,7 @@ class RouterKeeper:
                 tx.delete(Service, service.id)
             return None
         if service is not None:
+            give_up_failed_image(tx, service)
             return _spread(tx, update_service(tx, service, _CLUSTER), now)
         if not _obstacle(tx):
             tx.create(Service(self._ids(), spec=_wanted_spec(tx, None), changed_by=_CLUSTER))
@@ -107,6 +108,16 @@ def problem_of(view: View) -> str:
     if router_service(view) is None:
         return _obstacle(view) if routed_service(view) is not None else ""
     return _image_problem(view) if lacks_image(view) else ""
+
+
+def failed_upgrade(view: View) -> str:
+    """Return a message if the router uses an earlier default image because the last one has failed."""
+    if router_of(view).spec.image or (image := failed_image(view)) is None:
+        return ""
+    return (
+        f"the router keeps its earlier image, because no task started with HAProxy {build_of(image).version}: see "
+        f"`pyswarm service ps {ROUTER_NAME}`, and try again with `pyswarm router update --default-image`"
+    )
 
 
 def awaits_image(view: View) -> bool:

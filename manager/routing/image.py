@@ -3,12 +3,13 @@
 import re
 from typing import NamedTuple
 
-from core.images import HAPROXY_VERSION, reference_of
-from core.model import Image, ImageSpec
+from core.images import DEFAULT_TAG, HAPROXY_VERSION, reference_of
+from core.model import Image, ImageSpec, Service, UpdateState
 from manager.images.catalog import add_image, tag_image
 from manager.images.holders import copies_of, copying
 from manager.routing.settings import change_router, router_of
 from manager.store import Transaction, View
+from manager.tasks import is_running
 
 IMAGE_NAME = "pyswarm/router"
 _CHANGED_AT = "pyswarm.haproxy.changed-at"
@@ -33,6 +34,26 @@ def default_image(view: View) -> Image | None:
     return view.named(Image, reference) if reference else None
 
 
+def failed_image(view: View) -> Image | None:
+    """Return the image that a leader has made last, if `give_up_failed_image` has restored an earlier one."""
+    last = next((image for image in view.find(Image, "name", IMAGE_NAME) if DEFAULT_TAG in image.tags), None)
+    return last if last is not None and reference_of(last.spec) != router_of(view).default_image else None
+
+
+def give_up_failed_image(tx: Transaction, service: Service) -> None:
+    """Restore the earlier default image if the update to a new one has failed before any of its tasks has served.
+
+    Otherwise, each task that the cluster starts from now on would fail too.
+    """
+    wanted, status = service.spec.task.container.image, service.update_status
+    if status is None or status.state is not UpdateState.PAUSED or wanted != router_of(tx).default_image:
+        return
+    serving = {task.spec.container.image for task in tx.tasks_of_service(service.id) if is_running(tx, task)}
+    earlier = serving.intersection(reference_of(image.spec) for image in tx.find(Image, "name", IMAGE_NAME))
+    if earlier and wanted not in serving:
+        change_router(tx, default_image=min(earlier))
+
+
 def build_of(image: Image) -> Build:
     labels, platforms = image.spec.labels, image.spec.platforms
     time = labels.get(_CHANGED_AT, "")
@@ -54,9 +75,10 @@ def lacks_image(view: View) -> bool:
 def is_upgrade(view: View, build: Build) -> bool:
     """Return whether `build` should replace the default image.
 
-    Only a newer build does, so leaders with different packages do not replace each other's images.
+    Only a newer build does, so leaders with different packages do not replace each other's images, and a
+    failed build is not tried again.
     """
-    image = default_image(view)
+    image = failed_image(view) or default_image(view)
     if image is None:
         return False
     current = build_of(image)
@@ -68,5 +90,5 @@ def set_default_image(
 ) -> None:
     """Make the image whose blobs are on this node the default. Raises the errors of `add_image`."""
     labels = {HAPROXY_VERSION: build.version, _CHANGED_AT: str(build.changed_at)}
-    tag_image(tx, add_image(tx, new_id, key, spec, node_id, now), "latest", labels, now)
+    tag_image(tx, add_image(tx, new_id, key, spec, node_id, now), DEFAULT_TAG, labels, now)
     change_router(tx, default_image=reference_of(spec), image_error="")

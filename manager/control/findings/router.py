@@ -7,7 +7,7 @@ from core.routes import OPTIONS_SINCE, ROUTER_NAME
 from manager.control.findings.finding import Finding, Kind, Severity
 from manager.control.findings.nodes import unserved_router_ports
 from manager.control.findings.service import of_service
-from manager.orchestrator.router_keeper import MAKING_IMAGE, problem_of
+from manager.orchestrator.router_keeper import MAKING_IMAGE, failed_upgrade, problem_of
 from manager.routing.settings import router_service
 from manager.store import View
 from manager.tasks import is_running, is_wanted
@@ -20,6 +20,8 @@ def of_router(view: View, now: int) -> Iterator[Finding]:
     if service is not None:
         yield from unserved_router_ports(view, service)
         if any(is_wanted(task) and is_running(view, task) for task in view.tasks_of_service(service.id)):
+            if message := failed_upgrade(view):
+                yield Finding(Kind.ROUTER, Severity.WARNING, message)
             return
     if (reason := problem_of(view)) or service is None:
         yield _starting(reason) if reason in ("", MAKING_IMAGE) else _failed(reason)

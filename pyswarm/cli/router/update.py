@@ -67,6 +67,7 @@ def update(client: Client, /, detach: bool, quiet: bool, **given: Any) -> None:
     print_warnings(filter(None, (router["Problem"],)))
     current = _service_of(client, router)
     if detach or current is None or (service is not None and service["Spec"] == current["Spec"]):
+        _check_default_image(client, changes)
         print_text("Router updated.")
         return
     try:
@@ -78,6 +79,13 @@ def update(client: Client, /, detach: bool, quiet: bool, **given: Any) -> None:
         # Otherwise, each task that the cluster starts from now on would fail too.
         update_router(client, {key: before["Spec"][key] for key in changes.keys() & before["Spec"].keys()})
         raise OperationFailed(f"{error.message}\nThe router's former settings are restored.") from None
+    _check_default_image(client, changes)
+
+
+def _check_default_image(client: Client, changes: Json) -> None:
+    """Raise OperationFailed if the cluster has given up the image that `changes` has asked for."""
+    if changes.get("RenewImage") and (router := read_router(client)).get("IsImageGivenUp"):
+        raise OperationFailed(router["Problem"])
 
 
 def _changes(given: dict[str, Any]) -> Json:

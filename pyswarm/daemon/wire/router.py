@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from core.model import AcmeSettings, RouterSpec
-from manager.orchestrator.router_keeper import problem_of
+from manager.orchestrator.router_keeper import failed_upgrade, problem_of
 from manager.routing.image import build_of, default_image
 from manager.routing.settings import router_of, router_service
 from manager.store import View
@@ -61,7 +61,8 @@ def show_router(view: View) -> Json:
         "DefaultImage": image and {"Reference": router.default_image, "HAProxy": build_of(image).version},
         "ACMEAccount": account
         and {"Directory": account.directory, "URL": account.url, "Email": account.email, "TermsURL": account.terms_url},
-        "Problem": problem_of(view),
+        "IsImageGivenUp": bool(failed_upgrade(view)),
+        "Problem": problem_of(view) or failed_upgrade(view),
     }
 
 

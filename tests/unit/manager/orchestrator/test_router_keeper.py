@@ -6,11 +6,24 @@ from random import Random
 
 import pytest
 
-from core.model import Availability, Image, NodeSpec, NodeState, NodeStatus, Platform, Role, Service, UpdateState
+from core.model import (
+    Availability,
+    Image,
+    NodeSpec,
+    NodeState,
+    NodeStatus,
+    Platform,
+    Role,
+    Service,
+    TaskState,
+    UpdateState,
+)
 from core.routes import ROUTER_NAME, is_router
+from manager.control.findings.router import of_router
 from manager.images.usage import unused_images
 from manager.orchestrator.router_keeper import problem_of
 from manager.orchestrator.update_status import is_under_way
+from manager.routing.image import Build, is_upgrade
 from manager.routing.settings import change_router, router_of, router_service
 from manager.tasks import is_usable
 from tests.support.router_cluster import RouterCluster, publishing, routed
@@ -132,6 +145,46 @@ def test_service_gets_a_default_image_only_when_a_node_has_it() -> None:
         cluster.complete_image()
         assert cluster.router.spec.task.container.image == router_of(cluster.store).default_image
     assert problem_of(cluster.store) == ""
+
+
+def fail_new_task(cluster: RouterCluster) -> None:
+    (task,) = (task for task in cluster.live(cluster.router.id) if task.status.state < TaskState.RUNNING)
+    cluster.report(task.id, TaskState.FAILED, exit_code=1)
+    cluster.wait(2)
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_default_image_whose_tasks_never_serve_is_given_up(nodes: int) -> None:
+    cluster = RouterCluster(nodes).with_route()
+    image, tasks = cluster.router.spec.task.container.image, cluster.running(cluster.router.id)
+    cluster.make_image("3.2.1")
+    fail_new_task(cluster)
+    assert cluster.router.spec.task.container.image == image
+    for _ in range(10):
+        cluster.run_agents_once()
+    assert [task.id for task in cluster.live(cluster.router.id)] == [task.id for task in tasks]
+    assert not is_under_way(cluster.store, cluster.router)
+    (warning,) = of_router(cluster.store, cluster.now)
+    assert "no task started with HAProxy 3.2.1" in warning.message
+    assert not is_upgrade(cluster.store, Build("amd64", "3.2.1", 0))
+    assert is_upgrade(cluster.store, Build("amd64", "3.2.2", 0))
+    cluster.make_image("3.2.1")  # as `router update --default-image` does
+    for _ in range(20):
+        cluster.run_agents_once()
+    assert image not in {task.spec.container.image for task in cluster.live(cluster.router.id)}
+    assert list(of_router(cluster.store, cluster.now)) == []
+
+
+def test_default_image_that_serves_on_one_node_is_kept() -> None:
+    cluster = RouterCluster(3).with_route()
+    cluster.make_image("3.2.1")
+    image, old = router_of(cluster.store).default_image, {task.id for task in cluster.running(cluster.router.id)}
+    cluster.run_agents_once()
+    while old <= {task.id for task in cluster.running(cluster.router.id)}:
+        cluster.run_agents_once()
+    cluster.wait(2)
+    fail_new_task(cluster)
+    assert (cluster.router.update_status.state, router_of(cluster.store).default_image) == (UpdateState.PAUSED, image)
 
 
 def test_clean_up_keeps_the_image_in_the_settings_without_routes() -> None:

@@ -4426,12 +4426,14 @@ class NetworkPeer(_message.Message):
     SERVING_FIELD_NUMBER: _builtins.int
     IS_ROUTER_FIELD_NUMBER: _builtins.int
     TUNNEL_FIELD_NUMBER: _builtins.int
+    PROBED_HOST_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     node_addr: _builtins.str
     service_id: _builtins.str
     serving: _builtins.bool
     is_router: _builtins.bool
+    probed_host: _builtins.str
     @_builtins.property
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -4450,10 +4452,11 @@ class NetworkPeer(_message.Message):
         serving: _builtins.bool = ...,
         is_router: _builtins.bool = ...,
         tunnel: Global___Tunnel | None = ...,
+        probed_host: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["tunnel", b"tunnel"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id", "tunnel", b"tunnel"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "is_router", b"is_router", "names", b"names", "node_addr", b"node_addr", "node_id", b"node_id", "probed_host", b"probed_host", "service_id", b"service_id", "serving", b"serving", "task_id", b"task_id", "tunnel", b"tunnel"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -345,6 +345,7 @@ class Agent:
 
     def networks_changed(self, ack: NetworkAck) -> None:
         self._networks.report(ack)
+        self._node.check_now()  # the description has the networks' problems
 
     async def controller(self, task_id: str) -> Controller | None:
         return await self._worker.controller(task_id)

@@ -41,11 +41,14 @@ class NodeWatch:
         self._errors = errors
         self._down_since: float | None = None
         self._wake = asyncio.Event()
-        executor.on_change(self._wake.set)
+        executor.on_change(self.check_now)
 
     async def describe(self) -> None:
         """Set `description` for the first time. An engine that does not answer counts as down at once."""
         self.description = await self._describe()
+
+    def check_now(self) -> None:
+        self._wake.set()
 
     async def run(self) -> None:
         while True:

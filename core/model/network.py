@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import StrEnum
 from hashlib import sha256
 
 from core.model.tunnels import Tunnel, TunnelReport
@@ -10,6 +11,17 @@ ENCRYPTED = "encrypted"
 """The network option that encrypts the packets between nodes."""
 MTU = "com.docker.network.driver.mtu"
 """The network option that sets the MTU in bytes."""
+PROBES = "probes"
+"""The network feature of a node that exchanges probes of the UDP port for VXLAN."""
+
+
+class DataPathState(StrEnum):
+    """The progress of a node's probes."""
+
+    CHECKING = "checking"
+    CHECKED = "checked"
+    UNCHECKED = "unchecked"
+    """The node has no partner."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +110,8 @@ class NetworkPeer:
     """Whether the container may open connections in the ingress network."""
     tunnel: Tunnel | None = None
     """The tunnel of the peer's node, only in encrypted networks. There, a peer without a tunnel gets no packets."""
+    probed_host: str = ""
+    """If set, the peer is the node with this hostname, and exchanges probes with the node that receives the peer."""
 
     @property
     def is_ingress_endpoint(self) -> bool:

@@ -11,6 +11,7 @@ from core.codec import dump
 from core.model import (
     AttachedContainer,
     Network,
+    NetworkChange,
     NetworkPeer,
     NetworkService,
     NetworkUpdate,
@@ -31,6 +32,7 @@ from manager.distribution.network_entries import (
     tunnel_of,
 )
 from manager.distribution.network_log import NetworkLog
+from manager.distribution.probe_ring import ProbeRing
 from manager.encryption import can_encrypt
 from manager.sidecars import may_serve, with_main_tasks
 from manager.store import Event, EventKind, View
@@ -82,6 +84,7 @@ class NetworkTable:
         """The outer keys are service ids. The inner keys are network ids."""
         self._used: dict[str, set[str]] = {}
         """Maps node ids to the ids of the networks in which the node has peers."""
+        self._ring = ProbeRing()
         objects: tuple[StoreObject, ...] = (
             *view.networks(),
             *view.nodes(),
@@ -109,6 +112,7 @@ class NetworkTable:
             deleted = event.kind is EventKind.DELETE
             if isinstance(item, Node):
                 tasks = self._update_node(event, item, view, version)
+                effect.nodes |= self._ring.update(item, deleted)
                 changed |= self._set_endpoints(item, version, effect)
                 for task in tasks:
                     changed |= self._update_task(task, view, version, effect)
@@ -162,6 +166,11 @@ class NetworkTable:
     def needs_endpoints(self, node_id: str, network_id: str) -> bool:
         """Return whether the node receives all endpoints of the network."""
         return node_id in self._networks[network_id].users
+
+    def partners_of(self, node_id: str, network_id: str) -> tuple[NetworkPeer, ...]:
+        """Return the nodes with which the node exchanges probes. Only a plain ingress network has them."""
+        is_probed = network_id in self._ingress and not self._networks[network_id].is_encrypted
+        return self._ring.partners(node_id) if is_probed else ()
 
     def changes_since(self, network_id: str, version: int, endpoints: int | None, node_id: str) -> list[bytes]:
         """See NetworkLog.changes_since."""
@@ -337,6 +346,8 @@ class NodeNetworks:
         """The networks for which the node has received all endpoints."""
         self._version: int | None = None
         """The version of the last update."""
+        self._partners: dict[str, tuple[NetworkPeer, ...]] = {}
+        """The last partners for probes in each network."""
 
     def next(self, table: NetworkTable) -> list[bytes]:
         """Return the changes since the last call as serialized NetworkUpdates."""
@@ -353,7 +364,8 @@ class NodeNetworks:
             elif network_id in self._with_endpoints:
                 known = -1  # send the whole network again, because the node's copy contains all endpoints
                 self._with_endpoints.discard(network_id)
-            changes += table.changes_since(network_id, known, endpoints, self._node_id)
+            found = table.changes_since(network_id, known, endpoints, self._node_id)
+            changes += found + self._partner_changes(table, network_id, may_be_replaced=bool(found))
         removed = sorted(self._held.difference(needed))
         if not (self._version is None or changes or removed):
             return []
@@ -361,6 +373,16 @@ class NodeNetworks:
         self._held, self._version = set(needed), table.version
         self._with_endpoints &= self._held
         return list(_in_parts(last, changes))
+
+    def _partner_changes(self, table: NetworkTable, network_id: str, may_be_replaced: bool) -> list[bytes]:
+        """Return the change of the node's partners. With `may_be_replaced`, the node may have discarded them."""
+        old, new = self._partners.pop(network_id, ()), table.partners_of(self._node_id, network_id)
+        if new:
+            self._partners[network_id] = new
+        if new == old and not (new and may_be_replaced):
+            return []
+        removed = tuple(sorted({peer.task_id for peer in old} - {peer.task_id for peer in new}))
+        return [dump(NetworkUpdate(changes=(NetworkChange(network_id, peers=new, removed_peers=removed),)))]
 
 
 def _in_parts(last: NetworkUpdate, changes: Iterable[bytes]) -> Iterator[bytes]:

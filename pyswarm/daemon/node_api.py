@@ -12,6 +12,7 @@ from core.errors import AlreadyExists, Unavailable
 from core.model import Availability, ClusterSpec, DNSConfig, ImageOrder, Network, NetworkAddress, NetworkReference
 from worker.images.store import BlobStore
 from worker.network import Attachment
+from worker.network.data_path import DataPath
 from worker.network.state import KnownNetwork
 
 if TYPE_CHECKING:  # a worker does not load the manager's modules at its start
@@ -65,6 +66,8 @@ class LocalNode:
     """A message for the user if the node is not in the expected state."""
     warnings: tuple[str, ...] = ()
     """Messages for the user about other problems."""
+    data_path: DataPath | None = None
+    """The result of the probes of the UDP port; None without networks."""
 
 
 @dataclass(frozen=True, slots=True)

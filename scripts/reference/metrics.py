@@ -69,7 +69,7 @@ def blocks() -> Iterator[str]:
 
 
 def _of_node(manager: object) -> list[Metric]:
-    node: Any = SimpleNamespace(manager=manager, connected=True, early_ends={}, repairs={})
+    node: Any = SimpleNamespace(manager=manager, connected=True, early_ends={}, repairs={}, blocked_peers=0)
     return list(NodeCollector(node).collect())
 
 

@@ -70,3 +70,30 @@ def test_node_add_makes_a_host_ready_and_a_second_call_changes_nothing(cluster, 
         assert (worker.exit, "it is a worker of a cluster" in worker.stderr) == (1, True)
         assert laptop.pyswarm("context", "ls", "-q").stdout == "default\nm1\n"
     assert laptop.processes() == []
+
+
+def test_node_add_and_explain_name_a_udp_port_that_a_firewall_outside_the_hosts_closes(cluster, laptop):
+    def said(name, *command):
+        return " ".join(cluster.pyswarm(name, *command, check=False).split())
+
+    cluster.pyswarm("w2", "leave")
+    cluster.pyswarm("m1", "node", "rm", "--force", "w2")
+    flags = ("--name=shop", "--detach", "--publish=8090:80", "--constraint=node.hostname==m1", "--stop-grace-period=1s")
+    cluster.pyswarm("m1", "service", "create", *flags, "busybox", "sleep", "10000")
+    m1, w2 = cluster.host("m1"), cluster.host("w2")
+    # pyswarm does not read the rules of this hook, just as it cannot read those of a provider.
+    chain = f"type filter hook prerouting priority -400; ip saddr {m1.address} udp dport 4789 drop;"
+    w2.run("nft", f"table ip provider {{ chain closed {{ {chain} }}; }}")
+    try:
+        with laptop.sshd(m1) as manager, laptop.sshd(w2):
+            added = laptop.pyswarm("-H", manager.url, "node", "add", "--advertise-addr", "eth0", "root@w2").stderr
+        incoming = f"packets from m1 ({m1.address}) do not reach UDP port 4789 of w2, so"
+        assert (f"w2: WARNING: {incoming}" in added, "(security group)" in added) == (True, True), added
+        assert incoming in said("w2", "check")
+        outgoing = f"packets from m1 do not reach UDP port 4789 of w2 ({w2.address}), so"
+        wait_for("explain names the port", lambda: outgoing in said("m1", "service", "explain", "shop"))
+        assert "do not reach" not in said("w1", "info")
+    finally:
+        w2.run("nft", "delete table ip provider")
+    wait_for("the warning ends", lambda: "do not reach" not in said("m1", "service", "explain", "shop"))
+    cluster.pyswarm("m1", "service", "rm", "shop")

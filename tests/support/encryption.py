@@ -12,9 +12,11 @@ from select import select
 from unittest.mock import patch
 
 from core.model.tunnels import USERSPACE
+from core.ports import DATA_PATH_PORT
 from pyswarm.daemon.config import USERSPACE_WIREGUARD
 from tests.support.apt import install
 from tests.support.waiting import wait_for
+from worker.network.data_path import ETHERTYPE
 from worker.network.plan import mac_address
 
 MARKER = b"a secret of the containers"
@@ -61,6 +63,10 @@ class Capture:
         """Return the frames with IPv4 datagrams to this UDP port."""
         wanted = (b"\x08\x00", socket.IPPROTO_UDP, port.to_bytes(2, "big"))
         return [frame for frame in self.frames if (frame[12:14], frame[23], frame[36:38]) == wanted]
+
+    def vxlan_data(self) -> list[bytes]:
+        """Return the VXLAN packets other than the nodes' probes, which a plain ingress network always carries."""
+        return [frame for frame in self.to_port(DATA_PATH_PORT) if frame[62:64] != ETHERTYPE.to_bytes(2)]
 
 
 class Stream:

@@ -14,10 +14,12 @@ from core.errors import PyswarmError
 from core.linux.host_changes import HostChanges, Part
 from core.logs import logger
 from core.model import DNSService, NetworkAck, NetworkError, NetworkUpdate, Task
+from core.model.network import PROBES
 from core.routes import is_router, valid_routes
 from worker.database import Database
 from worker.network import Attachment, Standalone
 from worker.network.attachments import attachments_of
+from worker.network.data_path import DataPath, Probes
 from worker.network.dns.publisher import NamePublisher, nameservers_of
 from worker.network.dns.resolvers import container_defaults
 from worker.network.engine import Bridges, OwnBridges
@@ -50,7 +52,7 @@ log = logger("worker.network")
 class NodeNetworks:
     """Implements worker.network.Networks.
 
-    `on_ack` is called when the errors or the tunnel's report have changed in the background.
+    `on_ack` is called when the errors, the tunnel's report or the results of the probes have changed in the background.
     """
 
     def __init__(
@@ -74,9 +76,10 @@ class NodeNetworks:
         self._on_ack = on_ack
         self._networks = load(database)
         kernel.restore(self._networks)
-        self.problems = self._find_problems()
+        self._probes = Probes(node_id, self._report_probes)
+        self._host_problems = self._find_problems()
         self._problems_due = math.inf
-        """When to look for `problems` again, by the event loop's clock."""
+        """When to look for `_host_problems` again, by the event loop's clock."""
         self._ack = NetworkAck()
         self._changed = asyncio.Condition()
         self._updated = asyncio.Event()
@@ -90,7 +93,15 @@ class NodeNetworks:
     @property
     def features(self) -> tuple[str, ...]:
         ports = (PUBLISHED_PORTS,) if self._setup.forwards_ports else ()
-        return (*self._setup.features, *ports, *self._encryption.features)
+        return (*self._setup.features, *ports, PROBES, *self._encryption.features)
+
+    @property
+    def problems(self) -> tuple[str, ...]:
+        return (*self._host_problems, *self.data_path.problems)
+
+    @property
+    def data_path(self) -> DataPath:
+        return self._probes.result
 
     @property
     def encryption_problem(self) -> str:
@@ -162,6 +173,15 @@ class NodeNetworks:
                 if not encryption.device.underlay and not encryption.keys.is_outdated:
                     self._tunnel_changed.clear()
 
+    async def watch_data_path(self) -> None:
+        """Exchange probes with other nodes until cancelled."""
+        await self._probes.run()
+
+    def _report_probes(self) -> None:
+        for problem in self.data_path.problems:
+            log.warning("packets between nodes are lost", reason=problem)
+        self._on_ack(self._ack)
+
     def set_certificate(self, certificate: bytes) -> None:
         """Replace the tunnel's key if `certificate` is a new one."""
         self._encryption.keys.set_certificate(certificate)
@@ -183,6 +203,7 @@ class NodeNetworks:
             self._networks = known
             self._names.forget_others(known)
             self._ack = await self._set_up(update.version)
+            self._probes.follow(known)
             if not self._updated.is_set():
                 # Some problems concern the link to the other nodes. The first update shows which link this is.
                 await self._update_problems()
@@ -248,8 +269,8 @@ class NodeNetworks:
         return known.settings.name if known is not None else network_id
 
     async def _update_problems(self) -> None:
-        before, self.problems = self.problems, await asyncio.to_thread(self._find_problems)
-        for problem in self.problems:
+        before, self._host_problems = self._host_problems, await asyncio.to_thread(self._find_problems)
+        for problem in self._host_problems:
             if problem not in before:
                 log.warning("the host disturbs networks", reason=problem)
 

@@ -19,6 +19,7 @@ class UnsupportedNetworks:
     host_routes: tuple[str, ...] = ()
     errors: tuple[str, ...] = ()
     encryption_problem = ""
+    data_path = None
 
     def __init__(self, problem: str, bridges: OwnBridges | None = None) -> None:
         self._bridges = bridges
@@ -27,6 +28,8 @@ class UnsupportedNetworks:
     async def run(self) -> None: ...
 
     async def watch_tunnel(self) -> None: ...
+
+    async def watch_data_path(self) -> None: ...
 
     def set_certificate(self, certificate: bytes) -> None: ...
 

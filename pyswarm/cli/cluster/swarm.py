@@ -30,11 +30,12 @@ from pyswarm.cli.cluster.options import (
 from pyswarm.cli.cluster.unlock import print_unlock_key
 from pyswarm.cli.machine.check import warn_about_machine
 from pyswarm.cli.network.ipam import parse_range
-from pyswarm.cli.output.printing import print_text
+from pyswarm.cli.output.printing import print_text, print_warnings
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.host import require_linux, require_one_node
 from pyswarm.cli.parsing.options import BOOLEAN, COUNT, NUMBER, PERIOD, POSITIVE_COUNT, Choice, Parsed
 from pyswarm.client.connection import Client, Json
+from pyswarm.client.data_path import data_path_warnings
 from pyswarm.client.inputs.fields import comma_separated
 from pyswarm.client.inputs.files import read_line
 from pyswarm.client.lookups import manager_address
@@ -268,6 +269,7 @@ def join(
         )
     role = "manager" if client.get("/info")["Swarm"]["ControlAvailable"] else "worker"
     click.echo(f"This node joined a swarm as a {role}.")
+    print_warnings(data_path_warnings(lambda: client.get("/info")["Swarm"]))
     _print_next_steps(client)
 
 

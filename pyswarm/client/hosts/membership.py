@@ -3,9 +3,11 @@
 import json
 import time
 from collections.abc import Sequence
+from ipaddress import ip_address
 
 from core.errors import FailedPrecondition
 from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.data_path import data_path_warnings
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.hosts.facts import SURVEY, Facts, parse_facts, system_packages
 from pyswarm.client.hosts.install import Report, install, require_package
@@ -57,6 +59,7 @@ class NewNode:
                 raise
             self._report(f"has several addresses; nodes will connect to {own} (to choose, use --advertise-addr)")
             self._shell.output(*command, "--advertise-addr", f"[{own}]" if ":" in own else own)
+        self._note_private_address((self._swarm() or {}).get("NodeAddr", ""))
         return True
 
     def check_may_join(self, client: Client, role: str) -> None:
@@ -159,10 +162,20 @@ class NewNode:
             is_voting = (node.get("ManagerStatus") or {}).get("Reachability") == "reachable"
             if node["Status"]["State"] == "ready" and (role == "worker" or is_voting):
                 self._report(f"ready as {role} {node['Description']['Hostname']} ({node_id})")
+                self._note_private_address(node["Status"].get("Addr", ""))
+                for warning in data_path_warnings(self._swarm):
+                    self._report(f"WARNING: {warning}")
                 return
             if time.monotonic() > end:
                 raise OperationFailed(f"{self.address.host}: not ready after {_READY_TIMEOUT:.0f} s. {advice}")
             time.sleep(INTERVAL)
+
+    def _note_private_address(self, advertised: str) -> None:
+        if hides_public_address(advertised, self._shell.client_address):
+            self._report(
+                f"advertises the private address {advertised}, although SSH has used a public one. Only nodes in the "
+                "same private network reach it; for others, give the public address as --advertise-addr"
+            )
 
     def _report(self, text: str) -> None:
         self._show(f"{self.address.host}: {text}")
@@ -176,6 +189,14 @@ class NewNode:
 
     def _refusal(self, reason: str) -> FailedPrecondition:
         return FailedPrecondition(f"cannot use {self.address.host}: {reason}")
+
+
+def hides_public_address(advertised: str, ssh_client: str) -> bool:
+    """Return whether a host advertises a private address, while its SSH connection has come from the internet."""
+    try:
+        return ip_address(ssh_client).is_global and not ip_address(advertised).is_global
+    except ValueError:  # a host name, or SSH has not told the address
+        return False
 
 
 def _objects(output: str) -> list[Json]:

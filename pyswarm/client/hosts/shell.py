@@ -29,6 +29,8 @@ class RootShell:
         user_id, self.user, connection = output.splitlines()[-3:]
         self.server_address = "".join(connection.split()[2:3])
         """The host's own IP address at which ssh has reached it."""
+        self.client_address = "".join(connection.split()[:1])
+        """The IP address from which the host sees the connection."""
         self.is_root = user_id == "0"
         if not self.is_root:
             self._use_sudo(ask_password)

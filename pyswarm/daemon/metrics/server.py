@@ -50,6 +50,9 @@ class Observed(Protocol):
         ...
 
     @property
+    def blocked_peers(self) -> int: ...
+
+    @property
     def meter(self) -> Meter | None:
         """Measures the node and its containers; None outside a cluster."""
         ...
@@ -169,6 +172,8 @@ class NodeCollector(Collector):
         for part, count in self._node.repairs.items():
             repairs.add_metric([part], count)
         yield repairs
+        text = "Probed nodes from which or to which the packets of networks are lost"
+        yield GaugeMetricFamily("swarm_agent_blocked_peers", text, self._node.blocked_peers)
         manager = self._node.manager
         yield GaugeMetricFamily("swarm_node_manager", "Whether this node is a manager", manager is not None)
         if manager is None:

@@ -114,6 +114,11 @@ class LocalNodeApi:
         return self._member.repairs.counts if self._member is not None else {}
 
     @property
+    def blocked_peers(self) -> int:
+        found = self.status().data_path
+        return found.blocked if found is not None else 0
+
+    @property
     def meter(self) -> Meter | None:
         return self._member.meter if self._member is not None else None
 
@@ -271,6 +276,7 @@ class LocalNodeApi:
             remote_managers=member.managers,
             error=member.error,
             warnings=member.warnings,
+            data_path=member.data_path,
         )
 
     def networks(self) -> tuple[KnownNetwork, ...]:

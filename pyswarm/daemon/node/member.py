@@ -43,6 +43,7 @@ from worker.engine_calls.local_engine import LocalEngine
 from worker.engine_calls.serving import EngineCalls
 from worker.engine_calls.swarm_containers import serve_swarm_containers
 from worker.engine_calls.swarm_leave import serve_swarm_leave
+from worker.network.data_path import DataPath
 from worker.network.node import NodeNetworks, open_networks
 from worker.network.state import KnownNetwork, attached_to
 from worker.network.tunnel.encryption import Encryption
@@ -222,6 +223,10 @@ class Member:
         """The cluster's networks that this node uses, also while no manager can be reached."""
         return self._networks.known
 
+    @property
+    def data_path(self) -> DataPath | None:
+        return self._networks.data_path
+
     async def enter(self) -> None:
         """Start the services of a node that has just created or joined a cluster.
 
@@ -258,6 +263,7 @@ class Member:
         self._spawn("the repair of networks", self._networks.run)
         if self._networks.features:
             self._spawn("the check of the tunnel", self._networks.watch_tunnel)
+            self._spawn("the check of the UDP port", self._networks.watch_data_path)
             self._spawn("the repair of firewall rules and routes", self.repairs.run)
         self._spawn("the service for volumes", self.volumes.run)
         self._spawn("the service for images", self.images.run)

@@ -2,7 +2,6 @@
 
 from collections import Counter
 
-from core.model.tunnels import PORT
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.buttons import node_buttons
@@ -50,7 +49,8 @@ def node_page(context: Context) -> Json:
     if node is None:
         return {**missing("node", name), "area": "nodes"}
     tasks = [Slot(task) for task in cluster.tasks.values() if task.get("NodeID") == node["ID"] and is_wanted(task)]
-    messages = filter(None, (node["Status"].get("Message", ""), _failed_handshakes(cluster, node)))
+    problems = (node.get("Description") or {}).get("NetworkProblems", ())
+    messages = filter(None, (node["Status"].get("Message", ""), *problems))
     volumes = volumes_on(cluster, node["ID"])
     buttons = node_buttons(node, has_volumes=bool(volumes))
     return {
@@ -83,12 +83,6 @@ def show_role(node: Json) -> Json:
     if manager["Reachability"] != "reachable":
         return cell("manager, unreachable", tone="bad")
     return cell("leader" if manager.get("Leader") else "manager")
-
-
-def _failed_handshakes(cluster: Cluster, node: Json) -> str:
-    peers = (cluster.nodes.get(key) for key in node.get("Tunnel", {}).get("UnreachablePeers", ()))
-    names = ", ".join(sorted(_name(peer) for peer in peers if peer and peer["Status"]["State"] != "down"))
-    return names and f"Encrypted networks do not reach {names}: open UDP port {PORT} between these nodes."
 
 
 def _facts(node: Json) -> list[Json]:

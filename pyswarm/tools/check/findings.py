@@ -258,7 +258,7 @@ def reply_findings(host: str, replies: Mapping[Port, Reply]) -> Iterator[Finding
     is_manager = any(replies[port] is Reply.OPEN for port in managers)
     for port, reply in replies.items():
         opening = (
-            f"open the port in the firewall of {host}, for example with "
+            f"open the port in the provider's firewall (security group), and in that of {host}, for example with "
             f"`ufw allow {port.number}/{port.protocol.lower()}`"
         )
         status, details = Status.OK, f"{host} answers on port {port}"
@@ -272,7 +272,7 @@ def reply_findings(host: str, replies: Mapping[Port, Reply]) -> Iterator[Finding
                 )
         elif reply is Reply.SILENT and port.protocol == "UDP" and is_node:
             status = Status.UNKNOWN
-            details = f"while pyswarm runs on {host}, port {port} cannot be checked: if it is closed, {opening}"
+            details = f"while pyswarm runs on {host}, only a node can check port {port}: if it is closed, {opening}"
         elif reply is not Reply.OPEN:
             status = Status.ERROR
             details = f"port {port} of {host} cannot be reached: check the address, and {opening}"

@@ -31,6 +31,13 @@ groups:
         annotations:
           summary: "node {{ $labels.node_name }} has no connection to a manager; see `pyswarm info` there"
 
+      - alert: SwarmNodePacketsBlocked
+        expr: (swarm_agent_blocked_peers > 0) * on (instance) group_left (node_name) instance:swarm_node:info
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "packets between node {{ $labels.node_name }} and other nodes are lost; see `pyswarm info` there"
+
       - record: service:swarm_replicas:desired
         expr: min by (service_name, stack) (min_over_time(swarm_service_replicas_desired[2m]))
 

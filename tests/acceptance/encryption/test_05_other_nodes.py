@@ -103,4 +103,4 @@ def test_05_closed_port_is_named_and_tasks_leave_a_node_that_loses_wireguard() -
             wait_for("both tasks run on m1", lambda: [task["NodeID"] for task in cluster.running("db")] == wanted)
             wait_for("w1 has no container", lambda: not cluster.containers("w1"))
         assert "can no longer encrypt" in cluster.pyswarm("m1", "service", "ps", "--no-trunc", "db")
-        assert not capture.to_port(DATA_PATH_PORT)
+        assert not capture.vxlan_data()

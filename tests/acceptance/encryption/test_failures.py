@@ -78,7 +78,7 @@ def test_02_first_connections_of_new_tasks_succeed_and_are_encrypted(cluster: Cl
             wait_for(
                 "the response", lambda name=f"from-{node}": "secret" in cluster.pyswarm("m1", "service", "logs", name)
             )
-    assert (capture.count(MARKER), capture.to_port(DATA_PATH_PORT)) == (0, [])
+    assert (capture.count(MARKER), capture.vxlan_data()) == (0, [])
     cluster.pyswarm("m1", "service", "rm", "first", "from-w1", "from-w2")
 
 

@@ -77,6 +77,8 @@ async def _show_local_swarm(node: NodeApi) -> Json:
         "Error": status.error,
         "RemoteManagers": peers or None,
     }
+    if (probed := status.data_path) is not None:  # Docker has no such field
+        local["DataPath"] = {"State": probed.state.value, "Problems": list(probed.problems)}
     if not status.is_manager:
         return local
     try:

@@ -99,6 +99,8 @@ SERIES = {
     'swarm_node_manager{instance="old:9377"}': "0x70",
     'swarm_agent_connected{instance="10.0.0.2:9377"}': "1x10 0x60",
     'swarm_agent_connected{instance="old:9377"}': "1x10 0x60",
+    'swarm_agent_blocked_peers{instance="10.0.0.2:9377"}': "0x10 2x60",
+    'swarm_agent_blocked_peers{instance="old:9377"}': "0x70",
     'machine_memory_bytes{instance="10.0.0.2:9377"}': "100x70",
     'container_memory_working_set_bytes{id="/",instance="10.0.0.2:9377"}': "92x70",
     'container_memory_working_set_bytes{name="full",instance="10.0.0.2:9377"}': "95x70",
@@ -149,6 +151,7 @@ LASTING = {
         f"node w2 {DISCONNECTED}": W2,
         f"node old:9377 {DISCONNECTED}": {"instance": "old:9377", "node_name": "old:9377"},
     },
+    "SwarmNodePacketsBlocked": {"packets between node w2 and other nodes are lost; see `pyswarm info` there": W2},
     "SwarmServiceDown": {
         "blog_mysql 0/1: no task runs; see `pyswarm service explain blog_mysql`": WEB | {"service_name": "blog_mysql"}
     },

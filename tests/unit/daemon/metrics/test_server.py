@@ -39,7 +39,8 @@ INFO = f'swarm_node_info{{node_name="{socket.gethostname()}"}}'
 def observed(**more: Any) -> Any:
     """Return a connected worker without tasks, but with the attributes `more`."""
     return SimpleNamespace(
-        **{"manager": None, "connected": True, "early_ends": {}, "repairs": {}, "meter": None, **more}
+        **{"manager": None, "connected": True, "early_ends": {}, "repairs": {}, "meter": None}
+        | {"blocked_peers": 0, **more}
     )
 
 
@@ -64,6 +65,7 @@ async def test_worker_exports_whether_it_is_connected_and_how_many_tasks_ended_e
     assert await shown(observed(early_ends={"web": 3})) == {
         INFO: 1,
         "swarm_agent_connected": 1,
+        "swarm_agent_blocked_peers": 0,
         'swarm_agent_early_task_ends_total{service_name="web"}': 3,
         "swarm_node_manager": 0,
     }
@@ -84,6 +86,7 @@ async def test_each_manager_exports_totals_and_only_a_confirmed_leader_those_of_
     totals = {
         INFO: 1,
         "swarm_agent_connected": 0,
+        "swarm_agent_blocked_peers": 0,
         "swarm_node_manager": 1,
         "swarm_manager_leader": 0,
         "swarm_raft_applied_index": cluster.store.index,

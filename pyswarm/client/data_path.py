@@ -1,0 +1,25 @@
+"""Waits until a node that has just joined knows whether its packets pass to and from other nodes."""
+
+import time
+from collections.abc import Callable
+
+from core.model.network import DataPathState
+from pyswarm.client.connection import Json
+from pyswarm.client.retry import INTERVAL
+
+_TIMEOUT = 30.0
+"""In seconds."""
+_UNCHECKED = (
+    "the UDP port for networks could not be checked, which needs the ingress network, and pyswarm 0.4 on the leader "
+    "and on another node: make sure that the provider's firewall (security group) leaves it open between all nodes"
+)
+
+
+def data_path_warnings(read_membership: Callable[[], Json]) -> list[str]:
+    """Return the warnings for the user. `read_membership` returns the field Swarm of the node's GET /info."""
+    end = time.monotonic() + _TIMEOUT
+    while found := (read_membership() or {}).get("DataPath"):
+        if found["State"] != DataPathState.CHECKING or time.monotonic() > end:
+            return found["Problems"] or ([] if found["State"] == DataPathState.CHECKED else [_UNCHECKED])
+        time.sleep(INTERVAL)
+    return []  # the node is older, or has no networks

@@ -68,3 +68,26 @@ async def test_health_check_that_leaves_little_time_for_the_start(plan):
     assert "not healthy about 12s after its start: add a time for the start, like `start_period: 2m`" in warning
     assert not await plan(check % ", start_period: 2m", check % ", retries: 30")
     assert not await plan(check % "", "depends_on: {s0: {condition: service_healthy}}")
+
+
+async def test_decimal_mode_and_size_without_a_unit_have_warnings_whose_advice_ends_them(plan):
+    keys = "configs: [{source: c, mode: %s}], shm_size: %s, logging: {options: {max-size: '%s'}}, "
+    keys += "volumes: [{type: tmpfs, target: /t, tmpfs: {mode: %s, size: %s}}]"
+    rest = "configs: {c: {content: x}}"
+    lines = await plan(keys % ("440", "64", "10", "1777", "512"), rest=rest)
+    assert [line.removeprefix("WARNING: service t_s0: ") for line in lines] == [
+        "the mode 440 of the config t_c is decimal, and means 0670: write 0440",
+        "the mode 1777 of the tmpfs /t is decimal, and means 03361: write 01777",
+        "the size of the tmpfs /t is only 512 bytes: add a unit, such as 512m",
+        "the size of /dev/shm is only 64 bytes: add a unit, such as 64m",
+        "the log's max-size is only 10 bytes: add a unit, such as 10m",
+    ]
+    assert not await plan(keys % ("0440", "64m", "10m", "01777", "512m"), rest=rest)
+    usual = ("0400", "0444", "0600", "0640", "0644", "0660", "0666", "0700", "0710", "0711", "0755", "0770", "0777")
+    assert not await plan(*(f"configs: [{{source: c, mode: {mode}}}]" for mode in usual), rest=rest)
+
+
+async def test_service_create_warns_of_a_decimal_mode(pyswarm: PyswarmCli):
+    await pyswarm("secret", "create", "s", "-", stdin="x")
+    created = await pyswarm("service", "create", "-d", "--no-resolve-image", "--secret=source=s,mode=400", "x")
+    assert created.stderr.count("the mode 400 of the secret s is decimal") == 1

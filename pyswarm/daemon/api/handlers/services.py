@@ -16,6 +16,7 @@ from manager.control.autoscaling import autoscale_warnings
 from manager.control.engine_checks import engine_warnings
 from manager.control.fixed_addresses import check_fixed_addresses
 from manager.control.services import check_features
+from manager.control.unlikely_values import unlikely_values
 from manager.control.validation import validate_service_spec
 from manager.scheduler.unknown_keys import warnings_on
 from manager.volumes import problems
@@ -144,7 +145,7 @@ def _warnings(request: web.Request, spec: ServiceSpec, before: Service | None, a
         if view is not None
         else ()
     )
-    texts = (*of_cluster, *bypass_warnings(spec), *autoscale_warnings(spec, before, after))
+    texts = (*of_cluster, *bypass_warnings(spec), *unlikely_values(spec), *autoscale_warnings(spec, before, after))
     return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in texts)]
 
 
@@ -197,7 +198,9 @@ async def check(request: web.Request) -> web.Response:
     for spec in specs:
         check_fixed_addresses(view, spec)
         check_features(view, spec, view.service_by_name(spec.name))
-    return json_response({"Warnings": [*ambiguous_names.of_specs(view, specs), *engine_warnings(view, specs)]})
+    unlikely = (text for spec in specs for text in unlikely_values(spec))
+    warnings = [*ambiguous_names.of_specs(view, specs), *engine_warnings(view, specs), *unlikely]
+    return json_response({"Warnings": warnings})
 
 
 async def dry_run(request: web.Request) -> web.Response:

@@ -1,6 +1,6 @@
 """Runs the cases on a backend in new namespaces, because a backend changes its host's network and mounts.
 
-In there, this module is the program: `python -m tests.support.contract.sandbox KIND FOLDER CGROUP`.
+In there, this module is the program: `python -m tests.support.contract.sandbox KIND FOLDER CGROUP CASES SEED...`.
 """
 
 import asyncio
@@ -9,16 +9,17 @@ import subprocess
 import sys
 import tempfile
 import traceback
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 from contextlib import AbstractAsyncContextManager, closing
 from pathlib import Path
+from typing import NamedTuple
 from urllib.parse import urlencode
 
 import pytest
 
 from core.event_loop import run_on_event_loop
 from pyswarm.tools.dev.image import FULL_NAME, built_from_busybox
-from tests.support.contract import cases, sidecars
+from tests.support.contract import cases, sidecars, views
 from tests.support.engine import PrivateEngine, remove_cgroups
 from tests.support.engine_node import Node, running
 from worker.database import MemoryDatabase
@@ -51,17 +52,28 @@ SECONDS = 4 * _CASE_SECONDS
 """A timeout for a test that calls `failures`."""
 
 
+class Results(NamedTuple):
+    failures: dict[str, str]
+    """The traceback of each case by name; empty if it has passed."""
+    views: dict[str, str]
+    """What the task of each seed sees."""
+
+
 def failures(kind: str, setup: str = "") -> dict[str, str]:
-    """Return the traceback of each case by name; empty if it has passed. `setup` are shell commands for the host."""
+    return results_of(kind, setup).failures
+
+
+def results_of(kind: str, setup: str = "", seeds: Sequence[int] = (), with_cases: bool = True) -> Results:
+    """Run the cases, and the generated tasks of `seeds`. `setup` are shell commands for the host."""
     with tempfile.TemporaryDirectory(prefix="pyswarm-contract-") as folder:
         cgroup = Path(folder).name
-        command = (sys.executable, "-m", __name__, kind, folder, f"/{cgroup}")
+        command = (sys.executable, "-m", __name__, kind, folder, f"/{cgroup}", str(with_cases), *map(str, seeds))
         try:
             shell = ("sh", "-ec", _INIT.format(setup=setup), "sh")
             subprocess.run([*_UNSHARE, *shell, *command], cwd=Path(__file__).parents[3], check=True)
         finally:
             remove_cgroups(cgroup)
-        return json.loads(Path(folder, _RESULTS).read_text())
+        return Results(*json.loads(Path(folder, _RESULTS).read_text()))
 
 
 async def _failure(case: Awaitable[None]) -> str:
@@ -74,7 +86,7 @@ async def _failure(case: Awaitable[None]) -> str:
     return ""
 
 
-async def _run_cases(kind: str, folder: Path, cgroup: str, url: str) -> None:
+async def _run_cases(kind: str, folder: Path, cgroup: str, url: str, with_cases: bool, seeds: list[str]) -> None:
     settings = BackendSettings("cluster-1", "node-1", url, folder / "native", folder / "paused", cgroup_parent=cgroup)
     database, secrets = MemoryDatabase(), SecretsAndConfigs()
     secrets.replace([cases.SECRET])
@@ -83,24 +95,36 @@ async def _run_cases(kind: str, folder: Path, cgroup: str, url: str) -> None:
         files = TaskFiles(folder / "mounts", secrets)
         return running(Node(open_backend(kind, settings), database, files, hook_records=folder / "hooks"))
 
+    async def view(seed: str) -> tuple[str, str]:
+        async with at_once:
+            return seed, await views.view_of(node, int(seed), folder)
+
+    failed, at_once = {}, asyncio.Semaphore(4)
+    if with_cases:
+        async with start() as node:
+            found = await asyncio.gather(*(_failure(case(node)) for case in cases.CASES))
+        found += [await _failure(case(start)) for case in _RESTARTS]
+        failed = dict(zip(NAMES, found, strict=True))
     async with start() as node:
-        found = await asyncio.gather(*(_failure(case(node)) for case in cases.CASES))
-    found += [await _failure(case(start)) for case in _RESTARTS]
-    (folder / _RESULTS).write_text(json.dumps(dict(zip(NAMES, found, strict=True))))
+        seen = dict(await asyncio.gather(*map(view, seeds)))
+    (folder / _RESULTS).write_text(json.dumps([failed, seen]))
 
 
-def _main(kind: str, folder: Path, cgroup: str) -> None:
+def _main(kind: str, folder: Path, cgroup: str, with_cases: bool, seeds: list[str]) -> None:
+    images = [(sidecars.IMAGE_WITH_VOLUME, built_from_busybox()), (views.IMAGE, views.image())]
     if kind == "docker":
         with closing(PrivateEngine()) as engine:
-            query = urlencode({"fromSrc": "-", "repo": sidecars.IMAGE_WITH_VOLUME, "changes": _VOLUME})
-            engine.request("POST", f"/images/create?{query}", built_from_busybox(), "x-tar")
-            run_on_event_loop(_run_cases(kind, folder, cgroup, engine.url))
+            for name, root in images:
+                query = urlencode({"fromSrc": "-", "repo": name, "changes": _VOLUME})
+                engine.request("POST", f"/images/create?{query}", root, "x-tar")
+            run_on_event_loop(_run_cases(kind, folder, cgroup, engine.url, with_cases, seeds))
     else:
         command = [*podman_command(folder / "native" / "images"), "import", "--quiet"]
-        for arguments in (("-", FULL_NAME), (f"--change={_VOLUME}", "-", sidecars.IMAGE_WITH_VOLUME)):
-            subprocess.run([*command, *arguments], input=built_from_busybox(), check=True)
-        run_on_event_loop(_run_cases(kind, folder, cgroup, f"unix://{folder}/native.sock"))
+        subprocess.run([*command, "-", FULL_NAME], input=built_from_busybox(), check=True)
+        for name, root in images:
+            subprocess.run([*command, f"--change={_VOLUME}", "-", name], input=root, check=True)
+        run_on_event_loop(_run_cases(kind, folder, cgroup, f"unix://{folder}/native.sock", with_cases, seeds))
 
 
 if __name__ == "__main__":
-    _main(sys.argv[1], Path(sys.argv[2]), sys.argv[3])
+    _main(sys.argv[1], Path(sys.argv[2]), sys.argv[3], sys.argv[4] == "True", sys.argv[5:])

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from core.linux.inside_root import read_inside
-from worker.executor.native.confinement.root import prepare_root, provide_behind_links, user_in
+from worker.executor.native.confinement.root import prepare_root, prepare_targets, user_in
 from worker.task_errors import TaskError
 
 ACCOUNT = "app:x:{0}:{0}::/:/bin/sh\n"
@@ -64,8 +64,8 @@ def test_preparing_the_root_changes_nothing_outside(root, outside, name):
 @pytest.mark.parametrize("target", ["/outside", "//outside", "../../outside", "missing/../../../outside"])
 def test_targets_of_dangling_links_are_created_inside_the_root(root, outside, target):
     (root / "etc/link").symlink_to(target)
-    provide_behind_links(root, "/etc/link/a/file", is_folder=False)
-    provide_behind_links(root, "/etc/link/folder", is_folder=True)
+    file = {"destination": "/etc/link/a/file", "type": "bind", "source": str(outside / "passwd"), "options": []}
+    prepare_targets(root, [file], "/etc/link/folder")
     assert ((root / "outside/a/file").is_file(), (root / "outside/folder").is_dir()) == (True, True)
     assert [path.name for path in outside.iterdir()] == ["passwd"]
 
@@ -73,4 +73,16 @@ def test_targets_of_dangling_links_are_created_inside_the_root(root, outside, ta
 def test_loop_of_links_is_refused(root):
     (root / "loop").symlink_to("loop")
     with pytest.raises(OSError, match="levels of symbolic links"):
-        provide_behind_links(root, "/loop", is_folder=True)
+        prepare_targets(root, [], "/loop")
+
+
+def test_tmpfs_without_a_mode_gets_that_of_the_folder_that_it_hides(root, outside):
+    for folder, mode in ((root / "data", 0o750), (root / "stated", 0o750), (outside / "in", 0o711)):
+        folder.mkdir()
+        folder.chmod(mode)
+    (outside / "link").symlink_to(root / "data")
+    volume = {"destination": "/volume", "type": "bind", "source": str(outside), "options": []}
+    given = {"/data": [], "/stated": ["mode=700"], "/missing": [], "/volume/in": [], "/volume/link": []}
+    mounts = [{"destination": path, "type": "tmpfs", "options": options} for path, options in given.items()]
+    prepare_targets(root, [volume, *mounts], "/")
+    assert list(given.values()) == [["mode=750"], ["mode=700"], [], ["mode=711"], []]

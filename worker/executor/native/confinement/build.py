@@ -14,7 +14,7 @@ from worker.executor.native.confinement.facts import Found, Place, Source
 from worker.executor.native.confinement.host import device_nodes, disk_numbers, propagation_of, this_host
 from worker.executor.native.confinement.limits import unsupported_tuning
 from worker.executor.native.confinement.process import further_process, has_init
-from worker.executor.native.confinement.root import make_folders, prepare_root, provide_behind_links, user_in
+from worker.executor.native.confinement.root import make_folders, prepare_root, prepare_targets, user_in
 from worker.executor.native.mounts import require_source
 from worker.task_errors import TaskError
 
@@ -39,10 +39,7 @@ def build_config(task: Task, image: Mapping[str, Any], place: Place) -> dict[str
             init=_init_program() if has_init(spec) else "",
         )
         config = oci_config(task, image, host, place, found, default_seccomp())
-        for mount in config["mounts"]:
-            is_folder = mount["type"] != "bind" or Path(mount["source"]).is_dir()
-            provide_behind_links(place.rootfs, mount["destination"], is_folder)
-        provide_behind_links(place.rootfs, config["process"]["cwd"], is_folder=True)
+        prepare_targets(place.rootfs, config["mounts"], config["process"]["cwd"])
         if profile := config["process"].get("apparmorProfile"):
             apparmor.provide(profile)
     except OSError as error:

@@ -6,6 +6,7 @@ import stat
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path, PurePath
+from typing import Any
 
 from core.linux.inside_root import opened_inside, read_inside
 from worker.executor.native.confinement.facts import User
@@ -54,11 +55,34 @@ def prepare_root(root: Path) -> None:
             os.symlink("/proc/mounts", "mtab", dir_fd=etc)
 
 
-def provide_behind_links(root: Path, path: str, is_folder: bool) -> None:
-    """Create the folder or file to which dangling links in `path` lead. crun only creates paths without such links.
+def prepare_targets(root: Path, mounts: Sequence[dict[str, Any]], working_folder: str) -> None:
+    """Create folders and complete the options of `mounts`, so that crun gives the same result as Docker with runc.
 
-    Call this before the container starts, while nothing else changes its root. Raises OSError.
+    crun creates nothing behind dangling links, and makes missing parents sticky. runc gives a tmpfs the mode of the
+    folder that it hides. Call this before the container starts, while nothing else changes its root. Raises OSError.
     """
+    make_folders(_resolved(root, working_folder)[0])
+    earlier: dict[Path, dict[str, Any]] = {}
+    for mount in mounts:
+        target, has_links = _resolved(root, mount["destination"])
+        outer = next((path for path in reversed(earlier) if target.is_relative_to(path)), root)
+        lacks_mode = mount["type"] == "tmpfs" and not any(item.startswith("mode=") for item in mount["options"])
+        if lacks_mode and (outer == root or earlier[outer]["type"] == "bind"):
+            top = root if outer == root else Path(earlier[outer]["source"])
+            with suppress(OSError), opened_inside(top, f"/{target.relative_to(outer)}", os.O_PATH) as hidden:
+                mount["options"].append(f"mode={stat.S_IMODE(os.fstat(hidden).st_mode):o}")
+        if has_links and not target.exists():
+            is_folder = mount["type"] != "bind" or Path(mount["source"]).is_dir()
+            make_folders(target if is_folder else target.parent)
+            if not is_folder:
+                target.touch()
+        elif outer == root != target:
+            make_folders(target.parent)
+        earlier[target] = mount
+
+
+def _resolved(root: Path, path: str) -> tuple[Path, bool]:
+    """Return the host's path for a container's `path`, which need not exist, and whether it has links."""
     parts, done, links = list(PurePath(path).parts), root, 0
     while parts:
         name = parts.pop(0)
@@ -72,10 +96,7 @@ def provide_behind_links(root: Path, path: str, is_folder: bool) -> None:
             raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
         else:
             parts[:0] = (done / name).readlink().parts
-    if links and not done.exists():
-        make_folders(done if is_folder else done.parent)
-        if not is_folder:
-            done.touch()
+    return done, links > 0
 
 
 def make_folders(path: Path) -> None:

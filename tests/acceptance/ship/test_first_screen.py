@@ -102,12 +102,10 @@ def test_cluster_of_the_readme_lives_from_init_to_purge_on_debian_13(machines, l
         pyswarm("node", "update", "--availability", "drain", "w1")
         warnings = laptop.pyswarm("-H", "ssh://root@w1", "leave").stderr
         wait_for("the node is removed", lambda: laptop.run("node", "rm", "w1").exit == 0, 180)
-        commands = re.search(rf"\n\n(    {first_words}.*?)\n\n", (PROJECT / "docs/installation.md").read_text(), re.S)[
-            1
-        ]
-        w1.run("sh", "-ec", commands, input=b"y\n")
-        remains = w1.run("find", "/etc", "/opt", "/run", "/usr", "/var", "-name", "*pyswarm*", "-prune").stdout.split()
-        assert set(remains) <= {"/var/lib/docker/pyswarm-copies", "/run/lock/pyswarm-install"}
+        manual = (PROJECT / "docs/installation.md").read_text()
+        w1.run("sh", "-ec", re.search(rf"(?s)\n\n(    {first_words}.*?)\n\n", manual)[1], input=b"y\n")
+        remains = w1.run("find", "/", "/run", "-xdev", "-name", "*pyswarm*", "-prune").stdout.split()
+        assert not [path for path in remains if not path.startswith(("/var/lib/docker/", "/run/lock/", "/root/"))]
         return warnings
 
     package = build_package()
@@ -129,6 +127,7 @@ def test_cluster_of_the_readme_lives_from_init_to_purge_on_debian_13(machines, l
         assert not adding.done(), adding.result()
     adding.result()
     print(m1.run("sh", "-c", "docker version; docker buildx version; haproxy -v; python3 -V").stdout)
+    assert "the Docker Engine starts containers" in w1.run("pyswarm", "check").stdout
     assert "io.containerd.snapshotter" in w1.run("docker", "info").stdout
     m1.run("docker", "import", "-", "busybox", input=built_from_busybox())  # the machines reach no registry
     pyswarm(*deploy[1:], cwd=PROJECT / cd[1])

@@ -95,7 +95,10 @@ def test_routing_rule_that_takes_the_packets_of_a_network_is_reported(host: Name
 
     host.ip(f"route add 10.0.0.0/8 {GATEWAY}")
     assert problems() == []
-    add_bridge(host, "psw1", "10.9.0.1/24")
+    host.ip("link add psw1 type bridge")
+    host.ip("address add 10.9.0.1/24 dev psw1")
+    assert problems() == [], "the engine is still creating the bridge"
+    host.ip("link set psw1 up")
     assert problems() == []
     host.ip("route add 10.0.0.0/8 dev vpn table 52")
     host.ip("rule add priority 5270 lookup 52")

@@ -68,11 +68,13 @@ def overlapping_subnet(subnet: str) -> str:
 
 def diverted(networks: Networks) -> Iterator[str]:
     """Yield a problem for each network whose packets a routing rule sends elsewhere, for example into a VPN."""
+    # The engine gives a new bridge its address first. The route appears when the bridge is up.
+    routed = {route.destination for version in (4, 6) for route in _routes(version, set()) if route.is_main}
     for network in networks.values():
         for item in network.settings.subnets:
             subnet, gateway = ip_network(item.subnet), ip_address(item.gateway)
-            is_set_up = _source_for(gateway) == gateway
             source = _source_for(subnet[-2])
+            is_set_up = subnet in routed and _source_for(gateway) == gateway
             if is_set_up and (source is None or source not in subnet):
                 yield (
                     f"network {network.settings.name}: a route of this host takes the packets for its subnet {subnet}, "

@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import subprocess
+import time
 import tomllib
 from pathlib import Path
 
@@ -132,6 +133,30 @@ def test_containers_survive_upgrade_and_removal_of_the_package(machine, package,
 
     machine.run("apt-get", "purge", "-y", "pyswarm")
     assert machine.run("find", "/etc", "/run", "/usr", "/var", "-name", "*pyswarm*").stdout == ""
+
+
+def test_systemd_restarts_a_daemon_that_hangs_and_no_other(machine, package):
+    def shown(name: str) -> str:
+        return machine.run("systemctl", "show", "--value", f"--property={name}", "pyswarm").stdout.strip()
+
+    install(machine, package)
+    assert shown("WatchdogUSec") == "2min"
+    shorter = machine.disk / "etc/systemd/system/pyswarm.service.d/watchdog.conf"
+    shorter.parent.mkdir()
+    shorter.write_text("[Service]\nWatchdogSec=20\n")
+    machine.run("docker", "import", "--change", 'CMD ["sleep", "1d"]', "-", "app", input=built_from_busybox())
+    machine.run("pyswarm", "init", "--advertise-addr", ADDRESS, *SLOW_HEARTBEAT)
+    machine.run("pyswarm", "service", "create", "--name", "web", "app")
+    containers = machine.run("docker", "ps", "-q").stdout
+    machine.run("sh", "-c", "systemctl daemon-reload && systemctl restart pyswarm")
+    pid = shown("MainPID")
+    time.sleep(30)
+    assert shown("MainPID") == pid
+
+    machine.run("sh", "-c", f"kill -STOP {pid}")
+    wait_for("systemd has started another daemon", lambda: shown("MainPID") not in (pid, "0"))
+    wait_for_task(machine)
+    assert machine.run("docker", "ps", "-q").stdout == containers
 
 
 needs_vagrant = pytest.mark.skipif(shutil.which("vagrant") is None, reason="install the package vagrant")

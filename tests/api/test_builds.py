@@ -248,4 +248,6 @@ async def test_pushed_image_is_listed_and_removed(project, pyswarm, engine):
     prune = ("image", "prune", "--keep=0", "--min-age=0s")
     assert (await pyswarm(*prune, stdin="n\n")).stdout.endswith("[y/N] ")
     assert f"Would delete:\n{reference}" in (await pyswarm(*prune, "--dry-run")).stdout
-    assert f"Deleted Images:\n{reference}" in (await pyswarm(*prune, "--force")).stdout
+    pruned = await pyswarm(*prune, "--force")
+    assert f"Deleted Images:\n{reference}" in pruned.stdout
+    assert "stay for an hour" in pruned.stderr

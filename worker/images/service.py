@@ -70,9 +70,8 @@ class ImageService:
         new = self._orders.replace(orders)
         if is_first or orders.deleted:
             self._engine_changed.set()
-        if not is_first:  # the first orders may name thousands of blobs, whose uploads have long ended
-            for digest in {blob.digest for order in new for blob in order.blobs}:
-                self.store.expire(digest)
+        for digest in {blob.digest for order in new for blob in order.blobs}:
+            self.store.expire(digest)
         self._send = send
         self._changed.set()
 

@@ -20,6 +20,10 @@ from pyswarm.client.images.local import name_in_cluster, push_image
 from pyswarm.client.images.upload import IMAGES
 from pyswarm.common.builds.docker import Docker
 
+_WHEN_FREED = (
+    "Connected nodes free this space now. Layers that a push, a deployment or a backup has just used stay for an hour."
+)
+
 
 def _complete_local(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
     try:
@@ -71,3 +75,5 @@ def prune(client: Client, keep: int | None, min_age: int | None, dry_run: bool, 
     if deleted := result["ImagesDeleted"]:
         print_text("\n".join(["Would delete:" if dry_run else "Deleted Images:", *deleted, ""]))
     print_text(f"Total {'reclaimable' if dry_run else 'reclaimed'} space: {format_size(result['SpaceReclaimed'])}")
+    if result["SpaceReclaimed"] and not dry_run:
+        print_text(_WHEN_FREED, err=True)

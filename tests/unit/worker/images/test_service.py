@@ -119,6 +119,15 @@ async def test_blobs_are_deleted_only_on_the_word_of_a_leader(nodes: ImageNodes)
     await eventually("only the new upload is left", lambda: os.listdir(node.folder) == [blob_of(b"upload").digest[7:]])
 
 
+async def test_blobs_from_before_the_first_orders_are_deleted_with_their_image(nodes: ImageNodes) -> None:
+    node = await nodes.add(2)
+    node.put(*WEB.contents.values())  # as `pyswarm restore` does
+    node.offer(WEB.order(2, holds=True))
+    await node.until(lambda status: status.is_complete)
+    node.offer()
+    await eventually("the blobs are deleted", lambda: not os.listdir(node.folder))
+
+
 async def test_image_without_an_order_waits_only_while_no_manager_is_connected(nodes: ImageNodes, monkeypatch) -> None:
     monkeypatch.setattr(service, "ORDER_WAIT", 0.01)
     node = await nodes.add(2)

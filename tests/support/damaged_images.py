@@ -16,6 +16,7 @@ from core import oci
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
 from pyswarm.tools.dev import Host
 from tests.support.lab import HOST_NETWORK, Cluster, ignoring_errors
+from tests.support.lab_images import push, runnable
 from tests.support.namespaces import thread_in
 from tests.support.pushes import Build
 from tests.support.waiting import wait_for
@@ -34,9 +35,9 @@ def archive_of(files: Mapping[str, bytes]) -> bytes:
     return archive.getvalue()
 
 
-def checked_files(name: str, count: int = 50) -> dict[str, bytes]:
+def checked_files(name: str, count: int = 50, version: int = 0) -> dict[str, bytes]:
     """Return files for the folder /NAME, and /NAME/sums with their checksums."""
-    rng = Random(name)
+    rng = Random(f"{name}{version}")
     files = {f"{name}/{number}": rng.randbytes(rng.randint(1, 8000)) for number in range(count)}
     sums = "".join(f"{hashlib.md5(data).hexdigest()}  /{path}\n" for path, data in files.items())
     return files | {f"{name}/sums": sums.encode()}
@@ -48,13 +49,22 @@ def checked_layer(name: str, count: int = 50) -> bytes:
 
 def check_of(*names: str) -> str:
     """Return a shell command that fails unless the files of `checked_files` are intact."""
-    return " && ".join(f"test -s /{name}/sums && md5sum -cs /{name}/sums" for name in names)
+    return " && ".join(f"test -s /{name}/sums && md5sum -cs /{name}/sums" for name in names) or "true"
 
 
-def check_image(cluster: Cluster, host: Host, image: str, *names: str) -> None:
+def check_image(cluster: Cluster, host: Host, image: str, *names: str, mount: str = "") -> None:
     """Fail unless the first task from the image finds these layers intact."""
     flags = ("--detach", "--no-resolve-image", "--restart-condition=none", f"--constraint=node.hostname=={host.name}")
-    create = ("service", "create", "--name=check", *HOST_NETWORK, *flags)
+    mode = "--mode=global"  # it gets another task if the manager notices the cut only now
+    create = (
+        "service",
+        "create",
+        "--name=check",
+        mode,
+        *HOST_NETWORK,
+        *flags,
+        *([f"--mount={mount}"] if mount else []),
+    )
     cluster.pyswarm("m1", *create, image, "sh", "-c", check_of(*names))
     try:
         states = ("complete", "failed", "rejected")
@@ -80,6 +90,13 @@ def registry_on(host: Host, build: Build, stalled: bytes = b"") -> Iterator[None
     ended = threading.Event()
 
     class Handler(BaseHTTPRequestHandler):
+        def handle(self) -> None:
+            if self.rfile.peek(1).startswith(b"\x16"):  # containerd tries TLS until it gets this response
+                self.rfile.read1()
+                self.wfile.write(b"HTTP/1.0 400 Bad Request\r\n\r\n")
+            else:
+                super().handle()
+
         def do_HEAD(self) -> bytes:
             digest = self.path.rpartition("/")[2]
             digest = digest if digest in build.blobs else build.digest
@@ -138,3 +155,25 @@ def cut_power(cluster: Cluster, host: Host) -> None:
     state = ignoring_errors(lambda: cluster.api(host.name).get("/info")["Swarm"]["LocalNodeState"])
     wait_for(f"the daemon of {host.name} responds", lambda: cluster.api(host.name).is_up() and state() == "active")
     cluster.wait_ready(len(cluster.hosts))
+
+
+def check_cut_in_a_pull(cluster: Cluster, host: Host) -> None:
+    """Cut the power with a synced image, an unsynced one and half of a third. Tasks must find all of them intact."""
+    program, stalled = host.image_program(), checked_layer("stalled")
+    pulled, loaded = runnable(checked_layer("pulled"), stalled), runnable(checked_layer("loaded"))
+    reference = push(cluster, "loaded", loaded)
+    suspend_daemon(cluster, host)
+    host.run(*program, "load", input=saved(runnable(checked_layer("kept")), f"{REGISTRY}/kept:1"))
+    host.run("sync", "--file-system", "/srv/host")
+    host.run(*program, "load", input=saved(loaded, f"{REGISTRY}/loaded:1"))
+    before = layer_count(host)
+    with registry_on(host, pulled, stalled):
+        flags = "--tls-verify=false" if host.native else ""
+        host.run("sh", "-c", f'"$@" pull {flags} {REGISTRY}/pulled >/dev/null 2>&1 &', "sh", *program)
+        wait_for("the pull has unpacked its first layer", lambda: layer_count(host) > before)
+        cut_power(cluster, host)
+
+    with registry_on(host, pulled):
+        check_image(cluster, host, f"{REGISTRY}/pulled", "pulled", "stalled")
+    check_image(cluster, host, reference, "loaded")
+    check_image(cluster, host, f"{REGISTRY}/kept:1", "kept")

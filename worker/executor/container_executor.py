@@ -18,6 +18,7 @@ from worker.images.synced_layers import SyncedLayers
 from worker.network import Networks, NoNetworks
 from worker.router.proxy import Proxy
 from worker.task_errors import TaskError, TemporaryError
+from worker.volumes.first_copies import FirstCopies
 
 CONCURRENCY_PER_CPU = 4
 """How many containers per CPU are created, started or removed at the same time. With 2 CPUs, the engine started 8.9
@@ -44,6 +45,7 @@ class ContainerExecutor:
         hook_records: Path | None = None,
         proxy: Proxy | None = None,
         layers: SyncedLayers | None = None,
+        first_copies: FirstCopies | None = None,
     ) -> None:
         self._layers = layers
         self._containers = backend.containers
@@ -59,6 +61,7 @@ class ContainerExecutor:
             project=project,
             hooks=Hooks(backend.execs, hook_records) if hook_records else None,
             proxy=proxy,
+            first_copies=first_copies,
         )
 
     def resume(self, task_ids: Collection[str]) -> None:
@@ -71,6 +74,8 @@ class ContainerExecutor:
     async def run(self) -> None:
         if self._layers is not None:
             await self._layers.recover()  # tasks wait for `follow`
+        if self._shared.first_copies is not None:
+            await self._shared.first_copies.recover()
         await self._containers.follow()
 
     async def close(self) -> None:

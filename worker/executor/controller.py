@@ -32,6 +32,7 @@ from worker.network import Attachment, Networks
 from worker.router import container as router
 from worker.router.proxy import Proxy
 from worker.task_errors import ExitError, TaskError, UnhealthyError
+from worker.volumes.first_copies import FirstCopies
 
 _END_TIMEOUT = 5.0
 """Seconds to wait for the end of a container after its hook was killed."""
@@ -54,6 +55,7 @@ class Shared:
     project: ProjectMounts | None = None
     hooks: Hooks | None = None
     proxy: Proxy | None = None
+    first_copies: FirstCopies | None = None
     pull_policy: PullPolicy = dataclasses.field(default_factory=PullPolicy)
 
 
@@ -319,7 +321,8 @@ class ContainerController:
         if IPC in self._shared_parts:
             task = with_shareable_ipc(task)
         files, main = shared.files.binds(task), await self._main()
-        await self._containers.create(NewContainer(as_sidecar(task), self._image, self._attachments, files, main))
+        async with shared.first_copies.guarded(task) if shared.first_copies else nullcontext():
+            await self._containers.create(NewContainer(as_sidecar(task), self._image, self._attachments, files, main))
 
     async def _main(self) -> MainContainer | None:
         if self._task.main is None:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Protocol
 
 from core.files import replace_private_file
+from core.linux.boot import boot_id
 from core.logs import logger
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.interfaces import VolumeError
@@ -20,7 +21,6 @@ from worker.volumes.trees import sync_filesystem
 SYNC_INTERVAL = 30.0
 """Seconds between two searches for layers that other programs have added."""
 _RETRY_SECONDS = 0.5
-_BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 log = logger("worker.images")
 
@@ -47,7 +47,7 @@ class SyncedLayers:
     def __init__(self, file: Path, store: LayerStore) -> None:
         self._file = file
         self._store = store
-        self._boot = _BOOT_ID.read_text().strip()
+        self._boot = boot_id()
         self._synced: set[str] = set()
         self._syncing: set[str] = set()
         self._unrepaired: set[str] = set()

@@ -11,6 +11,7 @@ from worker.agent import Agent
 from worker.bulk.port import BulkPort
 from worker.executor.backend import Backend, BackendSettings
 from worker.executor.container_executor import ContainerExecutor
+from worker.volumes.first_copies import FirstCopies
 from worker.executor.factory import open_backend
 from worker.executor.files import TaskFiles
 from worker.executor.sockets import Kind, SocketMounts
@@ -68,6 +69,7 @@ class Execution:
             hook_records=state.hooks,
             proxy=self.proxy,
             layers=layers,
+            first_copies=FirstCopies(state.first_copy, backend.volumes) if config.executor == "docker" else None,
         )
 
     async def close(self) -> None:

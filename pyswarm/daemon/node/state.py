@@ -18,6 +18,7 @@ restic-cache/    restic's cache of backup repositories
 native/          the native executor's containers, images and volumes; it stays when the node leaves
 native.sock      where the native executor answers calls about containers
 layers-*.json    the layers of images that are synced to disk, for each executor
+first-copy.json  the volumes that the engine fills from an image, until they are synced
 relay.sock       the control socket of the relay, which serves published ports
 bulk.sock        receives connections for bulk data from the relay
 sockets/         the sockets of pyswarm's APIs that tasks have mounted
@@ -45,6 +46,7 @@ _NATIVE = "native"
 _OURS = (
     NODE_FILE,
     "layers-*",
+    "first-copy.json*",
     f"{NODE_FILE}.new",
     f"{_INTERFACES_FILE}*",
     "certificates",
@@ -117,6 +119,7 @@ class StateDir:
         self.execs = path / "execs"
         self.hooks = path / "hooks"
         self.paused = path / "paused"
+        self.first_copy = path / "first-copy.json"
         self.restic_cache = path / "restic-cache"
         self.native = path / _NATIVE
         self.relay_socket = path / "relay.sock"

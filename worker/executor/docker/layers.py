@@ -146,8 +146,9 @@ class _ContainerdStore:
 
     async def keys(self) -> dict[str, str]:
         """Return the parent of each snapshot, or an empty text."""
-        rows = map(str.split, (await self._snapshots("list")).splitlines()[1:])
-        return {key: "".join(parent) for key, *parent, _kind in rows if len(parent) < 2}
+        header, *rows = (await self._snapshots("list")).splitlines()
+        parent, kind = header.index("PARENT"), header.index("KIND")  # the key of an unfinished layer has a space
+        return {row[:parent].strip(): row[parent:kind].strip() for row in rows}
 
     async def repair(self, unsynced: Set[str]) -> None:
         parents = await self.keys()

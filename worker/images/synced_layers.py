@@ -14,9 +14,8 @@ from typing import Protocol
 from core.files import replace_private_file
 from core.linux.boot import boot_id
 from core.logs import logger
+from worker import programs
 from worker.task_errors import TaskError, TemporaryError
-from worker.volumes.interfaces import VolumeError
-from worker.volumes.trees import sync_filesystem
 
 SYNC_INTERVAL = 30.0
 """Seconds between two searches for layers that other programs have added."""
@@ -117,7 +116,9 @@ class SyncedLayers:
         self._unrepaired &= self._syncing
         self._syncing -= self._unrepaired
         if self._syncing - self._synced:
-            await sync_filesystem(await self._store.folder())
+            _, error = await programs.run("sync", "-f", await self._store.folder())
+            if error:
+                raise TaskError(error)
         if is_first or self._syncing != self._synced:
             self._synced = set(self._syncing)
             await self._record()
@@ -135,7 +136,7 @@ def _logged() -> Iterator[None]:
         yield
     except TemporaryError:
         pass  # the node already reports that its engine does not respond
-    except (TaskError, VolumeError, OSError) as error:
+    except (TaskError, OSError) as error:
         log.warning("cannot sync the layers of images", error=str(error))
 
 

@@ -11,7 +11,6 @@ from worker.agent import Agent
 from worker.bulk.port import BulkPort
 from worker.executor.backend import Backend, BackendSettings
 from worker.executor.container_executor import ContainerExecutor
-from worker.volumes.first_copies import FirstCopies
 from worker.executor.factory import open_backend
 from worker.executor.files import TaskFiles
 from worker.executor.sockets import Kind, SocketMounts
@@ -21,6 +20,7 @@ from worker.network import Networks
 from worker.project_files.mounts import ProjectFiles
 from worker.router.proxy import Proxy
 from worker.secrets_and_configs import SecretsAndConfigs
+from worker.volumes.first_copies import FirstCopies
 
 
 def backend_of(config: DaemonConfig, state: StateDir, cluster_id: str, node_id: str) -> Backend:

@@ -1,9 +1,9 @@
 """The server in the tasks of routed test services. `tests/support/routes.py` starts it.
 
 It answers each HTTP request with JSON about itself and the request. `/ws` echoes WebSocket messages. The parameters or
-environment variables `status` and `delay` (seconds) change the response. The variable `version` is reported, and
-`grpc` starts a gRPC server, whose methods return the task's id, and then the message or (`Client`) the client's
-address. `PORT` replaces port 80.
+environment variables `status` and `delay` (seconds) change the response, and `drop` ends the connection
+without one. The variable `version` is reported, and `grpc` starts a gRPC server, whose methods return the task's id,
+and then the message or (`Client`) the client's address. `PORT` replaces port 80.
 """
 
 import asyncio
@@ -20,6 +20,8 @@ async def describe(request):
     settings = {**os.environ, **request.query}
     size = len(await request.read())
     await asyncio.sleep(float(settings.get("delay", 0)))
+    if "drop" in settings:
+        request.transport.abort()
     found = {
         "task": TASK,
         "service": os.environ["SERVICE"],

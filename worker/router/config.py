@@ -84,20 +84,20 @@ defaults
 # If a task closes without a response, HAProxy may do the same to the client, which then repeats the request: 2.6 unless
 # it is the first request of an HTTP/1 connection, later versions if the task's connection was reused. So a request that
 # must not be repeated passes the frontend a second time, on a new connection. It then also gets a new one to the task.
-# 2.6 also closes without a response if it cannot send the body, so a small body is sent together with the headers.
 _SECOND_PASS = f"""\
 backend second-pass
   option http-server-close
   no option redispatch
   http-request set-log-level silent
   http-request unset-var(txn.attributes)
-  http-request wait-for-body time 1h if {{ req.hdr_val(content-length) 1:{_SMALL_BODY} }}
   use-server %[so_name] if TRUE
   server http unix@{SOCKET_FOLDER}/http send-proxy-v2
   server https unix@{SOCKET_FOLDER}/https send-proxy-v2
 """
 
 # The listeners' names are the URL schemes. `tcp-ut` exempts clients from the container's low tcp_retries2.
+# 2.6 also closes without a response if it cannot send a body, so a small one is sent together with the headers. The
+# wait precedes all decisions, because the worker may begin to stop during it.
 _TLS = f"ssl crt-list {CERTIFICATE_LIST} strict-sni alpn h2,http/1.1"
 _LISTENERS = f"""\
 backend current-worker
@@ -124,6 +124,7 @@ frontend routes
   acl redirects var(req.route),field(6,|) -m len gt 0
   acl is_secure var(txn.scheme) -m str https
   acl is_second_pass so_id 101 102
+  http-request wait-for-body time 1h if {{ req.hdr_val(content-length) 1:{_SMALL_BODY} }}
   http-request allow if {{ stopping }} replaced !is_second_pass
   http-request set-var(txn.scheme) so_name
 """

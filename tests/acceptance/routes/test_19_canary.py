@@ -106,6 +106,17 @@ def test_19_canary_that_responds_with_500_is_rolled_back(shop: Shop) -> None:
     assert (shop.tasks(), set(load.tasks)) == (old, old)
 
 
+def test_19_canary_that_drops_its_connections_is_rolled_back(shop: Shop) -> None:
+    old = shop.tasks()
+    with route_load("shop.test", shop.addresses) as load:
+        code, output = shop.deploy({"steps": [50], "interval": "1h"}, version="drops", drop=1)
+    assert code == 1
+    assert "requests to the new tasks failed (100%, max_errors is 1%), and 0 of " in output
+    assert len(load.failures) >= 100
+    assert all("status 502" in failure for failure in load.failures)
+    assert shop.tasks() == old
+
+
 def test_19_canary_that_hangs_is_rolled_back(shop: Shop) -> None:
     old = shop.tasks()
     impatient = curl_command(f"{shop.addresses[0]}:", f"{URL}?[1-50]", "--max-time", "3", "--parallel")

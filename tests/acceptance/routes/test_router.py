@@ -57,6 +57,29 @@ def test_router_of_one_node_is_updated_without_a_lost_request() -> None:
         wait_for("no container is left", lambda: not cluster.containers("m1", all=True))
 
 
+def test_access_log_is_turned_on_and_a_failing_default_image_is_given_up(tmp_path: Path) -> None:
+    with new_hosts(1, 0) as cluster:
+        host = cluster.host("m1")
+        cluster.form()
+        create_backend(cluster, "web", ROUTE)
+        cluster.pyswarm("m1", "router", "update", "--access-log")
+        wait_for_status(host, URL)
+        with route_load("web.test", [host.address]) as load:
+            (broken := tmp_path / "haproxy").write_text("#!/bin/sh\necho HAProxy version 9.9.9\n")  # images have no sh
+            broken.chmod(0o755)
+            host.run("mount", "--bind", str(broken), shutil.which("haproxy"))  # only in this host's mount namespace
+            renewal = host.run("pyswarm", "router", "update", "--default-image", check=False, timeout=300)
+            assert renewal.returncode == 1, renewal
+            for command in (("router", "inspect", "--pretty"), ("service", "explain", "web")):
+                assert "no task started with HAProxy 9.9.9" in cluster.pyswarm("m1", *command, check=False)
+            before = router_tasks(cluster)
+            cluster.pyswarm("m1", "router", "update", "--force")
+            wait_for("the old task has ended", lambda: before.isdisjoint(router_tasks(cluster)))
+            load.wait_for_more()
+        assert load.failures == []
+        assert b'POST "web.test" "/" 200' in host.run("pyswarm", "service", "logs", ROUTER_NAME).stdout
+
+
 def test_router_follows_drained_and_lost_nodes(tmp_path: Path) -> None:
     with new_hosts(3, 0) as cluster:
         cluster.form(*SLOW_HEARTBEAT)

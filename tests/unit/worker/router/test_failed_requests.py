@@ -1,6 +1,7 @@
 """A task gets a request, and ends the connection without a response."""
 
 import asyncio
+import signal
 import socket
 import struct
 import subprocess
@@ -31,10 +32,8 @@ class Shop:
     backend: Backend
     orders: list[str] = field(default_factory=list)
     connections: int = 0
-    open: int = 0
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.open += 1
         with suppress(OSError, EOFError):
             head = await reader.readuntil(b"\r\n\r\n")
             self.connections += 1
@@ -52,7 +51,6 @@ class Shop:
             if path == "/refuse":
                 writer.write(b"HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
                 await reader.read()
-        self.open -= 1
         writer.close()
 
 
@@ -111,12 +109,28 @@ async def test_upload_is_not_repeated(node, haproxy, shop, version: str, path: s
     assert (shop.orders, found) == ([path] * 5, [status] * 5)
 
 
+def refuses(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) != 0
+
+
+async def test_post_whose_body_arrives_after_the_stop_signal_is_served(node: RouterNode, haproxy: HAProxy):
+    await node.apply(service("web", [Route("a.test", tls="off")], await node.backend("task")))
+    reader, writer = await asyncio.open_connection("127.0.0.1", haproxy.http)
+    writer.write(b"POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n")
+    assert b" 100 " in await reader.readuntil(b"\r\n\r\n")
+    haproxy.process.send_signal(signal.SIGUSR1)
+    await eventually("the listeners are closed", lambda: refuses(haproxy.http))
+    writer.write(b"x")
+    assert b" 200 " in await reader.readline()
+    writer.close()
+
+
 async def test_only_idempotent_route_reuses_connections_for_posts(node: RouterNode, haproxy: HAProxy, shop: Shop):
     own = [certificate("a.test")]
     await node.apply(service("web", [ROUTE], shop.backend), certificates=own)
     assert await statuses(haproxy, ["/"] * 20, "-XPOST") == [200] * 20
     assert shop.connections == 20
-    await eventually("the connections are closed", lambda: not shop.open)
     await node.apply(service("web", [Route("a.test", idempotent=True)], shop.backend), certificates=own)
     assert await statuses(haproxy, ["/"] * 20, "-XPOST") == [200] * 20
     assert shop.connections < 25

@@ -358,3 +358,26 @@ async def test_access_log_has_one_line_for_each_request_without_its_query(node: 
     ]
     assert sum(line[8].startswith("task.") for line in logged()) == 2
     assert "secret" not in haproxy.output
+
+
+@pytest.mark.parametrize("trusted", [(), ("127.0.0.77/32",), ("10.0.0.0/8",)])
+async def test_post_has_the_same_headers_and_cookie_as_get(node: RouterNode, haproxy: HAProxy, trusted: tuple):
+    route = Route("a.test", sticky=True, allow=("127.0.0.77/32", "192.0.2.1/32"))
+    web = service("web", [route], await node.backend("task"))
+    await node.apply(web, certificates=[certificate("a.test")], trusted_proxies=trusted)
+    flags = (*OTHER_CLIENT, "-HX-Forwarded-For: 192.0.2.1", "-HX-Forwarded-Host: b.test", "-HContent-Length: 0")
+    get, post = [await haproxy.curl("https://a.test/x?y", *flags, method) for method in ("-XGET", "-XPOST")]
+    assert post.json == get.json
+    assert post.headers["set-cookie"] == get.headers["set-cookie"]
+
+
+async def test_websocket_works_during_a_canary_update(node: RouterNode, haproxy: HAProxy):
+    await node.apply(
+        service("web", [plain()], await node.backend("old"), canaries=[await node.backend("new")], share=100)
+    )
+    async with (
+        aiohttp.ClientSession(headers={"Host": "a.test"}) as session,
+        session.ws_connect(haproxy.url("/ws")) as ws,
+    ):
+        await ws.send_str("hello")
+        assert await ws.receive_str() == "new hello"

@@ -93,9 +93,8 @@ async def _findings(
     from core import engine_swarm
     from pyswarm.daemon.node.addresses import parse_host_port
     from pyswarm.daemon.node.engine import engine_info
-    from pyswarm.tools.check.container import container_finding
     from pyswarm.tools.check.findings import RELAY, TUNNEL, Port, manager_ports, node_ports, swarm_findings
-    from pyswarm.tools.check.machine import encryption_findings, quick_findings, slow_findings
+    from pyswarm.tools.check.machine import container_finding, encryption_findings, quick_findings, slow_findings
     from pyswarm.tools.check.peer import peer_findings
 
     info = {} if engine is None else await engine_info(engine)

@@ -13,7 +13,7 @@ from typing import Any
 
 import psutil
 
-from core.errors import PyswarmError
+from core.errors import FailedPrecondition, PyswarmError, Unavailable
 from core.linux.conntrack import check_table
 from core.linux.nftables import Nftables
 from core.model.tunnels import USERSPACE
@@ -35,6 +35,7 @@ from pyswarm.tools.check.findings import (
     unwritable_finding,
 )
 from pyswarm.tools.check.native import native_findings
+from worker.executor.factory import try_engine
 from worker.network import probe
 from worker.network.firewalls import firewalls, published_ports
 from worker.network.tunnel.wireguard import encryption_problem
@@ -86,6 +87,18 @@ def encryption_findings(is_required: bool) -> Iterator[Finding]:
 def _apparmor_problems() -> Iterator[str]:
     if apparmor.lacks_parser():
         yield "containers cannot start without AppArmor's parser: run `apt install apparmor`"
+
+
+async def container_finding(engine: str) -> Finding:
+    """Check that the Docker Engine at this URL starts a container."""
+    try:
+        await try_engine(engine)
+    except FailedPrecondition as error:
+        advice = "update runc and containerd to the versions that this engine needs, or see `journalctl -u docker`"
+        return Finding("containers", Status.ERROR, f"the Docker Engine starts no container ({error}): {advice}")
+    except Unavailable as error:
+        return Finding("containers", Status.UNKNOWN, f"no container could be tried: {error}")
+    return Finding("containers", Status.OK, "the Docker Engine starts containers")
 
 
 def _firewall_findings(ports: Collection[Port], has_engine: bool) -> Iterator[Finding]:

@@ -84,7 +84,8 @@ def remove_node(tx: Transaction, ref: str, force: bool, members: Sequence[Member
     if (volumes := homed_on(tx, node.id)) and not force:
         names = shortened(", ".join(sorted(volume.spec.name for volume in volumes)), _LONGEST_LIST)
         raise FailedPrecondition(
-            f"node {ref} has the data of these volumes: {names}. Move, restore or forget them first, or add --force"
+            f"node {ref} has the data of these volumes: {names}. Move, restore or forget them first, or add --force. "
+            "If the node joins again, or has done so, the volumes then continue with their data"
         )
     if (folders := folders_on(tx, node.id)) and not force:
         raise FailedPrecondition(

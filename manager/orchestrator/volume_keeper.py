@@ -29,7 +29,6 @@ from manager.volumes.binding import (
     claimants,
     leaves_with_drain,
     must_be_replaced,
-    present,
     size_of,
     tasks_using,
     users_of,
@@ -272,11 +271,10 @@ def _after_reports(view: View, volume: Volume) -> Volume | None:
     home = view.node(volume.node_id)
     if home is not None:
         return replace(volume, hostname=homes.hostname_of(home))
-    # A node that joins again has a new id. After a restore of the cluster, it may also have a newer generation.
-    marked = [(item.generation, node) for node, item in present(view, volume.spec.name) if item.volume_id == volume.id]
-    generation, node = max(marked, key=lambda item: item[0], default=(0, None))
-    if node is None or not volume.node_id or generation < volume.generation or transfers.is_busy(volume):
+    rejoined = homes.rejoined_home(view, volume)
+    if rejoined is None or not volume.node_id or transfers.is_busy(volume):
         return volume
+    generation, node = rejoined
     return replace(volume, node_id=node.id, generation=generation, is_installed=True, origin="")
 
 

@@ -10,7 +10,7 @@ from core.volumes import BackupState
 from core.words import pluralize
 from manager.store import View
 from manager.volumes.binding import leaves_with_drain
-from manager.volumes.homes import backup_state, hostname_of, is_missing
+from manager.volumes.homes import backup_state, hostname_of, is_missing, rejoined_home
 
 REMOVED, DOWN, DRAINED, PAUSED = "was removed from the cluster", "is down", "is drained", "is paused"
 NOT_CONNECTED, LOST = "has not connected to the leader yet", "has lost the volume"
@@ -54,6 +54,11 @@ def on_obstacle(view: View, volume: Volume, obstacle: str) -> str:
         )
     if obstacle == REMOVED:
         return f"{is_there}. Let {host} join again. If it is lost for good, {_recovery(view, volume, '', 0)}"
+    if obstacle == DOWN and (rejoined := rejoined_home(view, volume)) is not None:
+        return (
+            f"volume {name} is on {hostname_of(rejoined[1])}, which has joined again with a new id. To continue with "
+            f"its data, remove the old entry with `pyswarm node rm --force {volume.node_id}`"
+        )
     if obstacle == DOWN and home is not None:
         since = home.meta.updated_at
         return (
@@ -72,7 +77,7 @@ def _recovery(view: View, volume: Volume, flag: str, lost_at: int) -> str:
 
     if not volume.is_installed and (source := view.node(volume.moved_from)) is not None:
         ways.append(f"undo its last move with `pyswarm volume adopt {name} --node {hostname_of(source)}{flag}`")
-    if standbys := standby_copies(view, name):
+    if standbys := [item for item in standby_copies(view, name) if item[0].status.state is not NodeState.DOWN]:
         node, copy = standbys[0]
         ways.append(
             f"promote the standby copy of {time_of(copy.at)} on {hostname_of(node)}{loss(copy.at)} with "

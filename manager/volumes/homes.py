@@ -175,6 +175,19 @@ def report_of(view: View, volume: Volume) -> LocalVolume | None:
     return local if is_current else None
 
 
+def rejoined_home(view: View, volume: Volume) -> tuple[int, Node] | None:
+    """Return the generation and the node, if the volume's data is on a node with another id than the home's.
+
+    A node that joins again has a new id. After a restore of the cluster, it may also have a newer generation.
+    """
+    marked = (
+        (item.generation, node)
+        for node, item in present(view, volume.spec.name)
+        if item.volume_id == volume.id and item.generation >= volume.generation and node.id != volume.node_id
+    )
+    return max(marked, key=lambda item: item[0], default=None)
+
+
 def is_missing(view: View, volume: Volume) -> bool:
     local = report_of(view, volume)
     return local is not None and local.state is not LocalState.PRESENT

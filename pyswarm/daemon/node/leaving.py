@@ -35,7 +35,6 @@ from worker.project_files.subpaths import Subpaths
 from worker.reporter import Reporter
 from worker.secrets_and_configs import SecretsAndConfigs
 from worker.volumes.disk import COPIES, Disk
-from worker.volumes.engine import VolumesFolder
 from worker.volumes.interfaces import VolumeError
 from worker.volumes.local_copy import size_of
 from worker.worker import Worker
@@ -101,15 +100,20 @@ def wipe_state(state: StateDir) -> None:
 
 
 async def remaining_copies(config: DaemonConfig, state: StateDir) -> list[str]:
-    """Return a warning for each folder with copies of a volume. Call this after the node has left."""
+    """Return warnings about the volumes and their copies that stay on the disk. Call this after the node has left."""
     backend = backend_of(config, state, cluster_id="", node_id="")
     try:
         async with asyncio.timeout(_ENGINE_SECONDS):
-            folders = await asyncio.to_thread(_folders_of_copies, await backend.volumes.folder())
-            return [
+            disk = Disk(await backend.volumes.folder())
+            names = shortened(", ".join(sorted(await asyncio.to_thread(disk.markers))), _LONGEST_LIST)
+            homes = (
+                f"the data of these volumes stays on this node: {names}. Services that need it wait until the node "
+                "joins again, or until you restore the volumes on another node"
+            )
+            return [homes] * bool(names) + [
                 f"{format_size(await size_of(folder))} of a volume's copies stay in {folder}: delete this folder if "
                 "you do not need them"
-                for folder in folders
+                for folder in await asyncio.to_thread(_folders_of_copies, disk)
             ]
     except (VolumeError, OSError) as error:
         return [f"copies of volumes may stay in {COPIES}, beside the folder of volumes: {describe(error)}"]
@@ -117,8 +121,7 @@ async def remaining_copies(config: DaemonConfig, state: StateDir) -> list[str]:
         await backend.close()
 
 
-def _folders_of_copies(volumes: VolumesFolder) -> list[Path]:
-    disk = Disk(volumes)
+def _folders_of_copies(disk: Disk) -> list[Path]:
     copies = [disk.copy_folder(copy.name, copy.id) for copy in disk.copies()]
     return sorted({folder.parent for folder in (*copies, *disk.trash())})
 

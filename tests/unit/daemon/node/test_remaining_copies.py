@@ -11,6 +11,7 @@ from pyswarm.daemon.node.state import StateDir
 from tests.support.fake_engine import FakeEngine
 from worker.volumes.disk import Disk
 from worker.volumes.engine import VolumesFolder
+from worker.volumes.rules import Marker
 
 
 @pytest.mark.programs("du", "ionice")
@@ -25,8 +26,11 @@ async def test_each_folder_of_copies_is_named_with_its_size(tmp_path: Path) -> N
         for name, copy_id in (("db", "a"), ("db", "b"), ("discarded", "a")):
             (disk.begin(name, copy_id, CopyKind.SET_ASIDE, 0) / "data/file").write_bytes(b"x" * (1 << 20))
         disk.discard("discarded", "a")
-        trash, db = await remaining_copies(config, state)
+        disk.data("shop_data").mkdir(parents=True)
+        disk.mark("shop_data", Marker("id", 1))
+        home, trash, db = await remaining_copies(config, state)
     state.close()
+    assert "stays on this node: shop_data." in home
     assert trash.startswith("1.0")
     assert db.startswith("2.0")
     assert f"MiB of a volume's copies stay in {tmp_path}/pyswarm-copies/db: delete" in db

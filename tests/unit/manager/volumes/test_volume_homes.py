@@ -298,6 +298,20 @@ def test_node_that_joins_again_is_the_home_again(cluster):
     assert (cluster.only_task(db).node_id, cluster.volume().generation) == ("again", 1)
 
 
+def test_node_that_joins_again_beside_its_old_entry_gets_advice_that_loses_nothing(cluster):
+    db = cluster.deploy(using())
+    home = cluster.node(cluster.volume().node_id)
+    cluster.set_state(home.id, NodeState.DOWN)
+    cluster.put_node(replace(home, id="again", volumes=replace(home.volumes, volumes=())))
+    cluster.report_volumes("again", volumes=home.volumes.volumes)
+    cluster.settle()
+    assert f"`pyswarm node rm --force {home.id}`" in cluster.problems(db)
+    assert "forget" not in cluster.problems(db)
+    cluster.write(lambda tx: nodes.remove_node(tx, home.id, True, (), cluster.now))
+    cluster.settle()
+    assert (cluster.only_task(db).node_id, cluster.volume().generation) == ("again", 1)
+
+
 def test_upgraded_cluster_adopts_volumes_and_still_fails_over():
     cluster = VolumeCluster("")
     cluster.set_cluster(level=4)

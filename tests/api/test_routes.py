@@ -58,6 +58,13 @@ async def test_flags_add_replace_and_remove_routes(pyswarm: PyswarmCli, cluster:
     assert "pyswarm.route" not in history
 
 
+async def test_flag_sets_https_and_idempotent(pyswarm: PyswarmCli, cluster: MemoryCluster) -> None:
+    await pyswarm(*CREATE, "--name=web", "--route=a.test:80", "nginx")
+    await pyswarm("service", "update", "--detach", "web", "--route-add=host=a.test,port=443,protocol=https,idempotent")
+    history = (await pyswarm("service", "history", "--since=0", "web")).stdout
+    assert 'Route a.test/: "port=80" -> "port=443,protocol=https,idempotent=true"' in history
+
+
 async def test_docker_sets_routes_with_the_same_checks(docker: DockerCli, cluster: MemoryCluster) -> None:
     label = "--label=pyswarm.route.1.host=a.test"
     await docker(*CREATE, "--name=web", "-p=8000:80", label, "nginx")

@@ -8,6 +8,7 @@ import subprocess
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 from random import Random
@@ -18,7 +19,7 @@ from pyswarm.common.socket_path import DEFAULT_SOCKET
 from pyswarm.daemon.node.state import DEFAULT_STATE_DIR
 from pyswarm.tools.dev import Host
 from tests.support.lab import PYSWARM, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
-from tests.support.moves import inspect
+from tests.support.moves import catch, inspect
 from tests.support.power_shop import HOST, VOLUME, Ledger, Shop, visit
 from tests.support.repositories import CREDENTIALS, new_repository
 from tests.support.waiting import wait_for
@@ -90,10 +91,12 @@ class User:
         """Run a command for at most `seconds`, then cut the victims' power. Return whether it has succeeded."""
         arguments, promise = getattr(self, kind)()
         self.promises.pop(kind, None)
-        socket, begin = self._cluster.host("m1").path(DEFAULT_SOCKET), time.monotonic()
+        socket = self._cluster.host("m1").path(DEFAULT_SOCKET)
         with self._output.open("w") as output:
             command = [PYSWARM, "--host", f"unix://{socket}", *arguments]
             process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+        catch("the command connects", lambda: process.poll() is not None or _has_socket(process.pid))
+        begin = time.monotonic()  # Python's start takes longer than most commands
         while time.monotonic() < begin + seconds and (victims or process.poll() is None):
             time.sleep(0.02)
         for host in victims:
@@ -174,6 +177,12 @@ def test_nothing_acknowledged_is_lost_and_no_task_has_a_damaged_file(tmp_path: P
                 user.check()
         assert user.shop.has_cron_run()
         print(f"{len(user.ledger.acknowledged)} acknowledged rows; cuts: {dict(sorted(cuts.items()))}")
+
+
+def _has_socket(pid: int) -> bool:
+    with suppress(OSError):
+        return any(os.readlink(file).startswith("socket:") for file in Path(f"/proc/{pid}/fd").iterdir())
+    return False
 
 
 def _is_active(cluster: Cluster, host: Host) -> bool:

@@ -1,6 +1,6 @@
 """Keeps a power cut from damaging the files that the engine copies from an image into an empty volume.
 
-The engine copies them when it creates a container. It does not sync them, and never fills a volume a second time.
+The engine copies them when it creates a container. It never fills a volume a second time, even if a part is missing.
 """
 
 import asyncio

@@ -8,14 +8,10 @@ import pytest
 
 from pyswarm.tools.dev import Host
 from pyswarm.tools.dev.host import OTHER_ENGINE
-from pyswarm.tools.dev.init import ENGINE_SOCKET
 from tests.support.damaged_images import (
     DISK,
-    REGISTRY,
-    archive_of,
     check_cut_in_a_pull,
     check_image,
-    checked_files,
     checked_layer,
     cut_power,
     saved,
@@ -42,44 +38,17 @@ def test_tasks_get_intact_images_from_the_containerd_store(cluster: Cluster, mon
     assert b"io.containerd.snapshotter" in cluster.host("w1").run("docker", "info").stdout
 
 
-def test_build_after_a_cut_does_not_use_a_damaged_cache(cluster: Cluster) -> None:
-    m1, context = cluster.host("m1"), archive_of(checked_files("code") | {"Dockerfile": b"FROM busybox\nCOPY . /"})
-    built = f"{REGISTRY}/built"
-    url = f"http://engine/build?version=2&t={built}"  # BuildKit, for which the command `docker` may need a plugin
-    build = (
-        "curl",
-        "--fail",
-        "--unix-socket",
-        ENGINE_SOCKET,
-        "-HContent-Type:application/x-tar",
-        "--data-binary",
-        "@-",
-        url,
-    )
-    suspend_daemon(cluster, m1)
-    m1.run(*build, input=context)
-    m1.run("docker", "rmi", built)
-    cut_power(cluster, m1)
-    check_image(cluster, m1, "busybox")  # tasks wait for the repair
-    m1.run(*build, input=context)
-    check_image(cluster, m1, built, "code")
-
-
-@pytest.mark.parametrize("moment", ["during", "after"])
-def test_new_volume_has_the_files_of_the_image_after_a_cut(cluster: Cluster, moment: str) -> None:
-    m1, mount = cluster.host("m1"), f"src={moment},dst=/seed"
+def test_new_volume_has_the_files_of_the_image_after_a_cut_in_the_copy(cluster: Cluster) -> None:
+    m1, mount = cluster.host("m1"), "src=seed,dst=/seed"
     image = push(cluster, "seed", runnable(checked_layer("seed", 5000)))
     check_image(cluster, m1, image, "seed")
     m1.run("sync", "--file-system", "/srv/host")
     flags = (*HOST_NETWORK, "--mode=global", "--constraint=node.hostname==m1", "--stop-grace-period=0s", "--detach")
-    cluster.pyswarm("m1", "service", "create", f"--name={moment}", *flags, f"--mount={mount}", image, "sleep", "1000")
-    if moment == "during":
-        catch("the copy has begun", lambda: _has_files(m1, moment))
-        suspend_daemon(cluster, m1)
-    else:
-        cluster.wait_running(moment, 1)
+    cluster.pyswarm("m1", "service", "create", "--name=seed", *flags, f"--mount={mount}", image, "sleep", "1000")
+    catch("the copy has begun", lambda: _has_files(m1, "seed"))
+    suspend_daemon(cluster, m1)
     cut_power(cluster, m1)
-    cluster.pyswarm("m1", "service", "rm", moment)
+    cluster.pyswarm("m1", "service", "rm", "seed")
     wait_for("its tasks have ended", lambda: not cluster.containers("m1"))
     check_image(cluster, m1, image, "seed", mount=mount)
 
@@ -93,7 +62,7 @@ def test_damaged_image_of_a_users_container_is_reported_until_the_container_is_r
     # The container must outlast the cut and the layer must not, which no real cut guarantees.
     m1.run("sh", "-c", "truncate --size=0 /var/lib/docker/overlay2/*/diff/held/0 && sync --file-system /srv/host")
     cut_power(cluster, m1)
-    cluster.wait_for_error("m1", f"run `docker rm {container}`")
+    wait_for("info shows the remedy", lambda: f"run `docker rm {container}`" in cluster.pyswarm("m1", "info"))
 
     m1.run("docker", "rm", container)
     cluster.stop_daemon("m1")

@@ -116,11 +116,12 @@ class Requests:
 
 
 def _update(cluster: Cluster, host: Host) -> None:
-    """Restart the daemon with this version, and wait until it has replaced the relay."""
+    """Restart the daemon with this version, and wait until it has replaced a relay of another version."""
     old_relay = _relays(host)
     cluster.stop_daemon(host.name)
     cluster.start_daemons(host.name)
-    wait_for(f"the relay of {host.name} is replaced", lambda: _relays(host) - old_relay)
+    if VERSIONS[host.name] != RELEASE_0_3:  # its relay has the present version, and keeps running
+        wait_for(f"the relay of {host.name} is replaced", lambda: _relays(host) - old_relay)
 
 
 def _kernel_forwards(host: Host) -> bool:

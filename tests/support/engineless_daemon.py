@@ -50,6 +50,7 @@ class NoNetworks:
 
     features = problems = host_subnets = host_routes = errors = known = ()
     encryption_problem = ""
+    data_path = None
 
     def set_certificate(self, certificate: bytes) -> None: ...
 

@@ -21,6 +21,6 @@ def backend_module(kind: str) -> str:
 
 async def try_engine(url: str) -> None:
     """Let an engine start a container. Raises FailedPrecondition if it fails, and Unavailable if it cannot try."""
-    from worker.executor.docker.trial import start_container
+    from worker.executor.docker.backend import start_trial_container
 
-    await start_container(url)
+    await start_trial_container(url)

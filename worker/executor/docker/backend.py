@@ -1,10 +1,14 @@
 """Puts together the parts that use the Docker Engine. Implements `worker.executor.backend.Backend`."""
 
+import asyncio
+import secrets
 import shutil
 from dataclasses import replace
 
+from core.errors import FailedPrecondition, Unavailable
 from core.model import NodeDescription
-from worker.engine.calls import Engine
+from core.system_mounts import system_mounts
+from worker.engine.calls import Engine, EngineError, EngineGone
 from worker.executor.backend import BackendSettings
 from worker.executor.docker.bridges import DockerBridges
 from worker.executor.docker.containers import DockerContainers
@@ -14,6 +18,8 @@ from worker.executor.docker.images import DockerImages
 from worker.executor.docker.layers import DockerLayers
 from worker.executor.docker.pauses import DockerPauses
 from worker.executor.docker.volumes import DockerVolumes
+
+_TRIAL_SECONDS = 60
 
 
 class DockerBackend:
@@ -39,3 +45,19 @@ class DockerBackend:
 
     async def close(self) -> None:
         await self._engine.close()
+
+
+async def start_trial_container(url: str) -> None:
+    """Run this machine's shell in a container without an image or a network. The engine then removes it."""
+    host = {"Mounts": system_mounts(), "NetworkMode": "none", "AutoRemove": True}
+    config = {"Cmd": ["/bin/sh", "-c", ":"], "User": "65534", "HostConfig": host}
+    engine, container = Engine(url), None
+    try:
+        async with asyncio.timeout(_TRIAL_SECONDS):
+            container, _ = await engine.create(f"pyswarm-check-{secrets.token_hex(4)}", config)
+            await engine.start(container)
+    except (EngineError, EngineGone, TimeoutError) as error:
+        kind = FailedPrecondition if container and isinstance(error, EngineError) else Unavailable
+        raise kind(str(error) or "timeout") from error
+    finally:
+        await engine.close()

@@ -200,4 +200,5 @@ def test_state_and_backup_of_a_release_are_read(tmp_path: Path, release: Release
         for manager in (old, new):
             wait_for(f"{manager.name} leads", manager.leads)
             assert services(manager)["db"]["Spec"] == spec
-            assert "VolumePlacement" not in manager.client.get("/swarm")["Spec"], "only new clusters pin volumes"
+            pins = "VolumePlacement" in manager.client.get("/swarm")["Spec"]
+            assert pins == (release.level >= 5), "only clusters that 0.3 or later has created pin volumes"

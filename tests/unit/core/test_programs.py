@@ -21,9 +21,9 @@ def test_program_that_hangs_is_killed_and_fails_with_the_reason() -> None:
     assert done.stderr.endswith("did not end within 0.1 s")
 
 
-def test_missing_program_raises() -> None:
+def test_missing_program_raises(tmp_path) -> None:
     with pytest.raises(FileNotFoundError):
-        run_program(["pyswarm-no-such-program"])
+        run_program([str(tmp_path / "missing")])
 
 
 def test_daemon_waits_for_programs_only_through_the_runner() -> None:

@@ -35,6 +35,7 @@ class FakeMember:
         self.error = self.removal = ""
         self.warnings: tuple[str, ...] = ()
         self.connected = True
+        self.data_path = None
         self.manager = SimpleNamespace(members=range(managers), control="control") if managers else None
         self.calls: list[str] = []
         self.keychain = SimpleNamespace(unlock_key=b"")

@@ -34,7 +34,7 @@ async def test_backend_is_released_after_all_nodes_acknowledge_the_new_routes() 
             while not stop.tasks.tasks or stop.kind == pb.Assignments.COMPLETE:
                 stop = await one.next("assignments")
             assert not stop.released
-            version = (await one.next("ingress")).version
+            version = (await two.next("ingress")).version  # `one` may have skipped this message
             await one.send(ingress_ack=encode(IngressAck(version)))
             await two.send(ingress_ack=encode(IngressAck(version)))
             assert list((await one.next("assignments")).released) == ["a"]

@@ -35,6 +35,11 @@ _ADJECTIVES = "brave calm clever eager fair gentle happy keen kind lively merry 
 _NOUNS = "badger crane falcon ferret finch gecko heron ibex koala lemur lynx marten otter owl puffin raven seal wren"
 
 
+def _random_name() -> str:
+    """Return a name like the API's. Without the number, two of 20 services would often get the same name."""
+    return f"{random.choice(_ADJECTIVES.split())}_{random.choice(_NOUNS.split())}_{random.randrange(10_000)}"
+
+
 @command("create", "Create a new service.", context_settings={"allow_interspersed_args": False})
 @click.argument("image")
 @click.argument("arguments", metavar="[COMMAND] [ARG...]", nargs=-1, type=click.UNPROCESSED)
@@ -75,7 +80,7 @@ _NOUNS = "badger crane falcon ferret finch gecko heron ibex koala lemur lynx mar
 @shared_flags
 @click.pass_obj
 def create(client: Client, /, image: str, arguments: tuple[str, ...], **given: Any) -> None:
-    name = given["name"] or f"{random.choice(_ADJECTIVES.split())}_{random.choice(_NOUNS.split())}"
+    name = given["name"] or _random_name()
     spec = service_spec(name, image, arguments, given)
     check_known_fields(client, spec)
     if main_of(spec):

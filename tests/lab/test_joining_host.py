@@ -95,12 +95,15 @@ def test_default_route_does_not_lead_into_an_internal_network_with_ipv6(cluster:
 def test_exception_in_the_set_up_of_a_network_is_shown_until_it_ends(cluster: Cluster) -> None:
     host, text = cluster.host("w1"), "internal error (JSONDecodeError"
     host.run("sh", "-c", BREAK_IP)
+    # The first set-up may still succeed, because not each one needs JSON from `ip`.
+    cluster.pyswarm("m1", "network", "create", "first")
+    create_on_worker(cluster, "first", "--network", "first")
+    wait_for_text(cluster, "w1", ("info",), f"cannot set up the networks; retrying: {text}")
     cluster.pyswarm("m1", "network", "create", "late")
     create_on_worker(cluster, "waiting", "--network", "late")
     status = task_with_error(cluster, "waiting")
     assert status["State"] == "preparing"
     assert status["Err"].startswith(f"this node cannot set up network late: {text}")
-    wait_for_text(cluster, "w1", ("info",), f"cannot set up the networks; retrying: {text}")
     wait_for_text(cluster, "m1", ("node", "inspect", "w1"), text)
     wait_for_text(cluster, "m1", ("service", "explain", "waiting"), text)
     host.run("umount", "--lazy", IP)

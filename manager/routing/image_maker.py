@@ -8,7 +8,6 @@ from contextlib import suppress
 from core import oci
 from core.clock import Clock
 from core.errors import PyswarmError
-from core.faults import keep_running
 from core.ids import new_id
 from core.images import KEY_BYTES
 from core.logs import logger
@@ -55,9 +54,6 @@ class RouterImageMaker:
 
     async def run(self) -> None:
         """Run until cancelled. Call this only on the leader."""
-        await keep_running("the making of the router's image", self._keep)
-
-    async def _keep(self) -> None:
         changed, now = asyncio.Event(), asyncio.get_running_loop().time
 
         def take(commit: Commit) -> None:

@@ -37,7 +37,7 @@ _FILES = ("word", "in/word", "/owned/word", "/new/word")
 _PROBE = r"""
 exec 2>&1
 id; pwd; umask; echo $HOME; grep CapEff /proc/self/status; cat /proc/self/oom_score_adj
-for path in / /dev/shm /run/secrets /a /work /work/deep /etc/hosts /etc/hostname /etc/resolv.conf "$@"; do
+for path in / /dev/shm /run/secrets /a /app /app/deep /etc/hosts /etc/hostname /etc/resolv.conf "$@"; do
     stat -c '%n %F %a %u:%g' $path 2>/dev/null || { echo $path is missing; continue; }
     awk -v path=$path '$5 == path { found = $6 } END { print path, "mount", found }' /proc/self/mountinfo |
         sed -E 's/,(rel|no)atime//'
@@ -94,7 +94,7 @@ def task_of(seed: int, folder: Path = Path("/sources")) -> Task:
         image=IMAGE,
         user=choose.choice(("", "", "1000", "1000:1001", "4711:77")),
         groups=choose.choice(((), ("1001", "5"))),
-        dir=choose.choice(("", "", "/work/deep", "/tmp", "/new/deep")),
+        dir=choose.choice(("", "", "/app/deep", "/tmp", "/new/deep")),
         read_only=choose.random() < 0.25,
         mounts=tuple(_mount(choose, path, folder / f"source-{seed}-{index}") for index, path in enumerate(targets)),
         secrets=choose.choice(((), (SecretReference("s1", "word", file),))),

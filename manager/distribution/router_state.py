@@ -23,7 +23,7 @@ PART = 4 << 20
 
 @dataclass(slots=True)
 class _Outdated:
-    """What the events of one log entry may have changed."""
+    """Collects the parts of the routers' state that one log entry may have changed."""
 
     specs: set[str] = field(default_factory=set)
     """The ids of services whose routes and servers are all computed again."""

@@ -37,7 +37,7 @@ class Direction(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """What this node knows about the packets from and to one partner."""
+    """Records whether probes pass from and to one partner."""
 
     incoming: Direction = Direction.UNKNOWN
     outgoing: Direction = Direction.UNKNOWN

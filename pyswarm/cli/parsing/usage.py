@@ -23,7 +23,16 @@ UNSUPPORTED_FLAGS: Mapping[str, frozenset[str]] = {
 }
 """Docker's flags that pyswarm lacks. The keys are the commands' names without `swarm`."""
 
-_OTHER_WORDS = {"node drain": "node update --availability drain NODE"}
+_OTHER_WORDS = {
+    "node drain": "node update --availability drain NODE",
+    "logs": "service logs SERVICE, or stack logs",
+    "ps": "service ps SERVICE, or stack ps",
+    **dict.fromkeys(("restart", "service restart", "stack restart"), "service update --force SERVICE"),
+    **dict.fromkeys(("stop", "service stop", "stack stop"), "service scale SERVICE=0"),
+    **dict.fromkeys(("up", "deploy", "stack up"), "stack deploy"),
+    **dict.fromkeys(("down", "stack down"), "stack rm STACK"),
+    **dict.fromkeys(("service exec", "stack exec"), "pyswarm exec SERVICE"),
+}
 """Commands that users guess, and the commands that do what they want."""
 
 _SIMILARITY = 0.7

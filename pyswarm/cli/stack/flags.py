@@ -12,7 +12,8 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.completion import complete_names
 from pyswarm.cli.parsing.options import POSITIVE_DURATION, Choice
 from pyswarm.cli.service.flags import quiet_progress_option
-from pyswarm.client.compose.load import Stack, load
+from pyswarm.client.compose.load import Stack, load, project_name
+from pyswarm.client.compose.project import NoProject
 from pyswarm.client.compose.repeats import once_each
 from pyswarm.client.compose.unsupported import check
 from pyswarm.client.deployment.options import DeployOptions
@@ -23,7 +24,32 @@ F = TypeVar("F", bound=Callable[..., Any])
 complete_stacks = complete_names(
     "/services", lambda service: filter(None, [(service["Spec"]["Labels"] or {}).get(STACK)])
 )
-stack_argument = click.argument("stack", shell_complete=complete_stacks)
+
+
+def default_stack(given: Mapping[str, Any]) -> str:
+    """Return the project's name as Compose finds it. `given` may have the values of the flags of `files_options`."""
+    paths = _paths(given)
+    if "-" in paths:
+        raise click.UsageError("name the stack: it has no default if the compose file is standard input")
+    try:
+        name = project_name(paths, os.environ, given.get("project_directory") or "", given.get("env_files", ()))
+    except NoProject:
+        raise click.UsageError("name the stack, or run the command in a folder that has a compose.yaml") from None
+    if not name:
+        raise click.UsageError("name the stack: the folder's name has no letter from a to z and no digit")
+    return name
+
+
+def _stack_or_default(ctx: click.Context, param: click.Parameter, stack: str | None) -> str | None:
+    # Click has already processed the flags that the command line has.
+    return default_stack(ctx.params) if stack is None and not ctx.resilient_parsing else stack
+
+
+stack_argument = click.argument("stack", required=False, callback=_stack_or_default, shell_complete=complete_stacks)
+
+
+def _paths(given: Mapping[str, Any]) -> list[str]:
+    return [path for text in given.get("files", ()) for path in text.split(",")]
 
 
 def files_options(command: F) -> F:
@@ -53,7 +79,7 @@ def files_options(command: F) -> F:
 
 def read_stack(given: Mapping[str, Any], name: str = "", interpolate: bool = True) -> Stack:
     """Return the stack for the values of the flags that `files_options` adds. Print warnings to standard error."""
-    paths = [path for text in given["files"] for path in text.split(",")]
+    paths = _paths(given)
     stack = load(
         paths,
         os.environ,

@@ -18,7 +18,7 @@ from pyswarm.client.compose.sidecars import Attached, find_sidecars
 from pyswarm.client.compose.start_order import add_linked_services, in_start_order, settle_dependencies
 from pyswarm.client.compose.templates import escape_foreign_templates
 
-__all__ = ["SECTIONS", "Stack", "load"]
+__all__ = ["SECTIONS", "Stack", "load", "project_name"]
 
 _PROFILES = "COMPOSE_PROFILES"
 
@@ -102,6 +102,11 @@ def load(
     warnings += _unset_variables(reader.missing)
     stack.warnings = list(dict.fromkeys(warnings))
     return stack
+
+
+def project_name(paths: Sequence[str], environment: Mapping[str, str], directory: str, env_files: Sequence[str]) -> str:
+    """Return the variable COMPOSE_PROJECT_NAME, or else the files' key `name`, or else the name of the folder."""
+    return Reader("", True, "", []).project_name(find_project(paths, environment, directory, env_files, []))
 
 
 def _unset_variables(places: Mapping[str, Place]) -> Iterator[str]:

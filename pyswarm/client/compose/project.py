@@ -20,6 +20,10 @@ _OVERRIDES = (
 )
 
 
+class NoProject(InvalidArgument):
+    """No compose file is named, and none was found."""
+
+
 class Project(NamedTuple):
     paths: Sequence[str]
     folder: Path
@@ -123,6 +127,4 @@ def _standard_files(start: Path, warnings: list[str]) -> list[str]:
             elif folder != start:
                 warnings.append(f"using {' and '.join(chosen)}")
             return chosen
-    raise InvalidArgument(
-        "specify a Compose file (with --compose-file): this folder and those above have no compose.yaml"
-    )
+    raise NoProject("specify a Compose file (with --compose-file): this folder and those above have no compose.yaml")

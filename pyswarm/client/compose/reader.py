@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from core.errors import InvalidArgument
 from pyswarm.client.compose.document import NOT_COMPOSE, Document, KeyPath, Place, StackError, Table, parse, text_of
-from pyswarm.client.compose.interpolation import Interpolation
+from pyswarm.client.compose.interpolation import PROJECT_NAME, Interpolation
 from pyswarm.client.compose.merge import cleared, merged, merged_files, without_repeats
 from pyswarm.client.compose.normal import normal_definition, normal_service, without_empty_values
 from pyswarm.client.compose.project import Project, Source, read_file, with_dot_env, with_env_files
@@ -47,8 +47,8 @@ class Reader:
 
     def read(self, project: Project, is_main: bool = True) -> Table:
         """Return the merged contents of the project's files, in their long forms. Raises InvalidArgument."""
-        files = [self._parse(path, project.folder, project.variables) for path in project.paths]
-        self._project_name = self._project_name or self._name_in(files) or _normal_name(project.folder.name)
+        files = self._parse_all(project)
+        self._project_name = self._project_name or self._name_of(project, files)
         result = Table(files[0].documents[0].content.place)
         if is_main and not any(document.content for file in files for document in file.documents):
             raise StackError(result.place, "", NOT_COMPOSE)
@@ -61,6 +61,13 @@ class Reader:
                 service["build"] = service["build"].without()
                 service["build"].put("context", str(project.folder))
         return result
+
+    def project_name(self, project: Project) -> str:
+        """Return the name that Compose gives the project. It is empty if the folder's name has no valid character."""
+        return self._name_of(project, self._parse_all(project))
+
+    def _parse_all(self, project: Project) -> list[_File]:
+        return [self._parse(path, project.folder, project.variables) for path in project.paths]
 
     def _parse(self, path: str, folder: Path, variables: Mapping[str, str]) -> _File:
         self._count += 1
@@ -75,14 +82,14 @@ class Reader:
         self.sources[shown(path)] = source = Source(folder, variables, readings)
         return _File(source, documents)
 
-    def _name_in(self, files: Sequence[_File]) -> str:
+    def _name_of(self, project: Project, files: Sequence[_File]) -> str:
         name = ""
         for source, documents in files:
             for content, _ in documents:
                 if self._interpolate and isinstance(content.get("name"), str):
                     interpolation = Interpolation(source.variables, Readings())
                     name = text_of(interpolation.apply(content["name"], content.places["name"], "name")) or name
-        return _normal_name(name)
+        return project.variables.get(PROJECT_NAME) or _normal_name(name) or _normal_name(project.folder.name)
 
     def _interpolated(self, document: Document, source: Source) -> Document:
         if not self._interpolate:

@@ -1,5 +1,7 @@
 """Looks up nodes, networks and the objects of a stack."""
 
+from collections.abc import Mapping
+
 from core.labels import STACK
 from core.sidecars import SIDECAR_OF
 from pyswarm.client.connection import Client, Json
@@ -47,6 +49,10 @@ def services_of(client: Client, stack: str) -> list[Json]:
 
 def services_by_name(client: Client, stack: str) -> dict[str, Json]:
     return {service["Spec"]["Name"]: service for service in objects_of(client, "services", stack)}
+
+
+def specs_of(services: Mapping[str, Json]) -> dict[str, Json]:
+    return {name: service["Spec"] for name, service in services.items()}
 
 
 def sidecars_of(client: Client, main: str) -> list[str]:

@@ -1,6 +1,6 @@
 """Reads from the API's specs which services are cron jobs, autoscaled or sidecars. This module does no I/O."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from core.autoscale import kept_replicas, valid_autoscale
 from core.cron import CRON
@@ -11,6 +11,12 @@ from pyswarm.client.stopping import is_job
 
 def is_cron_job(spec: Json) -> bool:
     return CRON in (spec.get("Labels") or {}) and is_job(spec)
+
+
+def awaited_to_complete(specs: Iterable[Json]) -> set[str]:
+    """Return the names of the services whose successful end one of `specs` awaits, such as migrations."""
+    awaited = (item for spec in specs for item in spec.get("DependsOn") or ())
+    return {item["Service"] for item in awaited if item["Condition"] == "service_completed_successfully"}
 
 
 def main_of(spec: Json) -> str:

@@ -8,7 +8,7 @@ from pyswarm.cli.service.flags import detach_option
 from pyswarm.cli.stack.flags import stack_argument, wait_options
 from pyswarm.cli.volume.notes import print_problems_of
 from pyswarm.client.connection import Client
-from pyswarm.client.deployment.rollback import roll_back_stack
+from pyswarm.client.deployment.direct.rollback import roll_back_stack
 from pyswarm.client.lookups import services_by_name
 
 

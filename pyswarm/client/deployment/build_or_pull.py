@@ -13,7 +13,7 @@ from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.images import registry_path
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.sending import image_of
+from pyswarm.client.deployment.stack_images import image_of
 from pyswarm.client.errors import ApiError, unless_not_found
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.inputs import dockerfile_of

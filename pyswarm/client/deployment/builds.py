@@ -15,7 +15,7 @@ from pyswarm.client.deployment.build_or_pull import built_services, named_image
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.sending import image_of
+from pyswarm.client.deployment.stack_images import image_of
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.formatting import tagged_image_name
 from pyswarm.client.images.building import Building

@@ -1,87 +1,33 @@
-"""Deploys a stack, and returns to its earlier state if the deployment fails."""
+"""Deploys a stack."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
 
-from core.errors import PyswarmError
-from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.builds import StackBuilds
-from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
-from pyswarm.client.deployment.history import Specs, read_record, recorded_deployment, specs_of, write_record
+from pyswarm.client.deployment.desired import DesiredStack
+from pyswarm.client.deployment.direct.deploy import deploy_directly
 from pyswarm.client.deployment.options import DeployOptions
-from pyswarm.client.deployment.removal import SUPPORTING_COLLECTIONS, remove_objects
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.rollback import plan_restoration, restore, wait_until_restored
-from pyswarm.client.deployment.routes import removed_routes
-from pyswarm.client.deployment.sending import Headers, prepare_services, send_services
-from pyswarm.client.deployment.service_waiting import report_schedules
-from pyswarm.client.deployment.waiting import wait_for_services
-from pyswarm.client.errors import OperationFailed, fail_if
-from pyswarm.client.lookups import name_of, network_names, objects_of, services_by_name
-from pyswarm.client.progress.stack import ServiceProgress
+from pyswarm.client.deployment.stack_images import prepare_services
+from pyswarm.client.lookups import services_by_name
 from pyswarm.client.project_files.upload import store_archive
-from pyswarm.client.stopping import is_job
-from pyswarm.client.workloads import is_cron_job, main_of, with_kept_count
 from pyswarm.common.rights import gained_rights
-from pyswarm.common.spec_changes import changes, other_versions
 
 
 def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> None:
-    """Create and update the stack's objects, and store its earlier state for a rollback.
+    """Build and store what the services need, and change the stack.
 
     Raise OperationFailed if a change fails or the services do not come up. The message says which state the stack has.
     """
-    stack, may_undo = desired.name, options.rollback_on_failure
     builds = StackBuilds(client, desired, options, reporter)
     builds.run()
     for archive in desired.copied.archives:
         store_archive(client, archive, reporter.start_progress())
-    before = services_by_name(client, stack)
-    former = read_record(client, stack)
-    known = {collection: _names(client, collection, stack) for collection in SUPPORTING_COLLECTIONS} if may_undo else {}
+    before = services_by_name(client, desired.name)
     headers = prepare_services(client, desired.services, before, builds.services, options, reporter)
     _warn_of_rights(desired, before, reporter)
-    earlier: Specs = {}
-    try:
-        _create_objects(client, desired, reporter)
-        earlier = _earlier_specs(client, desired, before, options.prune)
-        with recorded_deployment(client, stack, before, former, earlier):
-            _report_removed_routes(desired, earlier, reporter)
-            fail_if(
-                remove_objects(
-                    client, "services", _obsolete_services(desired, before) if options.prune else [], reporter
-                )
-            )
-            needs_no_update = before.keys() - earlier.keys() - _affected_without_change(before, headers)
-            send_services(client, desired.services, before, headers, reporter, unchanged=needs_no_update)
-            if any(map(is_cron_job, desired.services)):
-                report_schedules(objects_of(client, "services", stack), reporter)
-            if options.wait:
-                services = [ServiceProgress(item["Name"], before.get(item["Name"])) for item in desired.services]
-                has_ended = wait_for_services(client, stack, services, reporter, options.timeout)
-                if may_undo and earlier and not has_ended:
-                    advice = _how_to_undo(stack, bool(before))
-                    reporter.info(f"--rollback-on-failure no longer applies. If the services do not come up, {advice}")
-    except PyswarmError as error:
-        hints = "".join(f"\n{hint}" for hint in builds.hints)
-        if not may_undo and (former is None or former.is_finished) and _has_specs(client, stack, before):
-            advice = "All services have the specs from before this deployment. Correct the cause and deploy again"
-            raise OperationFailed(f"{error.message}\n{advice}{hints}") from None
-        with _advice_in_errors(stack, bool(before), hints):
-            if not may_undo:
-                raise
-            reporter.warn(f"{error.message}\nReturning to the earlier state of {stack}.")
-            _undo(client, stack, earlier, before, known, options, reporter)
-            write_record(client, stack, former)
-        end = "its earlier state is back" if before else "all its new objects are removed"
-        raise OperationFailed(f"{stack} was not deployed: {end}{hints}") from None
-
-
-def _has_specs(client: Client, stack: str, services: Mapping[str, Json]) -> bool:
-    """Return whether the stack is known to have exactly these services, and at least one."""
-    with suppress(PyswarmError):
-        return bool(services) and specs_of(services_by_name(client, stack)) == specs_of(services)
-    return False
+    hints = "".join(f"\n{hint}" for hint in builds.hints)
+    deploy_directly(client, desired, before, headers, hints, options, reporter)
 
 
 def _warn_of_rights(desired: DesiredStack, existing: Mapping[str, Json], reporter: Reporter) -> None:
@@ -94,117 +40,3 @@ def _warn_of_rights(desired: DesiredStack, existing: Mapping[str, Json], reporte
         heading = "! WARNING: these services gain access to their nodes, beyond that of a usual container:"
         rule = "!" * len(heading)
         reporter.warn("\n".join(["", rule, heading, *lines, rule, ""]))
-
-
-def _report_removed_routes(desired: DesiredStack, earlier: Specs, reporter: Reporter) -> None:
-    """Report the routes that the stack loses. A route that moves to another service is not lost."""
-    for key, name in removed_routes(filter(None, earlier.values()), desired.services).items():
-        reporter.info(f"Removing route {key} of service {name}")
-
-
-def _how_to_undo(stack: str, existed: bool) -> str:
-    """Return advice for undoing a deployment. `existed` is whether the stack had services before."""
-    undo = "return to the earlier state: pyswarm stack rollback" if existed else "remove the stack: pyswarm stack rm"
-    return f"{undo} {stack}"
-
-
-@contextmanager
-def _advice_in_errors(stack: str, existed: bool, hints: str) -> Iterator[None]:
-    try:
-        yield
-    except PyswarmError as error:
-        advice = _how_to_undo(stack, existed)
-        raise OperationFailed(
-            f"{error.message}\nThe changes so far stay in the cluster. Correct the cause and deploy again, or {advice}"
-            + hints
-        ) from None
-
-
-def _undo(
-    client: Client,
-    stack: str,
-    earlier: Specs,
-    before: Mapping[str, Json],
-    known: Mapping[str, Collection[str]],
-    options: DeployOptions,
-    reporter: Reporter,
-) -> None:
-    """Restore the services' `earlier` specs. Remove the networks, secrets and configs that are not in `known`."""
-    restore(client, plan_restoration(client, stack, earlier, options.with_registry_auth, reporter), reporter)
-    wait_until_restored(client, stack, earlier, before, reporter)
-    for collection in SUPPORTING_COLLECTIONS:
-        new = [item for item in objects_of(client, collection, stack) if name_of(item) not in known[collection]]
-        fail_if(remove_objects(client, collection, new, reporter))
-
-
-def _names(client: Client, collection: str, stack: str) -> set[str]:
-    return {name_of(item) for item in objects_of(client, collection, stack)}
-
-
-def _create_objects(client: Client, desired: DesiredStack, reporter: Reporter) -> None:
-    """Create the networks, secrets and configs. Add the ids of the secrets and configs to the services."""
-    _create_networks(client, desired, reporter)
-    ids = {noun: _write_files(client, noun, desired.files[noun], reporter) for noun in NOUNS}
-    for service in desired.services:
-        add_ids(service, lambda noun, item: ids[noun][item])
-
-
-def _earlier_specs(client: Client, desired: DesiredStack, existing: Mapping[str, Json], prune: bool) -> Specs:
-    """Return the present spec of each service that the deployment changes or removes, and None for each new service."""
-    networks = network_names(client) if existing else {}
-    specs = {}
-    for service in desired.services:
-        name = service["Name"]
-        spec = existing[name]["Spec"] if name in existing else None
-        if spec is None or changes(spec, with_kept_count(service, spec), networks) or other_versions(spec, service):
-            specs[name] = spec
-    removed = _obsolete_services(desired, existing) if prune else []
-    return specs | {service["Spec"]["Name"]: service["Spec"] for service in removed}
-
-
-def _affected_without_change(existing: Mapping[str, Json], headers: Mapping[str, Headers]) -> set[str]:
-    """Return the names of the services for which an update with the same spec has an effect.
-
-    Such an update runs a job without a schedule again, resumes a paused update, or stores a registry's credentials.
-    """
-    return {
-        name
-        for name, service in existing.items()
-        if headers.get(name)
-        or (is_job(service["Spec"]) and "Cron" not in service and not main_of(service["Spec"]))
-        or (service.get("UpdateStatus") or {}).get("State") in ("paused", "rollback_paused")
-    }
-
-
-def _obsolete_services(desired: DesiredStack, existing: Mapping[str, Json]) -> list[Json]:
-    """Return the stack's services that are no longer in the files."""
-    names = {service["Name"] for service in desired.services}
-    return [service for name, service in existing.items() if name not in names]
-
-
-def _create_networks(client: Client, desired: DesiredStack, reporter: Reporter) -> None:
-    existing = {network["Name"] for network in objects_of(client, "networks", desired.name)}
-    for network in desired.networks:
-        if network["Name"] not in existing:
-            reporter.info(f"Creating network {network['Name']}")
-            client.post("/networks/create", network)
-
-
-def _write_files(client: Client, noun: str, bodies: Sequence[Json], reporter: Reporter) -> dict[str, str]:
-    """Create the secrets or configs, or new versions of them if their data has changed.
-
-    The services keep the old versions for now. `send_services` later changes each service in one update. Return a dict
-    that maps the names of all secrets or configs in the cluster to their IDs.
-    """
-    ids = {item["Spec"]["Name"]: item["ID"] for item in client.get(f"/{noun}s")}
-    for body in bodies:
-        name = body["Name"]
-        if name not in ids:
-            reporter.info(f"Creating {noun} {name}")
-            ids[name] = client.post(f"/{noun}s/create", body)["ID"]
-            continue
-        before, new = ids[name], {"Data": body["Data"], "KeepServices": True}
-        ids[name] = client.post(f"/pyswarm{path_to(f'/{noun}s', name)}/versions", new)["ID"]
-        if ids[name] != before:
-            reporter.info(f"Updating {noun} {name}")
-    return ids

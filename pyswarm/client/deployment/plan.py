@@ -7,11 +7,10 @@ from core.sidecars import SHARES
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
-from pyswarm.client.deployment.history import specs_of
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.sending import prepare_services
-from pyswarm.client.lookups import network_names, objects_of, services_by_name
+from pyswarm.client.deployment.stack_images import prepare_services
+from pyswarm.client.lookups import network_names, objects_of, services_by_name, specs_of
 from pyswarm.client.stopping import is_job, resumed
 from pyswarm.client.texts.canary import planned_steps
 from pyswarm.client.texts.workloads import planned_effect, planned_role

@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.images import registry_path
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.sending import image_of, registry_headers
 from pyswarm.client.deployment.service_calls import send_update
+from pyswarm.client.deployment.stack_images import image_of, registry_headers
 from pyswarm.client.errors import DAEMON_PREFIX, ApiError, OperationFailed
 from pyswarm.client.migration.clusters import Clusters, read_state
 from pyswarm.client.migration.copies import NOUNS, SOURCE_LABEL, files_of, network_body, origin, translated

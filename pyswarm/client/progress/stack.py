@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from pyswarm.client.connection import Json
+from pyswarm.client.formatting import seconds_of
 from pyswarm.client.progress.convergence import Convergence
 from pyswarm.client.progress.job import JobProgress
 from pyswarm.client.progress.report import MAX_IDLE_POLLS, Line, Report
@@ -15,18 +16,21 @@ from pyswarm.client.texts.findings import attention
 from pyswarm.client.workloads import main_of
 
 _ROLLED_BACK = "rollback_completed"
+_ONE_SHOT_TRIES = 3
 
 
 @dataclass
 class ServiceProgress:
     """Progress of one service. `before` is the service before the change; None if the service is new.
 
-    If the user has requested a rollback (`is_rollback`), a rollback is no failure.
+    If the user has requested a rollback (`is_rollback`), a rollback is no failure. A service with `is_one_shot` is done
+    only when its tasks have ended with exit code 0.
     """
 
     name: str
     before: Json | None = None
     is_rollback: bool = False
+    is_one_shot: bool = False
     done: bool = field(default=False, init=False)
     error: str = field(default="", init=False)
     text: str = field(default="", init=False)
@@ -36,6 +40,8 @@ class ServiceProgress:
     canary_seen_at: float = field(default=0.0, init=False)
     """When the service was last seen with a canary, in seconds of a monotonic clock; 0 if never."""
     _wait: Convergence | JobProgress | None = field(default=None, init=False)
+    _is_open: bool = field(default=False, init=False)
+    """Whether the service is a one-shot that has not completed."""
     _blocked_polls: int = field(default=0, init=False)
     """The number of successive polls with an obstacle. The service fails only at MAX_IDLE_POLLS, because an obstacle
     may go away."""
@@ -43,7 +49,7 @@ class ServiceProgress:
     @property
     def is_up(self) -> bool:
         """Whether all tasks run, or the job is complete."""
-        return self._wait is not None and self._wait.converged and not self.error
+        return self._wait is not None and self._wait.converged and not self.error and not self._is_open
 
     def line(self, service: Json, tasks: Sequence[Json], nodes: Sequence[Json], now: float) -> Line:
         """Update the progress, and return the line to show. `now` is in seconds of a monotonic clock."""
@@ -52,7 +58,12 @@ class ServiceProgress:
             return Line(self.name, self.text)
         if self._wait is None:
             self._wait = JobProgress() if "JobStatus" in service else Convergence(self.name, self.before)
-        report = self.verification.checked(self._wait.report(service, tasks, nodes, now), now)
+        report = self._wait.report(service, tasks, nodes, now)
+        is_open = self.is_one_shot and "JobStatus" not in service and not _has_completed(tasks)
+        if is_open:
+            report = Report(report.lines, error=report.error or _repeated_failure(tasks))
+        report = self.verification.checked(report, now)
+        self._is_open = is_open
         self.canary_seen_at = now if "Canary" in service else self.canary_seen_at
         obstacle = service.get("Blocked", "") or (self._new_error(service) if report.done else "")
         self._blocked_polls = self._blocked_polls + 1 if obstacle else 0
@@ -71,6 +82,8 @@ class ServiceProgress:
             return "complete" if isinstance(self._wait, JobProgress) else "converged"
         if obstacle:
             return obstacle
+        if self._is_open:
+            return f"{report.summary}, waiting for it to complete"
         if self.is_up and self.verification.awaited_route:
             return f"{report.summary}, waiting for {self.verification.awaited_route}"
         if self._wait is not None and self._wait.converged:
@@ -90,6 +103,19 @@ class ServiceProgress:
         known = ((self.before or {}).get("UpdateStatus") or {}).get("StartedAt")
         is_new = status.get("State") == _ROLLED_BACK and status.get("StartedAt") != known
         return "the update was rolled back" if is_new and not self.is_rollback else ""
+
+
+def _has_completed(tasks: Sequence[Json]) -> bool:
+    """Return whether the newest task of each slot or node has ended with exit code 0."""
+    by_age = sorted(tasks, key=lambda task: seconds_of(task["CreatedAt"]))
+    newest = {task.get("Slot") or task.get("NodeID"): task["Status"]["State"] for task in by_age}
+    return set(newest.values()) <= {"complete"}
+
+
+def _repeated_failure(tasks: Sequence[Json]) -> str:
+    """Return an error if the tasks of a one-shot have failed too often; else an empty string."""
+    errors = [task["Status"].get("Err", "") for task in tasks if task["Status"]["State"] == "failed"]
+    return f"failed {len(errors)} times: {errors[-1]}" if len(errors) >= _ONE_SHOT_TRIES else ""
 
 
 def _runs_later(service: Json) -> str:

@@ -109,3 +109,25 @@ def test_report_fails_if_a_service_was_removed():
     services = [ServiceProgress("web"), ServiceProgress("db")]
     report = report_of(services, {"web": service()}, [task("running")], NODES, 0)
     assert (report.done, report.error) == (False, "db: the service was removed")
+
+
+def one_shot() -> dict[str, Any]:
+    found = service()
+    found["Spec"]["TaskTemplate"] = {"RestartPolicy": {"Condition": "on-failure"}}
+    return found
+
+
+def test_one_shot_is_done_only_when_it_has_completed():
+    progress = ServiceProgress("web", is_one_shot=True)
+    assert last_line(progress, one_shot(), [task("running")], 99) == "1 out of 1 tasks, waiting for it to complete"
+    assert not progress.done
+    last_line(progress, one_shot(), [task("complete", "shutdown")])
+    assert (progress.done, progress.error) == (True, "")
+
+
+def test_one_shot_fails_at_its_third_failure():
+    progress, failed = ServiceProgress("web", is_one_shot=True), task("failed", "shutdown", "exit (1)")
+    last_line(progress, one_shot(), [failed, failed, task("running")])
+    assert not progress.error
+    last_line(progress, one_shot(), [failed, failed, failed, task("running")])
+    assert progress.error == "failed 3 times: exit (1)"

@@ -4,23 +4,21 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.deployment.history import Record, Specs, leaves_services, read_record, specs_of, write_record
+from pyswarm.client.deployment.direct.history import Record, Specs, leaves_services, read_record, write_record
+from pyswarm.client.deployment.direct.sending import (
+    description,
+    is_same_spec,
+    send_services,
+)
+from pyswarm.client.deployment.direct.waiting import wait_for_services
 from pyswarm.client.deployment.plan import lines_for
 from pyswarm.client.deployment.port_order import port_holders
 from pyswarm.client.deployment.removal import remove_objects
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import check_routes
-from pyswarm.client.deployment.sending import (
-    Headers,
-    description,
-    image_of,
-    is_same_spec,
-    registry_headers,
-    send_services,
-)
-from pyswarm.client.deployment.waiting import wait_for_services
+from pyswarm.client.deployment.stack_images import Headers, image_of, registry_headers
 from pyswarm.client.errors import OperationFailed, fail_if, unless_not_found
-from pyswarm.client.lookups import network_names, services_by_name, services_of
+from pyswarm.client.lookups import network_names, services_by_name, services_of, specs_of
 from pyswarm.client.progress.convergence import PAUSED
 from pyswarm.client.progress.stack import ServiceProgress
 from pyswarm.client.workloads import group_of, with_kept_count

@@ -15,7 +15,7 @@ from core.errors import PyswarmError
 from core.labels import STACK_RECORD
 from pyswarm.client.compose.names import labelled
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.lookups import objects_of, services_by_name
+from pyswarm.client.lookups import objects_of, services_by_name, specs_of
 from pyswarm.client.retry import with_retries
 
 _MAX_NAME = 64
@@ -71,10 +71,6 @@ def leaves_services(existing: Mapping[str, Json], specs: Specs) -> bool:
     If none of the stack's services existed before the change, the rollback removes all services.
     """
     return any({**specs_of(existing), **specs}.values())
-
-
-def specs_of(services: Mapping[str, Json]) -> dict[str, Json]:
-    return {name: service["Spec"] for name, service in services.items()}
 
 
 def read_record(client: Client, stack: str) -> Record | None:

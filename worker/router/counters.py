@@ -72,17 +72,20 @@ def rows_of(tables: str) -> dict[tuple[int, str], Row]:
 def increase(key: TrafficKey, old: Row, new: Row) -> RouteTraffic:
     """Return the traffic between two readings of a row.
 
-    HAProxy often counts a response error or an abort twice if no response has begun, and otherwise once.
+    HAProxy often counts a response error or an abort twice if no response has begun, and otherwise once. Version 2.6
+    counts nothing if it passes a task's closed connection on to the client, so such a request is only unanswered.
     """
     more = Counts(*(max(0, b - a) for a, b in zip(old.counts, new.counts, strict=True)))
     counted = more.response_errors + more.aborts
     unanswered = min(more.unanswered, counted)
     failed = round(unanswered * more.response_errors / max(counted, 1))
     aborted = unanswered - failed
-    server_errors = more.server_errors + max(failed, more.response_errors - failed)
+    # Each request that was in flight at the old reading may have lowered `unanswered` there, or was counted before it.
+    dropped = max(0, more.unanswered - counted - old.in_flight)
+    server_errors = more.server_errors + dropped + max(failed, more.response_errors - failed)
     return RouteTraffic(
         *key,
-        requests=max(more.requests + failed, server_errors),
+        requests=max(more.requests + dropped + failed, server_errors),
         client_errors=more.client_errors,
         server_errors=server_errors,
         failed_connections=more.failed_connections,

@@ -87,6 +87,15 @@ async def test_get_that_ends_a_canary_is_one_error(node: RouterNode, haproxy: HA
     assert await node.totals("web", is_canary=True) == {"requests": 4, "server_errors": 2}
 
 
+@VERSIONS
+@pytest.mark.parametrize("end", ["/close", "/reset"])
+async def test_each_get_that_a_task_drops_is_an_error_also_if_the_client_repeats_it(node, haproxy, shop, version, end):
+    await node.apply(service("web", [ROUTE], shop.backend), certificates=[certificate("a.test")])
+    await statuses(haproxy, ["/", end], version)
+    await eventually("the reports", lambda: sum(part.server_errors for part in node.traffic) >= len(shop.orders))
+    assert await node.totals("web") == {"requests": 1 + len(shop.orders), "server_errors": len(shop.orders)}
+
+
 async def test_response_that_breaks_off_is_one_error(node: RouterNode, haproxy: HAProxy, shop: Shop):
     await node.apply(service("web", [ROUTE], shop.backend), certificates=[certificate("a.test")])
     await statuses(haproxy, ["/half"] * 4, "-XPOST")

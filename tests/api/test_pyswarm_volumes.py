@@ -354,13 +354,14 @@ async def test_backup_that_other_nodes_cannot_read_is_not_called_a_backup(pyswar
     assert " Readable:\tonly by w1\n" in (await pyswarm("volume", "inspect", "--pretty", "shop_data")).stdout
 
 
-@pytest.mark.parametrize("line", ["typo --target nas", "shop_data --as trial"])
-async def test_failed_restore_leaves_no_new_volume(pyswarm, nodes, line):
+@pytest.mark.parametrize("line", ["typo --target nas", "shop_data --as trial", "shop_data --from 4f2a81c9"])
+async def test_failed_restore_leaves_no_new_volume_and_no_warning(pyswarm, nodes, line):
     await add_backups(pyswarm)
     await nodes.follow_orders(3)
     done = await nodes.run(f"volume restore {line}", error="wrong password")
     assert (done.exit, "wrong password" in done.stderr) == (1, True), done.stderr
     assert (await pyswarm("volume", "ls", "-q")).stdout == "shop_data\n"
+    assert "Transfer" not in (await pyswarm("volume", "inspect", "shop_data")).stdout
 
 
 async def test_failed_restore_that_nobody_waits_for_is_listed_until_it_is_cancelled(pyswarm, nodes):

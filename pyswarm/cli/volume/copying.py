@@ -129,8 +129,11 @@ def restore(
 
 
 def _dismiss_failure(client: Client, started: Json) -> None:
-    """Let the cluster delete a volume that only this failed restore has created. The command prints the error."""
+    """End the warning about a failure that this command prints, and delete a volume that only the restore created.
+
+    A new volume stays if a service mounts it, because that service would start without data.
+    """
     volume = find_volume(client, started["Name"])
-    transfer = volume.get("Transfer", {}) if volume and not (volume["NodeID"] or volume["Services"]) else {}
+    transfer = volume.get("Transfer", {}) if volume and (volume["NodeID"] or not volume["Services"]) else {}
     if (transfer.get("ID"), transfer.get("Step")) == (started["Transfer"]["ID"], "failed"):
         send(client, started["Name"], "cancel")

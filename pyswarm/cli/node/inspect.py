@@ -63,10 +63,10 @@ def pretty_node(found: Json) -> Iterator[str]:
     if version := description.get("PyswarmVersion"):
         yield f"Pyswarm Version:\t{version}"
     yield from _engine(description.get("Engine") or {})
-    if tls := description.get("TLSInfo"):
-        yield f"TLS Info:\n TrustRoot:\n{tls['TrustRoot']}"
-        yield f" Issuer Subject:\t{tls['CertIssuerSubject']}"
-        yield f" Issuer Public Key:\t{tls['CertIssuerPublicKey']}"
+    if tls := description.get("TLSInfo"):  # during a rotation, it may lack the root or the issuer
+        yield f"TLS Info:\n TrustRoot:\n{tls.get('TrustRoot', '')}"
+        yield f" Issuer Subject:\t{tls.get('CertIssuerSubject', '')}"
+        yield f" Issuer Public Key:\t{tls.get('CertIssuerPublicKey', '')}"
 
 
 def _machine(description: Json) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import socket
 import ssl
 import subprocess
 import tempfile
@@ -18,8 +19,10 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from core.model import AcmeSettings
 from identity.keys import key_pem, new_key
+from pyswarm.tools.dev import Host
 from tests.support.lab import accepts
 from tests.support.ports import free_port
+from tests.support.routes import wait_for_status
 from tests.support.waiting import wait_for
 
 PROGRAMS = ("pebble", "pebble-challtestsrv")
@@ -136,6 +139,22 @@ def run_pebble(
             wait_for(f"pebble listens on port {port}", lambda port=port: accepts(address, port))
         pebble.save_root()
         yield pebble
+
+
+def served(host: Host, name: str, pebble: Pebble) -> str:
+    """Return the serial number of the verified certificate."""
+    context = ssl.create_default_context(cafile=pebble.root)
+    with (
+        socket.create_connection((host.address, 443), timeout=10) as plain,
+        context.wrap_socket(plain, server_hostname=name) as connection,
+    ):
+        return str(connection.getpeercert()["serialNumber"])
+
+
+def serial_numbers(hosts: list[Host], name: str, pebble: Pebble) -> set[str]:
+    for host in hosts:
+        wait_for_status(host, f"https://{name}/", ca=pebble.root)
+    return {served(host, name, pebble) for host in hosts}
 
 
 def server_certificate(address: str) -> tuple[bytes, bytes]:

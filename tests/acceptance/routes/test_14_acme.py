@@ -1,8 +1,6 @@
 """Certificates from pebble: through each host, across a change of leader, with wrong DNS, renewed, and wildcards."""
 
 import shlex
-import socket
-import ssl
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -15,7 +13,7 @@ import pytest
 
 from pyswarm.tools.dev import Host
 from tests.support.lab import CONFIG, SLOW_HEARTBEAT, Cluster, ignoring_errors, new_hosts
-from tests.support.pebble import Pebble, run_pebble
+from tests.support.pebble import Pebble, run_pebble, serial_numbers, served
 from tests.support.routes import create_backend, curl, wait_for_status
 from tests.support.waiting import wait_for
 
@@ -44,22 +42,6 @@ def authority(cluster: Cluster, *flags: str, lifetime: int = 90 * 86400) -> Iter
 
 def add_route(cluster: Cluster, host: str, *flags: str, check: bool = True) -> str:
     return cluster.pyswarm("m1", "service", "update", *flags, f"--route-add=host={host},port=80", "web", check=check)
-
-
-def served(host: Host, name: str, pebble: Pebble) -> str:
-    """Return the serial number of the verified certificate."""
-    context = ssl.create_default_context(cafile=pebble.root)
-    with (
-        socket.create_connection((host.address, 443), timeout=10) as plain,
-        context.wrap_socket(plain, server_hostname=name) as connection,
-    ):
-        return str(connection.getpeercert()["serialNumber"])
-
-
-def serial_numbers(hosts: list[Host], name: str, pebble: Pebble) -> set[str]:
-    for host in hosts:
-        wait_for_status(host, f"https://{name}/", ca=pebble.root)
-    return {served(host, name, pebble) for host in hosts}
 
 
 def power_on(cluster: Cluster, host: Host) -> None:

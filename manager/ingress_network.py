@@ -3,7 +3,7 @@
 from hashlib import sha256
 
 from core.ids import ID_LENGTH, base36
-from core.model import Network, NetworkSpec, Service, Task, TaskSpec
+from core.model import Binding, Network, NetworkSpec, PublishMode, Service, Task, TaskSpec
 from core.routes import SINCE as ROUTES_SINCE
 from core.routes import is_router, valid_routes
 from manager.encryption import with_default_encryption
@@ -11,6 +11,11 @@ from manager.store import Transaction, View
 
 NETWORKS_SINCE = 3
 """The first feature level (core.levels) with networks."""
+
+
+def ingress_bindings(service: Service) -> set[Binding]:
+    """Return the ports that the service publishes on every node."""
+    return {port.binding for port in service.endpoint.ports if port.publish_mode is PublishMode.INGRESS}
 
 
 def create_ingress_network(tx: Transaction, network_id: str) -> None:

@@ -29,8 +29,8 @@ from core.model import (
 )
 from core.model.autoscale import AutoscaleStatus
 from core.model.traffic import NO_REPORTS, RoutingStatus
-from manager.control.counts import TaskCounts
-from manager.control.findings import Finding
+from manager.diagnosis import Finding
+from manager.diagnosis.counts import TaskCounts
 from manager.store import Kind, View
 from manager.watch import Changes, Selector
 

@@ -47,15 +47,10 @@ from manager.control import cluster as clusters
 from manager.control import nodes, router, secrets_and_configs, services
 from manager.control.api import NO_ROTATIONS, Filters, K, Rotations, State
 from manager.control.canaries import promote_service
-from manager.control.counts import KnownCounts, TaskCounts
-from manager.control.encryption_problems import with_encryption_problems
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
-from manager.control.findings import Finding, RouteCheck, in_order, of_service, of_task
-from manager.control.findings.autoscaling import of_autoscaler
 from manager.control.kinds import CONTROLLED, select, writes_of
 from manager.control.lookup import find_newest_task, find_node, find_service
 from manager.control.names import name_for
-from manager.control.overlaps import with_overlaps
 from manager.control.port_errors import PortErrors
 from manager.control.references import versions_of
 from manager.control.routes import check_stack_routes
@@ -67,6 +62,11 @@ from manager.control.validation import (
     validate_service_spec,
 )
 from manager.control.validation.checks import check_size
+from manager.diagnosis import Finding, RouteCheck, in_order, of_service, of_task
+from manager.diagnosis.autoscaling import of_autoscaler
+from manager.diagnosis.counts import KnownCounts, TaskCounts
+from manager.diagnosis.encryption_problems import with_encryption_problems
+from manager.diagnosis.overlaps import with_overlaps
 from manager.images import catalog
 from manager.replicator import Replicator
 from manager.routing.image import lacks_image

@@ -16,9 +16,11 @@ from core.model import (
     Task,
 )
 from manager.control import services
-from manager.control.findings import Finding, Kind, Severity, of_service
-from manager.control.findings.placement import blocking_task, is_on_down_node, is_waiting, summary
-from manager.control.remedies import (
+from manager.controller_runner import ControllerRunner
+from manager.controllers import new_controllers
+from manager.diagnosis import Code, Finding, Severity, of_service
+from manager.diagnosis.placement import blocking_task, is_on_down_node, is_waiting, summary
+from manager.diagnosis.remedies import (
     describe,
     has_failed,
     missing_networks,
@@ -27,8 +29,6 @@ from manager.control.remedies import (
     remedy,
     unserved_ports,
 )
-from manager.controller_runner import ControllerRunner
-from manager.controllers import new_controllers
 from manager.orchestrator.ordered import ORDERED
 from manager.paths import advice
 from manager.scheduler.verdicts import verdicts
@@ -71,7 +71,7 @@ def explain_service(scratch: Scratch, service: Service) -> Explanation:
             )
             for verdict in _verdicts(scratch, waiting[0] if waiting else example_task(service))
         ),
-        volumes=tuple(item.message for item in found if item.kind is Kind.VOLUME),
+        volumes=tuple(item.message for item in found if item.code is Code.VOLUME),
     )
 
 
@@ -168,8 +168,8 @@ def _message(service: Service, waiting: Collection[Task], total: int, found: Ite
     for item in found:
         if item.message == first:
             parts.append(item.remedy)
-        elif item.severity is not Severity.PROGRESS and item.kind not in (Kind.RUNNING, Kind.VOLUME):
+        elif item.severity is not Severity.PROGRESS and item.code not in (Code.RUNNING, Code.VOLUME):
             parts.append(item.message)
-        if item.kind is Kind.NODE and item.severity is Severity.ERROR and not waiting:
+        if item.code is Code.NODE and item.severity is Severity.ERROR and not waiting:
             parts.remove(first)
     return "; ".join(filter(None, parts))

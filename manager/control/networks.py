@@ -9,7 +9,7 @@ from core.model import Network, NetworkSpec, PublishMode, Service, ServiceSpec, 
 from core.model.network import is_encrypted
 from core.routes import valid_routes
 from manager.control import objects
-from manager.control.overlaps import overlapping
+from manager.diagnosis.overlaps import overlapping
 from manager.encryption import can_encrypt, encryption_problem, with_default_encryption
 from manager.orchestrator.update_status import is_under_way
 from manager.store import Transaction, View, lookup

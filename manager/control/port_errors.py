@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from core.model import Node, NodeState, Service
-from manager.control.services import ingress_bindings
+from manager.ingress_network import ingress_bindings
 from manager.store import Commit, EventKind, Store
 
 

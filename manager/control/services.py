@@ -176,11 +176,6 @@ def check_features(view: View, spec: ServiceSpec, current: Service | None) -> No
     check_sidecar(view, spec)
 
 
-def ingress_bindings(service: Service) -> set[Binding]:
-    """Return the ports that the service publishes on every node."""
-    return {port.binding for port in service.endpoint.ports if port.publish_mode is PublishMode.INGRESS}
-
-
 def _at_version(tx: Transaction, service_id: str, version: int) -> Service:
     service = tx.service(service_id)
     if service is None:

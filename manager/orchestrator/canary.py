@@ -239,18 +239,32 @@ def _free_slots(view: View, service: Service, canaries: Iterable[Task]) -> list[
 
 def _message(service: Service, status: CanaryStatus, settings: Canary, now: int) -> str:
     """Return what the update does or waits for. The text has no counts, so it changes seldom."""
-    name, share = service.spec.name, settings.steps[status.step]
+    share = settings.steps[status.step]
     step = f"canary step {status.step + 1} of {len(settings.steps)}"
     if not replicas_of(service):
         return f"{step}: waiting, because the service has 0 replicas"
     if not status.step_started_at:
         return f"{step}: starting new tasks for {share}% of the requests"
     text = f"{step}: new tasks get {share}% of the requests"
-    if settings.is_manual and status.step + 1 == len(settings.steps):
-        return f"{text}; waiting for `pyswarm service promote {name}`"
-    if _is_over(status, settings, now) and not _has_passed(status, settings, now):
-        return f"{text}; waiting for {MIN_REQUESTS} responses, or for `pyswarm service promote {name}`"
+    if wait := _awaited(service.spec.name, status, settings, now):
+        return f"{text}; waiting for {wait}"
     return f"{text} for {format_duration(settings.interval)}"
+
+
+def awaited(service: Service, now: int) -> str:
+    """Return what the service's canary waits for besides the end of its interval; empty if there is nothing."""
+    status, settings = service.canary, valid_canary(service.spec.labels) if service.canary else None
+    if status is None or settings is None or not status.step_started_at or not replicas_of(service):
+        return ""
+    return _awaited(service.spec.name, status, settings, now)
+
+
+def _awaited(name: str, status: CanaryStatus, settings: Canary, now: int) -> str:
+    if settings.is_manual and status.step + 1 == len(settings.steps):
+        return f"`pyswarm service promote {name}`"
+    if _is_over(status, settings, now) and not _has_passed(status, settings, now):
+        return f"{MIN_REQUESTS} responses, or for `pyswarm service promote {name}`"
+    return ""
 
 
 def _store(tx: Transaction, service: Service, status: CanaryStatus, message: str, stored_at: int, now: int) -> bool:

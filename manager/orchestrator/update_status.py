@@ -30,6 +30,7 @@ IN_PROGRESS = "update in progress"
 REQUESTED_ROLLBACK = "manually requested rollback"
 CANARY_FAILED = "because of the canary's errors: "
 """Precedes the counts in the message of a rollback."""
+_ROLLED_BACK = "rollback completed"
 _WAITING = re.compile(r": task \S+ waits: .*", re.DOTALL)
 _FAILURE = re.compile(r"(?:due to failure or early termination of|because) task ([^\s:;]+):? ?(.*)", re.DOTALL)
 _UPDATE = (UpdateState.UPDATING, UpdateState.PAUSED, UpdateState.COMPLETED)
@@ -95,7 +96,7 @@ def wait_for(tx: Transaction, service: Service, reason: str) -> Service:
 def finish(tx: Transaction, service: Service, now: int) -> None:
     rolled_back = state_of(service) in _ROLLBACK
     state = UpdateState.ROLLBACK_COMPLETED if rolled_back else UpdateState.COMPLETED
-    message = "rollback completed" if rolled_back else "update completed"
+    message = _ROLLED_BACK if rolled_back else "update completed"
     if rolled_back and any(failure_of(_status(service))):
         message += f": {_WAITING.sub('', _status(service).message)}"
     write_status(tx, service, replace(_status(service), state=state, completed_at=now, message=message))
@@ -157,6 +158,17 @@ def failure_of(status: UpdateStatus) -> tuple[str, str]:
         return "", message.partition(CANARY_FAILED)[2]
     cause = match[2].removeprefix("; ")
     return match[1], f"it {cause}" if cause.startswith("has ") else cause
+
+
+def failure_message(view: View, service: Service) -> str:
+    """Return why the service's last update was paused or automatically rolled back; empty if it has not failed."""
+    status = service.update_status or UpdateStatus()
+    task_id, cause = failure_of(status)
+    if not (task_id or cause or status.state in HALTED):
+        return ""
+    message = _WAITING.sub("", status.message).removeprefix(f"{_ROLLED_BACK}: ")
+    task = None if cause else view.task(task_id)  # a leader of an earlier version names only the task
+    return f"{message}: {task.status.err}" if task is not None and task.status.err else message
 
 
 def _missing_dependencies(view: View, spec: ServiceSpec) -> str:

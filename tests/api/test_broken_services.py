@@ -23,8 +23,8 @@ from core.model import (
     TaskSpec,
     TaskState,
 )
-from manager.control.findings.containers import with_facts
-from manager.control.findings.finding import Finding, Kind, Severity
+from manager.diagnosis.containers import with_facts
+from manager.diagnosis.finding import Code, Finding, Severity
 from proto.streams_pb2 import ContainerFacts, HealthResult, ListeningSocket
 from pyswarm.client.progress.stack import ServiceProgress, warnings_of
 from pyswarm.client.texts.findings import findings_of, lines_of
@@ -381,6 +381,6 @@ async def test_task_explain_shows_the_health_check_and_the_output(world: Breakag
 @pytest.mark.parametrize(("image", "is_pulled"), [("app", True), ("pyswarm.invalid/shop/web@sha256:0", False)])
 def test_pull_is_advised_only_for_the_image_of_a_registry(image: str, is_pulled: bool):
     task = Task(spec=TaskSpec(container=ContainerSpec(image=image)))
-    (found,) = with_facts(Finding(Kind.STARTING, Severity.WARNING, "slow", task=task), ContainerFacts(lacks_image=True))
+    (found,) = with_facts(Finding(Code.STARTING, Severity.WARNING, "slow", task=task), ContainerFacts(lacks_image=True))
     assert "its image" in found.message
     assert ("docker pull" in found.remedy) == is_pulled

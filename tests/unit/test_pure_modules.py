@@ -22,11 +22,11 @@ PURE_MODULES = {
     "manager/autoscaler": "controller decision readings",
     "manager/attachments": "changes",
     "manager/certificates/acme": "addresses failure",
-    "manager/control": "address_warnings ambiguous_names canaries encryption_problems explain filters fixed_addresses"
-    " autoscaling engine_checks jobs kinds lookup networks nodes objects overlaps port_errors proxied_ports"
-    " references remedies router secrets_and_configs services",
-    "manager/control/findings": "*",
+    "manager/control": "address_warnings canaries explain filters fixed_addresses"
+    " autoscaling engine_checks jobs kinds lookup networks nodes objects port_errors proxied_ports"
+    " references router secrets_and_configs services",
     "manager/control/validation": "*",
+    "manager/diagnosis": "*",
     "manager/dispatcher": "assignments images inbox info nodes reports volumes",
     "manager/distribution": "change_log ingress_state key_rotation network_entries network_log network_state"
     " route_claims route_servers router_state router_sync",

@@ -11,8 +11,8 @@ from dataclasses import replace
 from core.errors import PyswarmError
 from core.model import LogOptions, Task
 from manager.control import ControlApi
-from manager.control.findings import Finding, Kind, Severity, in_order
-from manager.control.findings.containers import MAX_LINES, quoted, with_facts
+from manager.diagnosis import Code, Finding, Severity, in_order
+from manager.diagnosis.containers import MAX_LINES, quoted, with_facts
 from manager.streams import Streams
 from manager.tasks import is_dead
 from proto.streams_pb2 import ContainerFacts, FactsRequest, StreamRequest
@@ -37,10 +37,10 @@ async def _completed(finding: Finding, control: ControlApi, facts: Mapping[str, 
         finding = replace(finding, details=quoted("last output of the task", await _output(control, task)))
     if isinstance(found := facts[task.id], ContainerFacts):
         return with_facts(finding, found)
-    if finding.kind is not Kind.RUNNING:
+    if finding.code is not Code.RUNNING:
         return [finding]
     message = f"its health check and its ports were not inspected: {found}"
-    return [finding, Finding(Kind.NOT_INSPECTED, Severity.NOTE, message)]
+    return [finding, Finding(Code.NOT_INSPECTED, Severity.NOTE, message)]
 
 
 async def _output(control: ControlApi, task: Task) -> str:

@@ -10,7 +10,7 @@ from prometheus_client.registry import Collector
 from core.labels import STACK
 from core.model import NodeState, Service, ServiceMode, TaskState, UpdateState
 from manager.control import TaskCounts
-from manager.control.encryption_problems import unreachable_peers
+from manager.diagnosis.encryption_problems import unreachable_peers
 from manager.sidecars import main_of
 from manager.store import View
 from manager.tasks import is_dead, is_wanted, newest

@@ -9,7 +9,7 @@ from prometheus_client.registry import Collector
 from core.labels import STACK
 from core.model import Service
 from core.model.traffic import RouteCounts, RoutingStatus
-from manager.control.findings import Kind, RouteCheck
+from manager.diagnosis import Code, RouteCheck
 from manager.store import View
 
 _LABELS = ("route", "service_name", "stack")
@@ -55,7 +55,7 @@ class RouteCollector(Collector):
         check = RouteCheck(view, routing, now)
         self._rows = [
             # A route whose last change is pending answers too.
-            (_labels(service, route.key), any(finding.kind is Kind.ROUTE for finding in findings))
+            (_labels(service, route.key), any(finding.code is Code.ROUTE for finding in findings))
             for service in view.services()
             for route, findings in check.of_routes(service)
         ]

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from core.model import Explanation, NodeVerdict
-from manager.control.findings import Finding
+from manager.diagnosis import Finding
 from pyswarm.daemon.wire.json_types import Json, omit_zero
 
 
@@ -28,11 +28,13 @@ def show_findings(findings: Iterable[Finding]) -> Json:
 
 def _show_finding(finding: Finding) -> Json:
     return {
-        "Kind": finding.kind.value,
+        "Code": finding.code.value,
+        "Kind": finding.code.value,  # the name of this field in 0.3.0
         "Severity": finding.severity.name.lower(),
         "Message": finding.message,
         **omit_zero(
-            Remedy=finding.remedy,
+            Remedy=finding.advice,
+            Command=finding.command,
             TaskID=finding.task.id if finding.task is not None else "",
             Route=finding.route.key if finding.route is not None else "",
             URL=finding.url,

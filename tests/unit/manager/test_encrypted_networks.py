@@ -28,8 +28,8 @@ from core.routes import route_labels
 from manager.control import networks
 from manager.control.api import Rotations
 from manager.control.cluster import update_cluster
-from manager.control.encryption_problems import with_encryption_problems
-from manager.control.findings.nodes import on_nodes
+from manager.diagnosis.encryption_problems import with_encryption_problems
+from manager.diagnosis.nodes import on_nodes
 from manager.ingress_network import create_ingress_network
 from manager.scheduler.verdicts import verdicts
 from manager.tasks import LOST_ENCRYPTION

@@ -2,7 +2,7 @@
 
 from aiohttp import web
 
-from manager.control.findings import Finding
+from manager.diagnosis import Finding
 from pyswarm.common.http import json_response
 from pyswarm.daemon.api.autoscale_status import autoscaling_of
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics

@@ -10,9 +10,9 @@ from core.model.routes import Route
 from core.routes import tls_of, valid_routes
 from manager.certificates.choice import certificate_for
 from manager.control.filters import route_filter
-from manager.control.findings import Finding
-from manager.control.findings.routes import RouteCheck, answers, url_of
 from manager.control.validation import validate_service_spec
+from manager.diagnosis import Finding
+from manager.diagnosis.routes import RouteCheck, answers, url_of
 from manager.distribution.route_servers import server_of
 from manager.routing.settings import router_of
 from manager.store import View

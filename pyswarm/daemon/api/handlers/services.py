@@ -10,7 +10,7 @@ from core.ids import is_id
 from core.levels import COMPLETE_SPEC_HEADER, WITH_STACK_HEADER
 from core.model import MountType, Service, ServiceSpec
 from core.socket_mounts import service_notes
-from manager.control import TaskCounts, ambiguous_names
+from manager.control import TaskCounts
 from manager.control.address_warnings import address_warnings, bypass_warnings
 from manager.control.autoscaling import autoscale_warnings
 from manager.control.engine_checks import engine_warnings
@@ -18,6 +18,7 @@ from manager.control.fixed_addresses import check_fixed_addresses
 from manager.control.services import check_features
 from manager.control.unlikely_values import unlikely_values
 from manager.control.validation import validate_service_spec
+from manager.diagnosis import ambiguous_names
 from manager.scheduler.unknown_keys import warnings_on
 from manager.volumes import problems
 from pyswarm.common.http import as_json, json_response, read_body

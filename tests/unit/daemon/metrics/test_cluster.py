@@ -16,7 +16,7 @@ from core.model import (
     UpdateState,
     UpdateStatus,
 )
-from manager.control.counts import count_tasks
+from manager.diagnosis.counts import count_tasks
 from pyswarm.daemon.metrics.cluster import LeaderCollector, total_metrics
 from pyswarm.daemon.task_lookup import running_tasks
 from tests.support.small_cluster import spec

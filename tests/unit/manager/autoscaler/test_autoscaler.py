@@ -28,9 +28,9 @@ from core.model.traffic import RouteCounts
 from core.routes import route_labels
 from manager.autoscaler.readings import TaskLoad
 from manager.control import services
-from manager.control.findings import Finding, Severity
-from manager.control.findings.autoscaling import of_autoscaler
 from manager.control.router import update_router
+from manager.diagnosis import Finding, Severity
+from manager.diagnosis.autoscaling import of_autoscaler
 from manager.ingress_network import create_ingress_network
 from manager.routing.settings import router_of, router_service
 from manager.routing.traffic import ServiceTraffic

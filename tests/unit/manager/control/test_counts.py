@@ -16,7 +16,7 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
-from manager.control.counts import KnownCounts, count_tasks
+from manager.diagnosis.counts import KnownCounts, count_tasks
 from manager.store import Change, EventKind, Store, encode_entry
 
 STATES = (TaskState.PENDING, TaskState.RUNNING, TaskState.COMPLETE, TaskState.SHUTDOWN, TaskState.FAILED)

@@ -6,8 +6,8 @@ import pytest
 
 from core.clock import SECOND
 from core.model import NetworkAddress, NetworkReference, PortConfig, PublishMode, Task, TaskSpec
-from manager.control.findings import Finding, Kind, Severity
-from manager.control.findings.containers import with_facts
+from manager.diagnosis import Code, Finding, Severity
+from manager.diagnosis.containers import with_facts
 from proto.streams_pb2 import ContainerFacts, ListeningSocket
 
 OWN, INGRESS = NetworkAddress("own", "10.0.0.9/24"), NetworkAddress("ingress", "10.254.0.5/16")
@@ -18,8 +18,8 @@ TASK = Task(spec=TaskSpec(networks=(NetworkReference("own"),)), addresses=(OWN, 
 def closed(task: Task, *addresses: str, is_route: bool = False) -> list[Finding]:
     sockets = [ListeningSocket(address=address, port=3000) for address in addresses]
     facts = ContainerFacts(has_sockets=True, sockets=sockets, run_time=60 * SECOND)
-    finding = Finding(Kind.ROUTE if is_route else Kind.RUNNING, Severity.NOTE, "", task=task, port=3000 * is_route)
-    return [item for item in with_facts(finding, facts) if item.kind is Kind.NOT_LISTENING]
+    finding = Finding(Code.ROUTE if is_route else Code.RUNNING, Severity.NOTE, "", task=task, port=3000 * is_route)
+    return [item for item in with_facts(finding, facts) if item.code is Code.NOT_LISTENING]
 
 
 @pytest.mark.parametrize("is_route", [False, True])

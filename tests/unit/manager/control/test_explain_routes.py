@@ -9,9 +9,9 @@ from core.model import Certificate, Cluster, Node, PortError, Router, RouterSpec
 from core.model.routing import RouteError
 from core.model.traffic import NO_REPORTS, RouteStatus, RoutingStatus
 from core.routes import route_labels
-from manager.control.findings import Finding, Kind, RouteCheck, Severity
-from manager.control.findings.containers import with_facts
-from manager.control.findings.routes import answers, url_of
+from manager.diagnosis import Code, Finding, RouteCheck, Severity
+from manager.diagnosis.containers import with_facts
+from manager.diagnosis.routes import answers, url_of
 from proto.streams_pb2 import ContainerFacts, ListeningSocket
 from tests.support.route_world import DAY, SHOP, RouteWorld
 
@@ -178,7 +178,7 @@ async def test_wrong_port_is_explained_with_the_sockets_of_a_task(
     world: RouteWorld, routing: RoutingStatus, given: ContainerFacts, severity: Severity, is_undecided: bool, end: str
 ) -> None:
     (finding,) = with_facts(found(world, routing)[0], given)
-    assert (finding.kind, finding.severity, finding.is_undecided) == (Kind.NOT_LISTENING, severity, is_undecided)
+    assert (finding.code, finding.severity, finding.is_undecided) == (Code.NOT_LISTENING, severity, is_undecided)
     assert finding.message.startswith("https://shop.test/ leads to port 8000, on which")
     assert finding.message.endswith(end)
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from manager.control.findings.finding import Severity
-from manager.control.findings.service import of_service
+from manager.diagnosis.finding import Severity
+from manager.diagnosis.service import of_service
 from pyswarm.client.stopping import stopped
 from pyswarm.daemon.wire.service import read_service_spec
 from tests.support.migration_states import service

@@ -26,8 +26,8 @@ from core.model import (
     Role,
     TaskState,
 )
-from manager.control.findings import Kind, Severity, of_service
 from manager.control.nodes import remove_node
+from manager.diagnosis import Code, Severity, of_service
 from manager.images import catalog
 from manager.images.holders import MAX_FAILED
 from manager.images.keeper import CLEAN_UP_DELAY
@@ -340,7 +340,7 @@ def test_missing_copies_are_a_finding(down, state, severity):
     cluster.copied(image, error="the disk is full")
     service = cluster.create(cluster.using(image))
     cluster.report(cluster.tasks(service.id)[0].id, state)
-    found = [item for item in of_service(cluster.store, service, cluster.now) if item.kind is Kind.IMAGE]
+    found = [item for item in of_service(cluster.store, service, cluster.now) if item.code is Code.IMAGE]
     assert [item.severity for item in found] == ([] if severity is None else [severity])
     assert all("host-m1 is down" in item.message for item in found)
 

@@ -1,7 +1,7 @@
 """The advice for a task whose node cannot fetch an image of the cluster."""
 
 from core.model import ContainerSpec, Task, TaskSpec, TaskState, TaskStatus
-from manager.control.remedies import remedy
+from manager.diagnosis.remedies import remedy
 
 
 def test_advice_names_the_holders_and_no_registry() -> None:

@@ -22,9 +22,9 @@ from core.model import (
     TaskState,
 )
 from core.sidecars import SIDECAR_OF
-from manager.control.findings.cron import of_cron_job
-from manager.control.findings.finding import Severity
 from manager.control.validation import validate_service_spec
+from manager.diagnosis.cron import of_cron_job
+from manager.diagnosis.finding import Severity
 from manager.recovery import with_first_node
 from manager.store.level import TooNew
 from manager.tasks import is_live

@@ -24,7 +24,7 @@ from core.model import (
     UpdateOrder,
     VolumeAction,
 )
-from manager.control.findings import Severity, of_service
+from manager.diagnosis import Severity, of_service
 from manager.distribution.ingress_state import IngressTable
 from manager.distribution.network_state import NetworkTable
 from manager.tasks import is_live

@@ -19,7 +19,7 @@ from core.model import (
     UpdateState,
 )
 from core.routes import ROUTER_NAME, is_router
-from manager.control.findings.router import of_router
+from manager.diagnosis.router import of_router
 from manager.images.usage import unused_images
 from manager.orchestrator.router_keeper import problem_of
 from manager.orchestrator.update_status import is_under_way

@@ -23,9 +23,9 @@ from core.model import (
 )
 from core.volumes import PLACEMENT, options_digest
 from manager.control import nodes
-from manager.control.counts import count_tasks
 from manager.control.explain import Scratch, explain_service
 from manager.control.validation import validate_service_spec
+from manager.diagnosis.counts import count_tasks
 from manager.scheduler.scheduler import MAX_TASKS
 from manager.volumes import problems
 from tests.support.volume_cluster import VolumeCluster, mount, using

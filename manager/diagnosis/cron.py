@@ -6,7 +6,7 @@ from core.cron import CRON, MAX_COUNTED, PAUSED, TIMEOUT, Cron, cron_of, is_over
 from core.errors import InvalidArgument
 from core.model import CronResult, CronStatus, Service
 from core.words import pluralize
-from manager.control.findings.finding import Finding, Kind, Severity, severity_of_wait, whole_seconds
+from manager.diagnosis.finding import Code, Finding, Severity, severity_of_wait, whole_seconds
 from manager.orchestrator.cron_runs import MAX_CLOCK_SKEW
 from manager.orchestrator.restart import may_still_run
 from manager.store import View
@@ -21,12 +21,12 @@ def of_cron_job(view: View, service: Service, now: int) -> Iterator[Finding]:
     if status is None:
         if CRON in service.spec.labels:
             message = f"the label {CRON} has no effect, because an earlier version of pyswarm has stored it"
-            yield Finding(Kind.CRON, Severity.WARNING, message, "update the service, or remove the label")
+            yield Finding(Code.CRON, Severity.WARNING, message, "update the service, or remove the label")
         return
     try:
         cron = cron_of(service.spec.labels)
     except InvalidArgument as error:  # managers can have different zone databases
-        yield Finding(Kind.CRON, Severity.ERROR, f"this manager cannot run {name}: {error.message}")
+        yield Finding(Code.CRON, Severity.ERROR, f"this manager cannot run {name}: {error.message}")
         return
     if cron is not None:
         yield _next_time(service, status, cron, now)
@@ -41,24 +41,24 @@ def _next_time(job: Service, status: CronStatus, cron: Cron, now: int) -> Findin
     name = job.spec.name
     if cron.is_paused:
         resume = f"to resume it: pyswarm service update --label-rm {PAUSED} {name}"
-        return Finding(Kind.CRON, Severity.NOTE, f"{name} is paused, so it runs only with --force", resume)
+        return Finding(Code.CRON, Severity.NOTE, f"{name} is paused, so it runs only with --force", resume)
     time = _shown(status.next_at, cron)
     if is_overdue(job, now):
         message = f"the run of {time} is overdue by {whole_seconds(now - status.next_at)}"
         check = "see in `pyswarm node ls` whether the cluster has a leader, and compare the managers' clocks"
-        return Finding(Kind.CRON, Severity.ERROR, message, check)
+        return Finding(Code.CRON, Severity.ERROR, message, check)
     if status.next_at > cron.schedule.next_after(now + MAX_CLOCK_SKEW):
         message = f"{name} does not run before {time}, because a leader's clock was ahead"
         restart = f"correct the managers' clocks, then add the label {PAUSED}=true and remove it again"
-        return Finding(Kind.CRON, Severity.ERROR, message, restart)
-    return Finding(Kind.CRON, Severity.NOTE, f"the next run is at {time}")
+        return Finding(Code.CRON, Severity.ERROR, message, restart)
+    return Finding(Code.CRON, Severity.NOTE, f"the next run is at {time}")
 
 
 def _without_node(view: View, job: Service, status: CronStatus) -> Iterator[Finding]:
     """Warn between the runs. During a run, its waiting tasks have their own findings."""
     if not status.is_running and not any(suits_group(view, node, job) for node in view.nodes()):
         message = "no node satisfies the constraints, so the next run cannot start a task"
-        yield Finding(Kind.CRON, Severity.WARNING, message, "correct the constraints, or the nodes' labels")
+        yield Finding(Code.CRON, Severity.WARNING, message, "correct the constraints, or the nodes' labels")
 
 
 def _results(name: str, status: CronStatus, cron: Cron) -> Iterator[Finding]:
@@ -66,13 +66,13 @@ def _results(name: str, status: CronStatus, cron: Cron) -> Iterator[Finding]:
     if failure is not None:
         verb = "timed out" if failure.result is CronResult.TIMED_OUT else "failed"
         yield Finding(
-            Kind.CRON,
+            Code.CRON,
             Severity.WARNING if status.is_running else Severity.ERROR,
             f"the run of {_shown(failure.scheduled_at, cron)} has {verb}: {failure.message}",
             f"read `pyswarm service logs {name}`; to run the job now: pyswarm service update --force {name}",
         )
     if success is not None:
-        yield Finding(Kind.CRON, Severity.NOTE, f"the last success is the run of {_shown(success.scheduled_at, cron)}")
+        yield Finding(Code.CRON, Severity.NOTE, f"the last success is the run of {_shown(success.scheduled_at, cron)}")
 
 
 def _overlaps(name: str, status: CronStatus, cron: Cron, now: int) -> Iterator[Finding]:
@@ -82,7 +82,7 @@ def _overlaps(name: str, status: CronStatus, cron: Cron, now: int) -> Iterator[F
     if skipped is not None and skipped.last > run.scheduled_at:
         if status.is_running:
             yield Finding(
-                Kind.CRON,
+                Code.CRON,
                 Severity.WARNING,
                 f"the run of {_shown(run.scheduled_at, cron)} has not ended after "
                 f"{whole_seconds(now - run.started_at)}, so {count} {pluralize(count, 'time')} got no run",
@@ -90,10 +90,10 @@ def _overlaps(name: str, status: CronStatus, cron: Cron, now: int) -> Iterator[F
             )
         else:
             message = f"the time {_shown(skipped.last, cron)} was skipped, because {skipped.reason}"
-            yield Finding(Kind.CRON, Severity.NOTE, message, _SHORTER_RUNS)
+            yield Finding(Code.CRON, Severity.NOTE, message, _SHORTER_RUNS)
     elif count and not run.is_manual:
         message = f"{count} {pluralize(count, 'run')} in a row did not end before the next time, and had to stop"
-        yield Finding(Kind.CRON, Severity.WARNING, message, _SHORTER_RUNS)
+        yield Finding(Code.CRON, Severity.WARNING, message, _SHORTER_RUNS)
 
 
 def _missed(name: str, status: CronStatus, cron: Cron) -> Iterator[Finding]:
@@ -104,7 +104,7 @@ def _missed(name: str, status: CronStatus, cron: Cron) -> Iterator[Finding]:
         more = " or more" if missed.count >= MAX_COUNTED else ""
         times = f"{missed.count}{more} times until {_shown(missed.last, cron)} were"
     remedy = f"to run the job now: pyswarm service update --force {name}"
-    yield Finding(Kind.CRON, Severity.WARNING, f"{times} missed, because {missed.reason}", remedy)
+    yield Finding(Code.CRON, Severity.WARNING, f"{times} missed, because {missed.reason}", remedy)
 
 
 def _stopping(view: View, job: Service, status: CronStatus, now: int) -> Iterator[Finding]:
@@ -113,7 +113,7 @@ def _stopping(view: View, job: Service, status: CronStatus, now: int) -> Iterato
     for task in view.tasks_of_service(job.id):
         if task.job_iteration != status.run.iteration and may_still_run(view, task):
             message = f"the run waits until a task of an earlier run has stopped on {host_of(view, task)}"
-            yield Finding(Kind.CRON, severity_of_wait(now - status.run.started_at), message)
+            yield Finding(Code.CRON, severity_of_wait(now - status.run.started_at), message)
             return
 
 

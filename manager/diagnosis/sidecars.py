@@ -6,10 +6,10 @@ from dataclasses import replace
 from core.model import Service, Task, TaskState
 from core.sidecars import NETWORK, valid_sidecar
 from core.words import pluralize
-from manager.control.findings.failures import failures
-from manager.control.findings.finding import Finding, Kind, Severity
-from manager.control.findings.placement import is_waiting, unplaced
-from manager.control.findings.tasks import assigned
+from manager.diagnosis.failures import failures
+from manager.diagnosis.finding import Code, Finding, Severity
+from manager.diagnosis.placement import is_waiting, unplaced
+from manager.diagnosis.tasks import assigned
 from manager.orchestrator.update_status import is_forward
 from manager.sidecars import main_of, main_task_of, shares_of, sidecars_of, tasks_beside
 from manager.store import View
@@ -29,16 +29,16 @@ def of_sidecar(view: View, service: Service, now: int) -> Iterator[Finding]:
         return
     if main is None:
         message = f"{name} waits for its main service {sidecar.main}, which does not exist"
-        yield Finding(Kind.SIDECAR, Severity.ERROR, message, f"create {sidecar.main}, or remove {name}")
+        yield Finding(Code.SIDECAR, Severity.ERROR, message, f"create {sidecar.main}, or remove {name}")
         return
     mains, see = _live(view, main), f"see `pyswarm service explain {main.spec.name}`"
     if not mains:
-        yield Finding(Kind.SIDECAR, Severity.NOTE, f"{name} has no task, because {main.spec.name} has none", see)
+        yield Finding(Code.SIDECAR, Severity.NOTE, f"{name} has no task, because {main.spec.name} has none", see)
     elif main.wait_reason or main.error:
-        yield from (replace(item, kind=Kind.SIDECAR, remedy=see) for item in unplaced(view, main, mains, now))
+        yield from (replace(item, code=Code.SIDECAR, remedy=see) for item in unplaced(view, main, mains, now))
     elif starting := sum(task.status.state < TaskState.RUNNING for task in mains):
         message = f"{starting} of {len(mains)} main {pluralize(len(mains), 'task')} not running yet"
-        yield Finding(Kind.SIDECAR, Severity.PROGRESS, message, see)
+        yield Finding(Code.SIDECAR, Severity.PROGRESS, message, see)
     yield from _not_restarted(view, service, main, mains)
 
 
@@ -55,7 +55,7 @@ def of_main(view: View, service: Service, now: int) -> Iterator[Finding]:
         )
         for item in found:
             if item.severity is not Severity.NOTE:
-                yield replace(item, kind=Kind.SIDECAR, message=f"sidecar {sidecar.spec.name}: {item.message}")
+                yield replace(item, code=Code.SIDECAR, message=f"sidecar {sidecar.spec.name}: {item.message}")
 
 
 def ways_out_of_pause(view: View, service: Service) -> str:
@@ -89,4 +89,4 @@ def _not_restarted(view: View, sidecar: Service, main: Service, mains: list[Task
         message += f"; without this sidecar, a task of {main.spec.name} gets no traffic"
     is_error = blocks_traffic or any(task.status.state is not TaskState.COMPLETE for task in ended)
     again = f"to start new groups: pyswarm service update --force {main.spec.name}"
-    yield Finding(Kind.NOT_RESTARTED, Severity.ERROR if is_error else Severity.NOTE, message, again)
+    yield Finding(Code.NOT_RESTARTED, Severity.ERROR if is_error else Severity.NOTE, message, again)

@@ -12,10 +12,20 @@ from core.model.traffic import RoutingStatus
 from core.routes import HTTPS, OFF, ROUTER_NAME, SINCE, routes_of, tls_of, valid_routes
 from core.words import pluralize
 from manager.certificates.choice import certificate_for
-from manager.control.findings.certificates import of_certificate
-from manager.control.findings.finding import START_TIME, Finding, Kind, Severity, in_order
-from manager.control.findings.router import of_router, outdated_routers
-from manager.control.findings.service import of_service
+from manager.diagnosis.certificates import of_certificate
+from manager.diagnosis.finding import (
+    START_TIME,
+    Code,
+    Finding,
+    Severity,
+    Subject,
+    SubjectKind,
+    about,
+    in_order,
+    subject_of,
+)
+from manager.diagnosis.router import of_router, outdated_routers
+from manager.diagnosis.service import of_service
 from manager.distribution.route_claims import RouteClaims
 from manager.distribution.route_servers import ServiceServers
 from manager.routing.settings import router_of
@@ -37,7 +47,7 @@ def url_of(view: View, route: Route) -> str:
 
 def answers(findings: Iterable[Finding]) -> bool:
     """Return whether the findings about a route say that it answers."""
-    return any((item.kind, item.severity) == (Kind.ROUTE, Severity.NOTE) for item in findings)
+    return any((item.code, item.severity) == (Code.ROUTE, Severity.NOTE) for item in findings)
 
 
 class RouteCheck:
@@ -58,7 +68,7 @@ class RouteCheck:
         for findings in (list(_malformed(service)), *(found for _, found in self.of_routes(service))):
             for finding in findings:
                 unique.setdefault(finding.message, finding)
-        return in_order(unique.values())
+        return about(subject_of(service), unique.values())
 
     def of_routes(self, service: Service) -> Iterator[tuple[Route, list[Finding]]]:
         """Yield each route with at least one finding, the most severe first. See also `answers`."""
@@ -83,7 +93,8 @@ class RouteCheck:
                 else:
                     without_servers = without_servers or _without_servers(view, service, self._now)
                     found.append(without_servers)
-            yield route, in_order(replace(finding, route=route, url=url) for finding in found)
+            subject = Subject(SubjectKind.ROUTE, route.key)
+            yield route, in_order(replace(finding, route=route, url=url, subject=subject) for finding in found)
 
     @cached_property
     def _router(self) -> list[Finding]:
@@ -98,9 +109,9 @@ class RouteCheck:
             cause = f"the router on {nodes} belongs to an earlier version of pyswarm"
             remedy = f"update pyswarm on {nodes}"
             if route.protocol == HTTPS:
-                yield Finding(Kind.ROUTER, Severity.ERROR, f"{cause}, which sends plain HTTP for {url}", remedy)
+                yield Finding(Code.ROUTER, Severity.ERROR, f"{cause}, which sends plain HTTP for {url}", remedy)
             if router_of(self._view).spec.access_log:
-                yield Finding(Kind.ROUTER, Severity.WARNING, f"{cause}, which writes no access log", remedy)
+                yield Finding(Code.ROUTER, Severity.WARNING, f"{cause}, which writes no access log", remedy)
 
     @cached_property
     def _errors(self) -> dict[str, tuple[str, str]]:
@@ -117,7 +128,7 @@ class RouteCheck:
             if key in self._errors:
                 node, error = self._errors[key]
                 message = f"the router on {node} cannot apply {subject}: {error}"
-                yield Finding(Kind.ROUTER, Severity.ERROR, message, f"its log: pyswarm service logs {ROUTER_NAME}")
+                yield Finding(Code.ROUTER, Severity.ERROR, message, f"its log: pyswarm service logs {ROUTER_NAME}")
 
     def _certificates(self, route: Route) -> Iterator[Finding]:
         for host in route.hosts if router_of(self._view).spec.tls and route.tls != OFF else ():
@@ -140,7 +151,7 @@ class RouteCheck:
             task, port = refusing[0]
             tasks = f"{len(refusing)} of {len(servers)} {pluralize(len(servers), 'task')}"
             yield Finding(
-                Kind.NOT_LISTENING,
+                Code.NOT_LISTENING,
                 Severity.WARNING if working else Severity.ERROR,
                 f"{url} leads to port {port}, but the routers cannot connect to it in {tasks}",
                 "check that the program listens on this port, at 0.0.0.0",
@@ -152,11 +163,11 @@ class RouteCheck:
             return
         if service.id in self._pending:
             message = f"the routers have not applied the last change of {service.spec.name} yet"
-            yield Finding(Kind.ROUTE, Severity.PROGRESS, message, is_undecided=True)
+            yield Finding(Code.ROUTE, Severity.PROGRESS, message, is_undecided=True)
         else:
             task, port = working[0]
             message = f"{url} leads to port {port} of {len(working)} {pluralize(len(working), 'task')}"
-            yield Finding(Kind.ROUTE, Severity.NOTE, message, task=task, port=port)
+            yield Finding(Code.ROUTE, Severity.NOTE, message, task=task, port=port)
 
     def _served(self, service: Service, routes: Sequence[Route]) -> set[Route]:
         for host in {host for route in routes for host in route.hosts} - self._claimed:
@@ -171,7 +182,7 @@ class RouteCheck:
         others = (other for host in route.hosts for other in self._view.find(Service, "host", host))
         oldest = min(others, key=lambda other: (other.id == service.id, other.meta.created_at))
         message = f"{url} is not served, because a route of service {oldest.spec.name} has its host name"
-        return Finding(Kind.ROUTE_LABELS, Severity.ERROR, message, "change or remove one of the routes")
+        return Finding(Code.ROUTE_LABELS, Severity.ERROR, message, "change or remove one of the routes")
 
 
 def _malformed(service: Service) -> Iterator[Finding]:
@@ -179,22 +190,22 @@ def _malformed(service: Service) -> Iterator[Finding]:
         routes_of(service.spec.labels)
     except InvalidArgument as error:
         remedy = f"correct the labels, or remove them: pyswarm service update --label-rm KEY {service.spec.name}"
-        yield Finding(Kind.ROUTE_LABELS, Severity.WARNING, f"a route is ignored: {error.message}", remedy)
+        yield Finding(Code.ROUTE_LABELS, Severity.WARNING, f"a route is ignored: {error.message}", remedy)
 
 
 def _not_in_effect(service: Service) -> Finding:
     message = f"the routes of {service.spec.name} have no effect, because a manager runs an earlier version"
-    return Finding(Kind.ROUTE_LABELS, Severity.WARNING, message, "update pyswarm on all managers")
+    return Finding(Code.ROUTE_LABELS, Severity.WARNING, message, "update pyswarm on all managers")
 
 
 def _without_servers(view: View, service: Service, now: int) -> Finding:
     name = service.spec.name
     message = f"{name} has no healthy task, so its routes respond with the status 503"
     if service.spec.mode is ServiceMode.REPLICATED and not replicas_of(service):
-        return Finding(Kind.NO_SERVERS, Severity.NOTE, message)
+        return Finding(Code.NO_SERVERS, Severity.NOTE, message)
     severities = {item.severity for item in of_service(view, service, now)}
     tasks = view.tasks_of_service(service.id)
     is_starting = any(is_live(task) and task.status.state < TaskState.RUNNING for task in tasks)
     if Severity.ERROR not in severities and (is_starting or Severity.PROGRESS in severities):
-        return Finding(Kind.NO_SERVERS, Severity.PROGRESS, f"{name} has no healthy task yet", is_undecided=True)
-    return Finding(Kind.NO_SERVERS, Severity.ERROR, message, f"to see its tasks: pyswarm service ps {name}")
+        return Finding(Code.NO_SERVERS, Severity.PROGRESS, f"{name} has no healthy task yet", is_undecided=True)
+    return Finding(Code.NO_SERVERS, Severity.ERROR, message, f"to see its tasks: pyswarm service ps {name}")

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from core.clock import SECOND
 from core.model.certificates import OWN
 from manager.certificates.choice import Choice, expires_soon
-from manager.control.findings.finding import Finding, Kind, Severity
+from manager.diagnosis.finding import Code, Finding, Severity
 
 _HOUR = 3600 * SECOND
 _DAY = 24 * _HOUR
@@ -18,22 +18,22 @@ def of_certificate(choice: Choice, host: str, is_redirect: bool, now: int) -> It
     if certificate is None:
         message = choice.problem if f"for {host}" in choice.problem else f"no certificate for {host}: {choice.problem}"
         if choice.is_blocked:
-            yield Finding(Kind.CERTIFICATE, fatal, message, _LIST)
+            yield Finding(Code.CERTIFICATE, fatal, message, _LIST)
         else:
-            yield Finding(Kind.CERTIFICATE, Severity.PROGRESS, message, is_undecided=True)
+            yield Finding(Code.CERTIFICATE, Severity.PROGRESS, message, is_undecided=True)
         return
     left = certificate.not_after - now
     remedy = choice.problem or _LIST
     if certificate.spec.issuer == OWN and not choice.problem:
         remedy = f"store a new one in {certificate.spec.name}, with `pyswarm secret update`"
     if left <= 0:
-        yield Finding(Kind.CERTIFICATE, fatal, f"the certificate for {host} expired {_roughly(-left)} ago", remedy)
+        yield Finding(Code.CERTIFICATE, fatal, f"the certificate for {host} expired {_roughly(-left)} ago", remedy)
     elif expires_soon(certificate, now):
         message = f"the certificate for {host} expires in {_roughly(left)}"
-        yield Finding(Kind.CERTIFICATE, Severity.WARNING, message, remedy)
+        yield Finding(Code.CERTIFICATE, Severity.WARNING, message, remedy)
     elif choice.problem:
         message = f"the certificate for {host} is valid for {_roughly(left)}, but cannot be renewed"
-        yield Finding(Kind.CERTIFICATE, Severity.WARNING if choice.is_blocked else Severity.NOTE, message, remedy)
+        yield Finding(Code.CERTIFICATE, Severity.WARNING if choice.is_blocked else Severity.NOTE, message, remedy)
 
 
 def _roughly(duration: int) -> str:

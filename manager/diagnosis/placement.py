@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from core.model import NodeState, Service, ServiceMode, Task, TaskState
 from core.words import pluralize, shortened
-from manager.control.findings.finding import Finding, Kind, Severity, severity_of_wait
+from manager.diagnosis.finding import Code, Finding, Severity, severity_of_wait
 from manager.orchestrator.ordered import ORDERED, waits_for_slot
 from manager.orchestrator.start_conditions import is_blocked
 from manager.path_access import is_only_place
@@ -40,8 +40,8 @@ def unplaced(view: View, service: Service, live: Sequence[Task], now: int) -> It
     else:
         since = min((task.meta.created_at for task in waiting), default=service.meta.updated_at)
         severity = severity_of_wait(now - since)
-    kind = Kind.DEPENDENCY if service.wait_reason and not service.error else Kind.PLACEMENT
-    yield Finding(kind, severity, summary(service, waiting, len(live)), blocking_task(view, waiting))
+    code = Code.DEPENDENCY if service.wait_reason and not service.error else Code.PLACEMENT
+    yield Finding(code, severity, summary(service, waiting, len(live)), blocking_task(view, waiting))
 
 
 def lost_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:
@@ -49,11 +49,11 @@ def lost_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[F
     name = service.spec.name
     if stranded := sum(bool(task.volumes) and is_on_down_node(view, task) for task in live):
         tasks = f"{stranded} of {len(live)} {pluralize(len(live), 'task')} of {name}"
-        yield Finding(Kind.NODE, Severity.ERROR, f"{tasks} cannot be replaced, because the node with the data is down")
+        yield Finding(Code.NODE, Severity.ERROR, f"{tasks} cannot be replaced, because the node with the data is down")
     if service.spec.mode not in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB):
         kept = next((task for task in live if is_on_down_node(view, task) and is_only_place(view, task)), None)
         if kept is not None and (paths := access_of(view, kept)) is not None:
-            yield Finding(Kind.NODE, Severity.ERROR, f"the tasks of {name} cannot be replaced: {paths.reason}")
+            yield Finding(Code.NODE, Severity.ERROR, f"the tasks of {name} cannot be replaced: {paths.reason}")
         return
     nodes = list(view.nodes())
     has_run = service.spec.mode.is_job and any(view.tasks_of_service(service.id))
@@ -62,9 +62,9 @@ def lost_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[F
         paths = access_of(view, example_task(service))
         if paths is not None and paths.reason:
             severity = Severity.PROGRESS if paths.is_pending else Severity.ERROR
-            yield Finding(Kind.PLACEMENT, severity, f"{name} has no task: {paths.reason}")
+            yield Finding(Code.PLACEMENT, severity, f"{name} has no task: {paths.reason}")
         else:
-            yield Finding(Kind.PLACEMENT, Severity.ERROR, message + (" and has its paths" if paths else ""))
+            yield Finding(Code.PLACEMENT, Severity.ERROR, message + (" and has its paths" if paths else ""))
     down = sorted(
         hostname_of(node) + (f" ({node.status.message})" if node.status.message else "")
         for node in nodes
@@ -72,7 +72,7 @@ def lost_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[F
     )
     if down and not has_run:
         listed = shortened(", ".join(down), _LONGEST_LIST)
-        yield Finding(Kind.NODE, Severity.NOTE, f"{name} has no task on nodes that are down: {listed}")
+        yield Finding(Code.NODE, Severity.NOTE, f"{name} has no task on nodes that are down: {listed}")
 
 
 def blocking_task(view: View, waiting: Iterable[Task]) -> str:

@@ -8,15 +8,15 @@ from core.labels import NO_NODE, STOPPED
 from core.model import Service, ServiceMode, Task, UpdateState
 from core.routes import ROUTER_NAME, is_router
 from core.words import pluralize
-from manager.control import ambiguous_names
-from manager.control.findings import sidecars
-from manager.control.findings.cron import of_cron_job
-from manager.control.findings.failures import failures, not_restarted
-from manager.control.findings.finding import Finding, Kind, Severity, in_order, whole_seconds
-from manager.control.findings.images import missing_copies
-from manager.control.findings.nodes import on_nodes
-from manager.control.findings.placement import lost_nodes, unplaced
-from manager.control.findings.tasks import assigned
+from manager.diagnosis import ambiguous_names, sidecars
+from manager.diagnosis.cron import of_cron_job
+from manager.diagnosis.failures import failures, not_restarted
+from manager.diagnosis.finding import Code, Finding, Severity, about, subject_of, whole_seconds
+from manager.diagnosis.images import missing_copies
+from manager.diagnosis.nodes import on_nodes
+from manager.diagnosis.placement import lost_nodes, unplaced
+from manager.diagnosis.tasks import assigned
+from manager.orchestrator.canary import awaited
 from manager.orchestrator.update_status import HALTED, ROLLING, failure_of, state_of
 from manager.sidecars import is_sidecar
 from manager.store import View
@@ -25,7 +25,7 @@ from manager.volumes import problems
 
 _ROLLBACK_WARNING = 3600 * SECOND
 """How long (ns) an automatic rollback needs attention."""
-_ABOUT_THE_SPEC = (Kind.FAILURES, Kind.NOT_RESTARTED, Kind.UPDATE, Kind.ROLLED_BACK)
+_ABOUT_THE_SPEC = (Code.FAILURES, Code.NOT_RESTARTED, Code.UPDATE, Code.ROLLED_BACK)
 """The usual remedies for these kinds change the service, which users cannot do with the router."""
 _OF_ROUTER = f"read `pyswarm service logs {ROUTER_NAME}`; `pyswarm router update` changes its image or restarts it"
 
@@ -34,7 +34,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
     """Return the findings about the service, the most severe first."""
     live = [task for task in view.tasks_of_service(service.id) if is_live(task)]
     if not live and (stopped := _stopped_by_migration(service)):
-        return [stopped]
+        return about(subject_of(service), [stopped])
     stable = sidecars.in_run_of_main(view, without_canary(service))
     found = [
         *_update(view, service, now),
@@ -48,18 +48,18 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         *sidecars.of_main(view, service, now),
         *assigned(view, [task for task in live if not is_dirty(view, task, service_for(service, task))], now),
         *on_nodes(view, service, live),
-        *(Finding(Kind.NAME, Severity.WARNING, text) for text in ambiguous_names.of_service(view, service)),
-        *(Finding(Kind.VOLUME, Severity.WARNING, text) for text in problems.of_service(view, service, now)),
-        *(Finding(Kind.VOLUME_TRANSFER, Severity.NOTE, text) for text in problems.progress_in(view, service)),
+        *(Finding(Code.NAME, Severity.WARNING, text) for text in ambiguous_names.of_service(view, service)),
+        *(Finding(Code.VOLUME, Severity.WARNING, text) for text in problems.of_service(view, service, now)),
+        *(Finding(Code.VOLUME_TRANSFER, Severity.NOTE, text) for text in problems.progress_in(view, service)),
     ]
     if not is_sidecar(service):
         found += _replicas(view, service, live, found)
     if any(item.severity is Severity.ERROR for item in found):
         # The next task of a crash loop is always about to start, or has just started.
-        found = [item for item in found if item.severity is not Severity.PROGRESS and item.kind is not Kind.RUNNING]
+        found = [item for item in found if item.severity is not Severity.PROGRESS and item.code is not Code.RUNNING]
     if is_router(service.spec.task):
-        found = [replace(item, remedy=_OF_ROUTER) if item.kind in _ABOUT_THE_SPEC else item for item in found]
-    return in_order(found)
+        found = [replace(item, remedy=_OF_ROUTER) if item.code in _ABOUT_THE_SPEC else item for item in found]
+    return about(subject_of(service), found)
 
 
 def _stopped_by_migration(service: Service) -> Finding | None:
@@ -73,7 +73,7 @@ def _stopped_by_migration(service: Service) -> Finding | None:
     else:
         return None
     return Finding(
-        Kind.REPLICAS,
+        Code.REPLICAS,
         Severity.NOTE,
         f"{spec.name} is stopped by a migration from Docker Swarm",
         f"see `pyswarm migrate status`. If it no longer runs in Swarm, start it with: pyswarm service {start}",
@@ -86,12 +86,12 @@ def _update(view: View, service: Service, now: int) -> Iterator[Finding]:
         return
     task_id, cause = failure_of(status)
     task = view.task(task_id)
-    if service.canary is not None and "; waiting" in status.message:
+    if awaited(service, now):
         yield Finding(
-            Kind.UPDATE, Severity.WARNING, status.message, f"to keep the old tasks: pyswarm service rollback {name}"
+            Code.UPDATE, Severity.WARNING, status.message, f"to keep the old tasks: pyswarm service rollback {name}"
         )
     elif state in ROLLING:
-        yield Finding(Kind.UPDATE, Severity.PROGRESS, status.message)
+        yield Finding(Code.UPDATE, Severity.PROGRESS, status.message)
     elif state in HALTED:
         noun = "update" if state is UpdateState.PAUSED else "rollback"
         ways = "correct the service and update it again"
@@ -100,11 +100,11 @@ def _update(view: View, service: Service, now: int) -> Iterator[Finding]:
         if of_sidecars := sidecars.ways_out_of_pause(view, service):
             ways = of_sidecars if status.is_for_sidecars else f"{ways}; {of_sidecars}"
         message = f"the {noun} is paused, because {_failure(view, task, cause)}" if task_id else status.message
-        yield Finding(Kind.UPDATE, Severity.ERROR, message, ways)
+        yield Finding(Code.UPDATE, Severity.ERROR, message, ways)
     elif state is UpdateState.ROLLBACK_COMPLETED and (task_id or cause):
         age, reason = now - status.completed_at, _failure(view, task, cause) if task_id else cause
         yield Finding(
-            Kind.ROLLED_BACK,
+            Code.ROLLED_BACK,
             Severity.WARNING if age < _ROLLBACK_WARNING else Severity.NOTE,
             f"the last update was rolled back {whole_seconds(age)} ago, because {reason}",
             f"the sidecars of {name} run with their previous specs"
@@ -129,7 +129,7 @@ def _failing_dependencies(view: View, service: Service, now: int) -> Iterator[Fi
         for found in failures(view, other, now) if other is not None else ():
             if found.severity is not Severity.NOTE:
                 message = f"{dependency.service}: {found.message}"
-                yield replace(found, kind=Kind.DEPENDENCY, severity=Severity.WARNING, message=message, task=None)
+                yield replace(found, code=Code.DEPENDENCY, severity=Severity.WARNING, message=message, task=None)
 
 
 def _replicas(view: View, service: Service, live: Sequence[Task], found: Sequence[Finding]) -> list[Finding]:
@@ -137,13 +137,13 @@ def _replicas(view: View, service: Service, live: Sequence[Task], found: Sequenc
     name, mode = service.spec.name, service.spec.mode
     if mode is ServiceMode.REPLICATED and not replicas_of(service):
         start = f"to start a task: pyswarm service scale {name}=1"
-        return [Finding(Kind.REPLICAS, Severity.NOTE, f"{name} has 0 replicas", start)]
-    if mode.is_job or any(item.severity is not Severity.NOTE or item.kind is Kind.NOT_RESTARTED for item in found):
+        return [Finding(Code.REPLICAS, Severity.NOTE, f"{name} has 0 replicas", start)]
+    if mode.is_job or any(item.severity is not Severity.NOTE or item.code is Code.NOT_RESTARTED for item in found):
         return []
     running = sum(is_running(view, task) and not is_dirty(view, task, service) for task in live)
     desired = replicas_of(service) if mode is ServiceMode.REPLICATED else max(1, len(live))
     if running >= desired:
         return []
     return [
-        Finding(Kind.REPLICAS, Severity.PROGRESS, f"{running} of {desired} {pluralize(desired, 'task')} run so far")
+        Finding(Code.REPLICAS, Severity.PROGRESS, f"{running} of {desired} {pluralize(desired, 'task')} run so far")
     ]

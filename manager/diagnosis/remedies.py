@@ -18,7 +18,7 @@ from core.model import (
 )
 from core.units import format_duration
 from core.words import pluralize
-from manager.control.services import ingress_bindings
+from manager.ingress_network import ingress_bindings
 from manager.scheduler.failures import FAILURE_WINDOW
 from manager.scheduler.requirements import OVERLAY
 from manager.store import View

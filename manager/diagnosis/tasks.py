@@ -4,9 +4,9 @@ from collections.abc import Iterator, Sequence
 
 from core.model import Task, TaskState
 from core.words import pluralize
-from manager.control.findings.finding import Finding, Kind, Severity, severity_of_wait, whole_seconds
-from manager.control.findings.placement import is_on_down_node, is_waiting
-from manager.control.remedies import has_failed, reason_of, remedy
+from manager.diagnosis.finding import Code, Finding, Severity, severity_of_wait, whole_seconds
+from manager.diagnosis.placement import is_on_down_node, is_waiting
+from manager.diagnosis.remedies import has_failed, reason_of, remedy
 from manager.store import View
 from manager.tasks import host_of, is_live
 
@@ -14,7 +14,7 @@ from manager.tasks import host_of, is_live
 def of_task(view: View, task: Task, now: int) -> list[Finding]:
     """Return the findings about one task; none if it waits for a node or was stopped."""
     if has_failed(task):
-        return [Finding(Kind.FAILURES, Severity.ERROR, reason_of(task), remedy(task, host_of(view, task)), task)]
+        return [Finding(Code.FAILURES, Severity.ERROR, reason_of(task), remedy(task, host_of(view, task)), task)]
     return list(assigned(view, [task], now)) if is_live(task) else []
 
 
@@ -31,10 +31,10 @@ def assigned(view: View, live: Sequence[Task], now: int) -> Iterator[Finding]:
     # An agent reports an error for a running task shortly before it stops the task as unhealthy.
     if unhealthy := next((task for task in running if task.status.err), None):
         message = f"{label_of(view, unhealthy)} is being stopped: {unhealthy.status.err}"
-        yield Finding(Kind.HEALTH, Severity.ERROR, message, task=unhealthy, is_undecided=True)
+        yield Finding(Code.HEALTH, Severity.ERROR, message, task=unhealthy, is_undecided=True)
     elif running:
         count = f"{len(running)} {pluralize(len(running), 'task')} {'runs' if len(running) == 1 else 'run'}"
-        yield Finding(Kind.RUNNING, Severity.NOTE, count, task=running[0])
+        yield Finding(Code.RUNNING, Severity.NOTE, count, task=running[0])
 
 
 def label_of(view: View, task: Task) -> str:
@@ -50,10 +50,10 @@ def _starting(view: View, tasks: Sequence[Task], now: int) -> Finding:
     if len(tasks) > 1:
         message = f"{len(tasks)} tasks do not run yet; {message}"
     if task.status.err:
-        return Finding(Kind.STARTING, severity_of_wait(age), f"{message}: {task.status.err}")
+        return Finding(Code.STARTING, severity_of_wait(age), f"{message}: {task.status.err}")
     if task.status.state is TaskState.READY:
         if task.desired_state is TaskState.READY:
-            return Finding(Kind.STARTING, Severity.PROGRESS, f"{message}: it waits for a restart delay or an old task")
+            return Finding(Code.STARTING, Severity.PROGRESS, f"{message}: it waits for a restart delay or an old task")
         if task.addresses:
             message += ": it waits until the nodes of its networks know its addresses"
-    return Finding(Kind.STARTING, severity_of_wait(age), message, task=task)
+    return Finding(Code.STARTING, severity_of_wait(age), message, task=task)

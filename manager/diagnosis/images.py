@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from core.images import engine_name, images_of
 from core.model import Image, Service, Task, TaskState
-from manager.control.findings.finding import Finding, Kind, Severity
+from manager.diagnosis.finding import Code, Finding, Severity
 from manager.images.holders import FIRST_COPIES, copies_of
 from manager.images.problems import problem_of, remedy_for
 from manager.store import View
@@ -19,4 +19,4 @@ def missing_copies(view: View, service: Service, live: Sequence[Task]) -> Iterat
             severity = Severity.NOTE if copies >= FIRST_COPIES else Severity.WARNING
             if is_needed and not copies:
                 severity = Severity.ERROR
-            yield Finding(Kind.IMAGE, severity, f"image {engine_name(reference)} {problem}", remedy_for(view, image))
+            yield Finding(Code.IMAGE, severity, f"image {engine_name(reference)} {problem}", remedy_for(view, image))

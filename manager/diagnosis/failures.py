@@ -7,8 +7,8 @@ from typing import NamedTuple
 from core.clock import SECOND
 from core.model import Service, Task, TaskState
 from core.words import pluralize
-from manager.control.findings.finding import Finding, Kind, Severity, whole_seconds
-from manager.control.remedies import describe, failed_at, has_failed, is_fault_of_the_host, remedy
+from manager.diagnosis.finding import Code, Finding, Severity, whole_seconds
+from manager.diagnosis.remedies import describe, failed_at, has_failed, is_fault_of_the_host, remedy
 from manager.orchestrator.restart import is_filled
 from manager.scheduler.failures import FAILURE_WINDOW
 from manager.store import View
@@ -60,13 +60,13 @@ def failures(view: View, service: Service, now: int) -> Iterator[Finding]:
     number, since = sum(slot.number for _, slot in judged), min(slot.since for _, slot in judged)
     message = describe([*known, last], now, number, since)
     if severity is Severity.NOTE:
-        yield Finding(Kind.FAILURES, severity, message)
+        yield Finding(Code.FAILURES, severity, message)
         return
     if is_live(worst.newest) and is_running(view, worst.newest):
         message += f"; the new task has run for {whole_seconds(now - worst.newest.meta.updated_at)}"
         message += f", and the last one ended after {whole_seconds(ran)}" if (ran := run_time(last.status)) else ""
     is_undecided = severity is Severity.ERROR and is_wanted(worst.newest)
-    yield Finding(Kind.FAILURES, severity, message, remedy(last, host_of(view, last)), last, is_undecided)
+    yield Finding(Code.FAILURES, severity, message, remedy(last, host_of(view, last)), last, is_undecided)
 
 
 def not_restarted(view: View, service: Service, now: int) -> Iterator[Finding]:
@@ -81,10 +81,10 @@ def not_restarted(view: View, service: Service, now: int) -> Iterator[Finding]:
         if failed and service.cron is None:  # `of_cron_job` reports the whole run
             message = f"the job has failed: its restart policy does not retry {failed} {pluralize(failed, 'task')}"
             again = f"to run the job again: pyswarm service update --force {name}"
-            yield Finding(Kind.NOT_RESTARTED, Severity.ERROR, message, again)
+            yield Finding(Code.NOT_RESTARTED, Severity.ERROR, message, again)
     elif ended:
         yield Finding(
-            Kind.NOT_RESTARTED,
+            Code.NOT_RESTARTED,
             Severity.ERROR if any(map(has_failed, ended)) else Severity.NOTE,
             f"{len(ended)} {pluralize(len(ended), 'task')} ended and will not be restarted, because of the restart "
             f"policy; to start new ones: pyswarm service update --force {name}",

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from core.routes import OPTIONS_SINCE, ROUTER_NAME
-from manager.control.findings.finding import Finding, Kind, Severity
-from manager.control.findings.nodes import unserved_router_ports
-from manager.control.findings.service import of_service
+from manager.diagnosis.finding import Code, Finding, Severity
+from manager.diagnosis.nodes import unserved_router_ports
+from manager.diagnosis.service import of_service
 from manager.orchestrator.router_keeper import MAKING_IMAGE, failed_upgrade, problem_of
 from manager.routing.settings import router_service
 from manager.store import View
@@ -21,12 +21,12 @@ def of_router(view: View, now: int) -> Iterator[Finding]:
         yield from unserved_router_ports(view, service)
         if any(is_wanted(task) and is_running(view, task) for task in view.tasks_of_service(service.id)):
             if message := failed_upgrade(view):
-                yield Finding(Kind.ROUTER, Severity.WARNING, message)
+                yield Finding(Code.ROUTER, Severity.WARNING, message)
             return
     if (reason := problem_of(view)) or service is None:
         yield _starting(reason) if reason in ("", MAKING_IMAGE) else _failed(reason)
         return
-    causes = [item for item in of_service(view, service, now) if item.kind is not Kind.PORT]
+    causes = [item for item in of_service(view, service, now) if item.code is not Code.PORT]
     if causes and causes[0].severity is Severity.ERROR:
         yield replace(_failed(causes[0].message), remedy=f"for details: pyswarm service explain {ROUTER_NAME}")
     else:
@@ -47,8 +47,8 @@ def outdated_routers(view: View) -> str:
 
 def _starting(reason: str) -> Finding:
     message = "no router runs yet" + (f": {reason}" if reason else "")
-    return Finding(Kind.ROUTER, Severity.PROGRESS, message, is_undecided=True)
+    return Finding(Code.ROUTER, Severity.PROGRESS, message, is_undecided=True)
 
 
 def _failed(reason: str) -> Finding:
-    return Finding(Kind.ROUTER, Severity.ERROR, f"no router runs: {reason}")
+    return Finding(Code.ROUTER, Severity.ERROR, f"no router runs: {reason}")

@@ -18,7 +18,7 @@ from core.model import Service, ServiceMode
 from core.model.autoscale import AutoscaleStatus
 from core.routes import ROUTER_NAME
 from core.units import format_duration
-from manager.control.findings.finding import Finding, Kind, Severity, whole_seconds
+from manager.diagnosis.finding import Code, Finding, Severity, whole_seconds
 from manager.tasks import replicas_of
 
 _NEED_ATTENTION = (Hold.MAXIMUM, Hold.UNPLACED)
@@ -32,21 +32,21 @@ def of_autoscaler(service: Service, statuses: Sequence[AutoscaleStatus], now: in
     try:
         settings = autoscale_of(spec.labels)
     except InvalidLabel as error:  # earlier versions stored any label
-        yield Finding(Kind.AUTOSCALE, Severity.WARNING, f"{spec.name} is not autoscaled: {error.message}")
+        yield Finding(Code.AUTOSCALE, Severity.WARNING, f"{spec.name} is not autoscaled: {error.message}")
         return
     if settings is None or spec.mode is not ServiceMode.REPLICATED:
         message = f"{spec.name} is not autoscaled, because it is not a replicated service"
-        yield Finding(Kind.AUTOSCALE, Severity.WARNING, message, f"remove the label {LABEL}")
+        yield Finding(Code.AUTOSCALE, Severity.WARNING, message, f"remove the label {LABEL}")
         return
     if not replicas_of(service):
-        yield Finding(Kind.AUTOSCALE, Severity.NOTE, f"{spec.name} is not autoscaled while it has 0 replicas")
+        yield Finding(Code.AUTOSCALE, Severity.NOTE, f"{spec.name} is not autoscaled while it has 0 replicas")
         return
     if service.wait_reason:
-        yield Finding(Kind.AUTOSCALE, Severity.NOTE, f"{spec.name} is not autoscaled until its tasks can start")
+        yield Finding(Code.AUTOSCALE, Severity.NOTE, f"{spec.name} is not autoscaled until its tasks can start")
         return
     if lacking := [Metric(load.metric).label for load in idle_loads(settings, spec) if not load.target]:
         message = f"the percentage in {lacking[0]} refers to a reservation, and {spec.name} has none"
-        yield Finding(Kind.AUTOSCALE, Severity.WARNING, message, "add the reservation, or give an absolute target")
+        yield Finding(Code.AUTOSCALE, Severity.WARNING, message, "add the reservation, or give an absolute target")
         return
     # A decision can be 15 s old, and so from before the service was started again.
     known = (status for status in statuses if status.service_id == service.id and status.hold != Hold.STOPPED)
@@ -59,7 +59,7 @@ def of_autoscaler(service: Service, statuses: Sequence[AutoscaleStatus], now: in
     )
     # Samples are also missing for a moment after each election, which needs no attention.
     severity = Severity.WARNING if status.hold in _NEED_ATTENTION else Severity.NOTE
-    yield Finding(Kind.AUTOSCALE, severity, "; ".join(filter(None, parts)), remedy)
+    yield Finding(Code.AUTOSCALE, severity, "; ".join(filter(None, parts)), remedy)
 
 
 def _explanation(service: Service, settings: Autoscale, status: AutoscaleStatus, now: int) -> tuple[str, str]:

@@ -8,7 +8,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from core.images import is_cluster_image
 from core.model import PortConfig, Protocol, PublishMode, Task, TaskState
 from core.words import pluralize, shortened
-from manager.control.findings.finding import START_TIME, Finding, Kind, Severity
+from manager.diagnosis.finding import START_TIME, Code, Finding, Severity
 from proto.streams_pb2 import ContainerFacts, ListeningSocket
 
 MAX_LINES = 5
@@ -30,9 +30,9 @@ def with_facts(finding: Finding, facts: ContainerFacts) -> list[Finding]:
     assert task is not None, "facts are requested only for findings with a task"
     if finding.port:
         return [_with_route_port(finding, task, facts)]
-    if finding.kind is Kind.RUNNING:
+    if finding.code is Code.RUNNING:
         return [finding, *_not_listening(task, facts), *_health_of_running(task, facts)]
-    if finding.kind is Kind.STARTING:
+    if finding.code is Code.STARTING:
         return [_why_starting(finding, task, facts)]
     if facts.failed_checks:
         return [replace(finding, details=(*_last_check(facts), *finding.details))]
@@ -57,10 +57,10 @@ def _why_starting(finding: Finding, task: Task, facts: ContainerFacts) -> Findin
 def _health_of_running(task: Task, facts: ContainerFacts) -> Iterator[Finding]:
     if not facts.health_test:
         message = f"{task.service_name} has no health check, so pyswarm cannot tell whether its program works"
-        yield Finding(Kind.NO_HEALTH_CHECK, Severity.NOTE, message)
+        yield Finding(Code.NO_HEALTH_CHECK, Severity.NOTE, message)
     elif count := facts.failed_checks:
         message = f"task {task.name} still runs, but has failed its last {count} {pluralize(count, 'health check')}"
-        yield Finding(Kind.HEALTH, Severity.WARNING, message, task=task, details=_last_check(facts))
+        yield Finding(Code.HEALTH, Severity.WARNING, message, task=task, details=_last_check(facts))
 
 
 def _last_check(facts: ContainerFacts) -> tuple[str, ...]:
@@ -91,7 +91,7 @@ def _not_listening(task: Task, facts: ContainerFacts) -> Iterator[Finding]:
         else:
             severity = Severity.WARNING if is_unreachable or local else Severity.NOTE
         message, remedy = _why_closed(_published(port), port, facts.sockets, "target port")
-        yield Finding(Kind.NOT_LISTENING, severity, message, remedy, task, is_undecided)
+        yield Finding(Code.NOT_LISTENING, severity, message, remedy, task, is_undecided)
 
 
 def _with_route_port(finding: Finding, task: Task, facts: ContainerFacts) -> Finding:
@@ -103,7 +103,7 @@ def _with_route_port(finding: Finding, task: Task, facts: ContainerFacts) -> Fin
         return finding
     port, is_new = PortConfig(target_port=finding.port), facts.run_time < START_TIME
     if _is_open(task, port, facts.sockets):
-        if finding.kind is Kind.ROUTE:
+        if finding.code is Code.ROUTE:
             return finding
         remedy = "the task listens on this port: check that the nodes reach each other, with `pyswarm check`"
         return replace(
@@ -113,7 +113,7 @@ def _with_route_port(finding: Finding, task: Task, facts: ContainerFacts) -> Fin
     is_certain = bool(facts.sockets) and (bool(facts.health_test) or not is_new)
     severity = Severity.ERROR if is_certain and finding.severity is not Severity.WARNING else Severity.WARNING
     return replace(
-        finding, kind=Kind.NOT_LISTENING, severity=severity, message=message, remedy=remedy, is_undecided=is_new
+        finding, code=Code.NOT_LISTENING, severity=severity, message=message, remedy=remedy, is_undecided=is_new
     )
 
 

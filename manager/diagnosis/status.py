@@ -1,0 +1,201 @@
+"""Computes the status of a service: its counts, the phase of its rollout, and the cause of a problem."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import NamedTuple
+
+from core.clock import SECOND
+from core.limits import MAX_FAILURES
+from core.model import Service, ServiceMode, Task, TaskState, UpdateState
+from manager.diagnosis.counts import TaskCounts, count_tasks
+from manager.diagnosis.finding import Finding
+from manager.diagnosis.remedies import has_failed
+from manager.diagnosis.service import of_service
+from manager.diagnosis.sidecars import in_run_of_main
+from manager.orchestrator.canary import awaited
+from manager.orchestrator.restart import is_filled
+from manager.orchestrator.update_status import failure_message, state_of
+from manager.store import View
+from manager.tasks import (
+    ended_by_itself,
+    in_order,
+    is_dead,
+    is_dirty,
+    is_live,
+    is_wanted,
+    iteration_of,
+    may_have,
+    must_leave,
+    replicas_of,
+)
+
+_EXITED_WITH_0 = "the command exited with 0; to run it as a job, use --mode replicated-job"
+_SHORTEST_REJECTION = 30 * SECOND
+"""Rejections within a shorter time (ns) can have a brief cause, such as a restart of the registry."""
+
+
+class Phase(StrEnum):
+    """Clients get these values, so they never change. The docstrings of the members become their reference."""
+
+    STARTING = "starting"
+    """Not all tasks run yet, or not all tasks of a job have completed."""
+    RUNNING = "running"
+    """The desired number of tasks runs with the present spec."""
+    COMPLETE = "complete"
+    """All tasks have ended with exit code 0, and are not restarted."""
+    FAILED = "failed"
+    """Tasks have failed, and the restart policy does not replace them."""
+    SCHEDULED = "scheduled"
+    """A cron job is between its runs."""
+    UPDATING = "updating"
+    """A rolling update replaces the tasks."""
+    CANARY = "canary"
+    """New tasks run beside the old ones, and get a share of the requests."""
+    PAUSED = "paused"
+    """An update has failed and is paused."""
+    ROLLING_BACK = "rolling-back"
+    """A rollback replaces the tasks."""
+    ROLLBACK_PAUSED = "rollback-paused"
+    """A rollback has failed and is paused."""
+
+
+_OF_UPDATES = {
+    UpdateState.UPDATING: Phase.UPDATING,
+    UpdateState.PAUSED: Phase.PAUSED,
+    UpdateState.ROLLBACK_STARTED: Phase.ROLLING_BACK,
+    UpdateState.ROLLBACK_PAUSED: Phase.ROLLBACK_PAUSED,
+}
+
+
+class Slot(NamedTuple):
+    """The tasks with the present spec in one slot. In a global service, each node is a slot."""
+
+    task: Task
+    """The slot's current task."""
+    is_done: bool
+    """Whether the task runs, or has ended with exit code 0 and is not restarted. In a job, only the latter counts."""
+    error: str
+    """Why the task waits, or why the last task has ended; empty if the slot is done."""
+    is_abandoned: bool
+    """Whether the task has failed and is not replaced."""
+    rejections: int
+    """The number of successive tasks that nodes have rejected."""
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceStatus:
+    phase: Phase
+    counts: TaskCounts
+    """These include tasks with an earlier spec."""
+    done: int
+    """The number of slots that are done."""
+    total: int
+    """The number of slots that must be done."""
+    slots: Sequence[Slot]
+    findings: Sequence[Finding]
+    """The result of `of_service`. It has nothing about routes and autoscaling."""
+    update_failure: str = ""
+    """Why the last update was paused or automatically rolled back."""
+    awaits: str = ""
+    """What a canary waits for, besides the end of its interval."""
+    rejections: int = 0
+    """The number of rejected tasks, if every eligible node has rejected tasks for some time; otherwise 0."""
+
+    @property
+    def cause(self) -> Finding | None:
+        """The most severe problem."""
+        return next((item for item in self.findings if item.is_problem), None)
+
+
+def status_of(view: View, service: Service, now: int) -> ServiceStatus:
+    slots = _slots(view, in_run_of_main(view, service), now)
+    done, total = sum(slot.is_done for slot in slots), _total(service, slots)
+    return ServiceStatus(
+        _phase(service, slots, done, total),
+        count_tasks(view, service),
+        done,
+        total,
+        slots,
+        of_service(view, service, now),
+        failure_message(view, service),
+        awaited(service, now),
+        _rejections_by_all(view, service, slots, now),
+    )
+
+
+def _total(service: Service, slots: Sequence[Slot]) -> int:
+    if service.spec.mode is ServiceMode.REPLICATED:
+        return replicas_of(service)
+    return service.spec.completions if service.spec.mode is ServiceMode.REPLICATED_JOB else len(slots)
+
+
+def _phase(service: Service, slots: Sequence[Slot], done: int, total: int) -> Phase:
+    if service.canary is not None:
+        return Phase.CANARY
+    if phase := _OF_UPDATES.get(state_of(service)):
+        return phase
+    if service.cron is not None and not service.cron.is_running:
+        return Phase.SCHEDULED
+    mode, has_ended = service.spec.mode, all(is_dead(slot.task) for slot in slots)
+    if any(slot.is_abandoned for slot in slots) and (has_ended or not mode.is_job):
+        return Phase.FAILED
+    if done != total or not (slots or mode in (ServiceMode.REPLICATED, ServiceMode.REPLICATED_JOB)):
+        return Phase.STARTING
+    return Phase.COMPLETE if has_ended and (slots or mode.is_job) else Phase.RUNNING
+
+
+def _slots(view: View, service: Service, now: int) -> list[Slot]:
+    """Return the slots in their order. Tasks on nodes that are down or drained count only if they have completed."""
+    iteration, mode, found = iteration_of(service), service.spec.mode, []
+    for key, stored in sorted(view.slots(service.id).items(), key=lambda item: (isinstance(item[0], str), item[0])):
+        tasks = [
+            task
+            for task in stored
+            if task.desired_state < TaskState.REMOVE
+            and task.status.state <= TaskState.REJECTED
+            and task.job_iteration == iteration
+            and (mode.is_job or not is_dirty(view, task, service))
+            and (_has_succeeded(task) or not (task.node_id and must_leave(view.node(task.node_id))))
+        ]
+        if not tasks:
+            continue
+        slot = _slot(view, service, in_order(tasks) if len(tasks) > 1 else tasks, now)
+        # A node on which the managers have stopped a global service, for example for a constraint, is no slot.
+        if isinstance(key, int) or is_wanted(slot.task) or ended_by_itself(slot.task):
+            found.append(slot)
+    return found
+
+
+def _has_succeeded(task: Task) -> bool:
+    return task.status.state is TaskState.COMPLETE and not has_failed(task)
+
+
+def _slot(view: View, service: Service, tasks: Sequence[Task], now: int) -> Slot:
+    """`tasks` are ordered from the oldest to the newest."""
+    task = next((task for task in reversed(tasks) if is_live(task)), tasks[-1])
+    is_up = task.status.state is TaskState.RUNNING and is_wanted(task) and not service.spec.mode.is_job
+    if is_up or _has_succeeded(task):
+        return Slot(task, True, "", False, 0)
+    # After a rollback, the slot also has tasks from before the update. Only the last one that ended counts.
+    ended = [other for other in tasks if is_dead(other)]
+    error = task.status.err or (_why_ended(ended[-1]) if ended and task.status.state is not TaskState.RUNNING else "")
+    is_abandoned = ended_by_itself(task) and not any(map(is_wanted, tasks)) and is_filled(view, service, tasks, now)
+    is_rejected = bool(ended) and all(other.status.state is TaskState.REJECTED for other in ended)
+    return Slot(task, False, error, is_abandoned, task.failures.count if is_rejected and task.failures else 0)
+
+
+def _why_ended(task: Task) -> str:
+    """Return an empty string if a manager has stopped the task."""
+    return task.status.err or (_EXITED_WITH_0 if task.status.state is TaskState.COMPLETE else "")
+
+
+def _rejections_by_all(view: View, service: Service, slots: Sequence[Slot], now: int) -> int:
+    """The scheduler gives tasks to a node with MAX_FAILURES recent failures only if no other node is left."""
+    streaks = [slot.task.failures for slot in slots if slot.rejections and slot.task.failures]
+    if not streaks or max(min(item.last.timestamp, now) - item.since for item in streaks) < _SHORTEST_REJECTION:
+        return 0
+    count = sum(item.count for item in streaks)
+    is_global = service.spec.mode in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB)
+    nodes = len(streaks) if is_global else sum(may_have(view, node, service) for node in view.nodes())
+    return count if count > MAX_FAILURES * nodes else 0

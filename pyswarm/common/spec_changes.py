@@ -1,6 +1,7 @@
 """Compares two specs of a service in the API's JSON, for `stack plan` and `service history`."""
 
 import json
+import re
 from collections.abc import Iterator, Mapping
 from itertools import takewhile
 from operator import eq
@@ -29,6 +30,13 @@ _RESTARTING = ("TaskTemplate.", "EndpointSpec.Ports", _FIRST_ROUTE)
 _WITHOUT_RESTART = ("TaskTemplate.Placement.", "TaskTemplate.RestartPolicy.")
 _DURATIONS = {"Delay", "Monitor", "Window", "Interval", "Timeout", "StartPeriod", "StartInterval", "StopGracePeriod"}
 _SIZES = {option.field for option in OPTIONS if option.kind is Kind.SIZE}
+_PRIVATE = re.compile(
+    r"TaskTemplate\.(ContainerSpec\.(Env\.|Command|Args|Healthcheck\.Test|RunOptions\.(PostStart|PreStop))"
+    r"|LogDriver\.Options\.|Networks\..*\.DriverOpts\.)|Volumes\..*\.backup-before"
+)
+"""Fields that often have passwords: variables, commands, and options of drivers."""
+_SECRET_LABEL = re.compile(r"pass|secret|token|auth|key|credential|://[^/]*@", re.IGNORECASE)
+"""Matches the name or value of a label that may have a password."""
 _MAX_SHOWN = 100
 """The maximum length of a value in `FieldChange.values`. Longer values are cut."""
 _CONTEXT = 30
@@ -50,6 +58,24 @@ class FieldChange(NamedTuple):
         return self.field == "TaskTemplate.Placement.Constraints" and bool(
             set(self.after or ()) - set(self.before or ())
         )
+
+    @property
+    def is_private(self) -> bool:
+        """Whether the values may have a password."""
+        if self.field == "TaskTemplate.ContainerSpec.Mounts":
+            return any(map(_has_driver_options, [*(self.before or ()), *(self.after or ())]))
+        label = self.field.partition("Labels.")[2]
+        is_users_label = label and not label.startswith(("pyswarm.", "com.docker."))
+        text = f"{label} {self.before} {self.after}" if is_users_label else ""
+        return bool(_PRIVATE.match(self.field) or _SECRET_LABEL.search(text))
+
+    @property
+    def verb(self) -> str:
+        return "added" if self.before is None else "removed" if self.after is None else "changed"
+
+    def text(self, show_values: bool = False) -> str:
+        """Return a text such as `Replicas: 3 -> 5`, or `Env.A changed` if the values may have a password."""
+        return f"{self.field} {self.verb}" if self.is_private and not show_values else f"{self.field}: {self.values}"
 
     @property
     def values(self) -> str:
@@ -177,6 +203,11 @@ def _short_port(port: Json) -> str:
 
 def _labels(mount: Json) -> Mapping[str, str]:
     return (mount.get("VolumeOptions") or {}).get("Labels") or {}
+
+
+def _has_driver_options(mount: Json) -> bool:
+    driver = (mount.get("VolumeOptions") or {}).get("DriverConfig") or {}
+    return bool(driver.get("Options"))
 
 
 def _without_settings(mount: Json) -> Json:

@@ -17,17 +17,22 @@ from pyswarm.client.deployment.plan import plan_stack
 CHANGES = 2
 """The exit code if `deploy` would change anything."""
 
+show_values_option = click.option(
+    "--show-values", is_flag=True, help="Also print values that may be passwords: variables, commands, driver options."
+)
+
 
 @command("plan", "Show what `deploy` would change with the same flags. The exit code is 2 if there are changes.")
 @stack_argument
 @files_options
 @deploy_options
+@show_values_option
 @click.pass_context
-def plan(ctx: click.Context, /, stack: str, **given: Any) -> None:
+def plan(ctx: click.Context, /, stack: str, show_values: bool, **given: Any) -> None:
     client: Client = ctx.obj
     options, console = options_of(given), Console()
     desired = desired_stack(client, read_stack(given, stack), stack, options, console)
-    lines = plan_stack(client, desired, options, console)
+    lines = plan_stack(client, desired, options, console, show_values)
     for line in lines or ["No changes."]:
         print_text(line)
     # Scripts compare standard output with `No changes.`

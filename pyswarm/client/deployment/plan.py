@@ -22,14 +22,17 @@ _SHARES_FIELD = f"Labels.{SHARES}"
 _PAUSED = ("paused", "rollback_paused")
 
 
-def plan_stack(client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter) -> list[str]:
+def plan_stack(
+    client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter, show_values: bool = False
+) -> list[str]:
     """Return lines with the changes that `deploy_stack` would make with the same arguments. Change nothing."""
     existing = services_by_name(client, desired.name)
     builds = StackBuilds(client, desired, options, reporter)
     needed_builds = builds.plan()
     known = [item for item in desired.services if item["Name"] in existing]
     prepare_services(client, known, existing, builds.services, options, reporter)
-    return [*needed_builds, *_new_objects(client, desired), *_services(client, desired, existing, options.prune)]
+    changed = _services(client, desired, existing, options.prune, show_values)
+    return [*needed_builds, *_new_objects(client, desired), *changed]
 
 
 def _new_objects(client: Client, desired: DesiredStack) -> Iterator[str]:
@@ -54,7 +57,9 @@ def _has_data(client: Client, noun: str, body: Json) -> bool:
     return bool(client.post(f"/pyswarm{path}/compare", {"Data": body["Data"]})["Same"])
 
 
-def _services(client: Client, desired: DesiredStack, existing: Mapping[str, Json], prune: bool) -> Iterator[str]:
+def _services(
+    client: Client, desired: DesiredStack, existing: Mapping[str, Json], prune: bool, show_values: bool
+) -> Iterator[str]:
     names = network_names(client)
     ids = {noun: {item["Spec"]["Name"]: item["ID"] for item in client.get(f"/{noun}s")} for noun in NOUNS}
     specs = ({} if prune else specs_of(existing)) | {service["Name"]: service for service in desired.services}
@@ -72,7 +77,7 @@ def _services(client: Client, desired: DesiredStack, existing: Mapping[str, Json
         # After a rollback, a service can use an old version of a secret or config, although there is a newer version.
         newer = [f"{noun} {item}: newer data" for noun, item in other_versions(current, service)]
         found = changes(current, service, names)
-        yield from lines_for(current, service, specs, found, newer)
+        yield from lines_for(current, service, specs, found, newer, show_values)
         if not (found or newer) and existing[service["Name"]].get("UpdateStatus", {}).get("State") in _PAUSED:
             yield f"~ service {service['Name']}: resumes its paused update, which replaces more tasks"
         if newer or any(change.restarts_tasks for change in found):
@@ -89,11 +94,17 @@ def _rights(current: Json | None, desired: Json) -> Iterator[str]:
 
 
 def lines_for(
-    current: Json, desired: Json, specs: Mapping[str, Json], found: Sequence[FieldChange], new_data: Sequence[str]
+    current: Json,
+    desired: Json,
+    specs: Mapping[str, Json],
+    found: Sequence[FieldChange],
+    new_data: Sequence[str],
+    show_values: bool = False,
 ) -> Iterator[str]:
     """Yield the lines that describe the changes of a service. Yield nothing if there are no changes.
 
     `specs` has the stack's specs by name. `new_data` has a text for each secret or config whose version changes.
+    Values that may be passwords appear only with `show_values`.
     """
     if found or new_data:
         effect = "restarts no task"
@@ -103,5 +114,5 @@ def lines_for(
         elif any(change.adds_constraints for change in found):
             effect = "stops the tasks on nodes that its new constraints exclude"
         yield f"~ service {desired['Name']}: {planned_effect(current, desired, specs, restarts) or effect}"
-        yield from (f"    {item.field}: {item.values}" for item in found)
+        yield from (f"    {item.text(show_values)}" for item in found)
         yield from (f"    {line}" for line in new_data)

@@ -165,7 +165,7 @@ def _warn_of_lost_settings(state: State, made: Sequence[Step], reporter: Reporte
         sent = stopped(translated(state, name), origin(state, name))
         for change in changes(sent, state.own.services[name]["Spec"], state.own.network_names):
             if change.before is not None:
-                reporter.warn(f"WARNING: the copy of service {name} differs in {change.field}: {change.values}")
+                reporter.warn(f"WARNING: the copy of service {name} differs: {change.text()}")
 
 
 def read_notes(clusters: Clusters, state: State) -> list[str]:

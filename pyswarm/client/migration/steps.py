@@ -177,7 +177,7 @@ def _service_steps(state: State, refused: Collection[Key]) -> Iterator[Step]:
             yield _refusal("service", name, f"its mode has changed: remove its copy with `pyswarm service rm {name}`")
         else:
             copy, spec = resumed(state.own.services[name]["Spec"]), translated(state, name)
-            details = [f"{item.field}: {item.values}" for item in changes(copy, spec, state.own.network_names)]
+            details = [item.text() for item in changes(copy, spec, state.own.network_names)]
             details += [f"{noun} {item}: new data" for noun, item in other_versions(copy, spec)]
             yield Step(Action.UPDATE, "service", name, details)
 

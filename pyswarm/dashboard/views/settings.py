@@ -52,7 +52,8 @@ _HIDDEN = "(hidden)"
 def settings_table(context: Context, service: Json) -> Json:
     """Return a table of the service's settings. Those that the last update has changed come first.
 
-    A read-only dashboard hides the values of environment variables and of options for drivers.
+    Earlier values that may be passwords are hidden. A read-only dashboard also hides the present values of environment
+    variables and of options for drivers.
     """
     names = context.cluster.network_names
     spec, previous = service["Spec"], service.get("PreviousSpec")
@@ -66,7 +67,9 @@ def settings_table(context: Context, service: Json) -> Json:
         return cells[0] if len(cells) == 1 else {"list": cells}
 
     def before(change: FieldChange) -> Json:
-        return show(change, change.before, "busy") if change.field in changed else ""
+        if change.field not in changed:
+            return ""
+        return show(change, _HIDDEN if change.is_private and change.before is not None else change.before, "busy")
 
     columns: list[Column[FieldChange]] = [
         Column("Setting", lambda change: _name(change.field), is_long=True),
@@ -77,11 +80,15 @@ def settings_table(context: Context, service: Json) -> Json:
 
 
 def difference(before: Json, after: Json, network_names: Mapping[str, str]) -> str:
-    """Return the changed settings as a text such as `Image: busybox → nginx`."""
-    return "; ".join(
-        f"{_name(field)}: {' and '.join(_lines(field, old))} → {' and '.join(_lines(field, new))}"
-        for field, old, new in _changes(before, after, network_names)
-    )
+    """Return the changed settings as a text such as `Image: busybox → nginx; Env PASSWORD changed`."""
+    return "; ".join(map(_change_text, _changes(before, after, network_names)))
+
+
+def _change_text(change: FieldChange) -> str:
+    field, old, new = change
+    if change.is_private:
+        return f"{_name(field)} {change.verb}"
+    return f"{_name(field)}: {' and '.join(_lines(field, old))} → {' and '.join(_lines(field, new))}"
 
 
 def _changes(before: Json, after: Json, network_names: Mapping[str, str]) -> list[FieldChange]:

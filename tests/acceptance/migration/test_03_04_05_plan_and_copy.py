@@ -221,7 +221,7 @@ def test_04_copy_follows_changes_in_swarm(swarm: Swarm, cluster: Cluster) -> Non
 
     output = migrate(cluster, "copy")
 
-    assert '~ service legacy\n    TaskTemplate.ContainerSpec.Env.A: (none) -> "1"\n' in output
+    assert "~ service legacy\n    TaskTemplate.ContainerSpec.Env.A added\n" in output
     assert "~ service scratch\n    secret late: new data\n" in output
     assert "NOTE: service sweep is no longer in Swarm" in output
     assert has_data(cluster, "late", b"rotated")

@@ -81,3 +81,12 @@ def test_options_of_docker_run_are_shown_in_words():
         "command sh -c 'a b', env KEY=secret",
     ]
     assert settings(spec, is_read_only=True)["Pre stop"]["Value"] == "command sh -c 'a b', env (hidden)"
+
+
+def test_changes_do_not_show_earlier_passwords():
+    old, new = (
+        replace(BASE, task=replace(BASE.task, container=replace(BASE.task.container, env=(f"PASSWORD={word}",))))
+        for word in ("hunter1", "hunter2")
+    )
+    assert difference(show_service_spec(new), show_service_spec(old), {}) == "Env PASSWORD changed"
+    assert "hunter1" not in texts(settings(new, old))

@@ -45,6 +45,7 @@ def roll_back_stack(
     with_registry_auth: bool = False,
     wait: bool = True,
     timeout: int | None = None,
+    show_values: bool = False,
 ) -> None:
     """Return the stack to its state before the last change. The parameters are the same as in DeployOptions.
 
@@ -65,7 +66,7 @@ def roll_back_stack(
     undone = {**{name: specs_of(before).get(name) for name in record.specs}, **record.undone}
     if is_recorded:
         write_record(client, stack, Record(record.specs, is_finished=False, undone=undone))
-    restore(client, restoration, reporter)
+    restore(client, restoration, reporter, show_values)
     if wait:
         wait_until_restored(client, stack, record.specs, before, reporter, timeout)
     if is_recorded:
@@ -96,7 +97,7 @@ def plan_restoration(
     return Restoration(existing, removed, list(changed.values()), headers)
 
 
-def restore(client: Client, restoration: Restoration, reporter: Reporter) -> None:
+def restore(client: Client, restoration: Restoration, reporter: Reporter, show_values: bool = False) -> None:
     """Make the changes, and report each of them."""
     networks = network_names(client)
     fail_if(remove_objects(client, "services", restoration.removed, reporter))
@@ -105,7 +106,9 @@ def restore(client: Client, restoration: Restoration, reporter: Reporter) -> Non
     specs = {name: spec for name, spec in specs_of(restoration.existing).items() if name not in removed}
 
     def describe(service: Json, known: Json | None) -> str:
-        return "\n".join(_lines(known["Spec"], service, specs, networks)) if known else description(service, None)
+        if not known:
+            return description(service, None)
+        return "\n".join(_lines(known["Spec"], service, specs, networks, show_values))
 
     send_services(
         client, restoration.specs, restoration.existing, restoration.headers, reporter, describe, is_rollback=True
@@ -135,11 +138,11 @@ def _needs_update(service: Json | None, spec: Json) -> bool:
     return not is_same_spec(spec, service["Spec"])
 
 
-def _lines(current: Json, spec: Json, specs: Specs, networks: Mapping[str, str]) -> Iterator[str]:
+def _lines(current: Json, spec: Json, specs: Specs, networks: Mapping[str, str], show_values: bool) -> Iterator[str]:
     """Yield the lines that describe how the service changes. `specs` has the services that stay in the stack."""
     name, spec = spec["Name"], with_kept_count(spec, current)
     previous = [f"{noun} {item}: previous data" for noun, item in other_versions(current, spec)]
-    yield from list(lines_for(current, spec, specs, changes(current, spec, networks), previous)) or [
+    yield from list(lines_for(current, spec, specs, changes(current, spec, networks), previous, show_values)) or [
         f"~ service {name}: restarts no task"
     ]
 

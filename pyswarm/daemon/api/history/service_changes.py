@@ -10,14 +10,12 @@ from core.model import Rebalance, Service, ServiceMode, ServiceSpec, UpdateState
 from core.sidecars import valid_sidecar
 from core.units import format_duration
 from core.words import pluralize
-from pyswarm.common.spec_changes import FieldChange, changes, other_versions
+from pyswarm.common.spec_changes import changes, other_versions
 from pyswarm.daemon.wire.json_types import Json
 from pyswarm.daemon.wire.service import show_service_spec
 
 _PREFIXES = ("TaskTemplate.ContainerSpec.", "TaskTemplate.", "EndpointSpec.", "Mode.Replicated.", "Mode.")
 """These parts of a field's path are left out, because the rest is clear without them."""
-_PRIVATE = ("TaskTemplate.ContainerSpec.Env.", "TaskTemplate.LogDriver.Options.")
-"""The values of these settings can be secret."""
 
 
 class Step(NamedTuple):
@@ -86,10 +84,7 @@ def _spec_changes(earlier: Service, later: Service, network_names: Mapping[str, 
         if field == f"Labels.{STOPPED}":
             yield "started after a migration" if change.after is None else "stopped for a migration"
             continue
-        # A mount's options for a volume driver, and a hook's environment, can have passwords too.
-        values = str((change.before, change.after))
-        is_private = change.field.startswith(_PRIVATE) or "DriverConfig" in values or "'Env':" in values
-        yield f"{field} {_kind(change)}" if is_private else f"{field}: {change.values}"
+        yield change.text().removeprefix(prefix)
     yield from (f"new data of {noun} {name}" for noun, name in other_versions(before, after))
     if later.cron is not None:
         if later.job_status != earlier.job_status:
@@ -98,12 +93,6 @@ def _spec_changes(earlier: Service, later: Service, network_names: Mapping[str, 
         yield "all tasks replaced by --force"
     if old.task.container.registry_auth != new.task.container.registry_auth:
         yield "credentials for the registry"
-
-
-def _kind(change: FieldChange) -> str:
-    if change.before is None:
-        return "added"
-    return "removed" if change.after is None else "changed"
 
 
 def _with_short_image(spec: Json, old: ServiceSpec, new: ServiceSpec) -> Json:

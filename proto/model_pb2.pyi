@@ -1411,6 +1411,8 @@ class ClusterSpec(_message.Message):
     VOLUME_PLACEMENT_FIELD_NUMBER: _builtins.int
     IMAGE_CACHE_FIELD_NUMBER: _builtins.int
     ENCRYPT_NETWORKS_FIELD_NUMBER: _builtins.int
+    RELEASE_POLICY_FIELD_NUMBER: _builtins.int
+    RELEASE_HISTORY_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     task_history_limit: _builtins.int
     heartbeat_period: _builtins.int
@@ -1425,6 +1427,8 @@ class ClusterSpec(_message.Message):
     volume_placement: _builtins.str
     image_cache: _builtins.str
     encrypt_networks: _builtins.bool
+    release_policy: _builtins.str
+    release_history: _builtins.int
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -1448,12 +1452,16 @@ class ClusterSpec(_message.Message):
         volume_placement: _builtins.str = ...,
         image_cache: _builtins.str = ...,
         encrypt_networks: _builtins.bool = ...,
+        release_policy: _builtins.str = ...,
+        release_history: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["log_driver", b"log_driver"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_release_history", b"_release_history", "log_driver", b"log_driver", "release_history", b"release_history"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_lock", b"auto_lock", "election_tick", b"election_tick", "encrypt_networks", b"encrypt_networks", "force_rotate", b"force_rotate", "heartbeat_period", b"heartbeat_period", "heartbeat_tick", b"heartbeat_tick", "image_cache", b"image_cache", "keep_old_snapshots", b"keep_old_snapshots", "labels", b"labels", "log_driver", b"log_driver", "log_entries_for_slow_followers", b"log_entries_for_slow_followers", "name", b"name", "node_cert_expiry", b"node_cert_expiry", "snapshot_interval", b"snapshot_interval", "task_history_limit", b"task_history_limit", "volume_placement", b"volume_placement"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_release_history", b"_release_history", "auto_lock", b"auto_lock", "election_tick", b"election_tick", "encrypt_networks", b"encrypt_networks", "force_rotate", b"force_rotate", "heartbeat_period", b"heartbeat_period", "heartbeat_tick", b"heartbeat_tick", "image_cache", b"image_cache", "keep_old_snapshots", b"keep_old_snapshots", "labels", b"labels", "log_driver", b"log_driver", "log_entries_for_slow_followers", b"log_entries_for_slow_followers", "name", b"name", "node_cert_expiry", b"node_cert_expiry", "release_history", b"release_history", "release_policy", b"release_policy", "snapshot_interval", b"snapshot_interval", "task_history_limit", b"task_history_limit", "volume_placement", b"volume_placement"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__release_history: _TypeAlias = _typing.Literal["release_history"]  # noqa: Y015
+    _WhichOneofArgType__release_history: _TypeAlias = _typing.Literal["_release_history", b"_release_history"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__release_history) -> _WhichOneofReturnType__release_history | None: ...
 
 Global___ClusterSpec: _TypeAlias = ClusterSpec  # noqa: Y015
 
@@ -2447,11 +2455,14 @@ class Service(_message.Message):
     CANARY_FIELD_NUMBER: _builtins.int
     CRON_FIELD_NUMBER: _builtins.int
     AUTOSCALE_FIELD_NUMBER: _builtins.int
+    RELEASE_FIELD_NUMBER: _builtins.int
+    HALTED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     spec_version: _builtins.int
     error: _builtins.str
     wait_reason: _builtins.str
     changed_by: _builtins.str
+    halted: _builtins.bool
     @_builtins.property
     def meta(self) -> Global___Meta: ...
     @_builtins.property
@@ -2472,6 +2483,8 @@ class Service(_message.Message):
     def cron(self) -> Global___CronStatus: ...
     @_builtins.property
     def autoscale(self) -> Global___AutoscaleStep: ...
+    @_builtins.property
+    def release(self) -> Global___ReleaseMark: ...
     def __init__(
         self,
         *,
@@ -2490,10 +2503,12 @@ class Service(_message.Message):
         canary: Global___CanaryStatus | None = ...,
         cron: Global___CronStatus | None = ...,
         autoscale: Global___AutoscaleStep | None = ...,
+        release: Global___ReleaseMark | None = ...,
+        halted: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "canary", b"canary", "cron", b"cron", "endpoint", b"endpoint", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "spec", b"spec", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "canary", b"canary", "cron", b"cron", "endpoint", b"endpoint", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "canary", b"canary", "changed_by", b"changed_by", "cron", b"cron", "endpoint", b"endpoint", "error", b"error", "id", b"id", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "spec", b"spec", "spec_version", b"spec_version", "update_status", b"update_status", "wait_reason", b"wait_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "canary", b"canary", "changed_by", b"changed_by", "cron", b"cron", "endpoint", b"endpoint", "error", b"error", "halted", b"halted", "id", b"id", "job_status", b"job_status", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance", b"rebalance", "release", b"release", "spec", b"spec", "spec_version", b"spec_version", "update_status", b"update_status", "wait_reason", b"wait_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -5356,3 +5371,393 @@ class Certificate(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Certificate: _TypeAlias = Certificate  # noqa: Y015
+
+@_typing.final
+class ReleaseOptions(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IS_ORDERED_FIELD_NUMBER: _builtins.int
+    REVERT_FIELD_NUMBER: _builtins.int
+    KEEP_PAUSED_FIELD_NUMBER: _builtins.int
+    TIMEOUT_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    COMMIT_FIELD_NUMBER: _builtins.int
+    IS_DIRTY_FIELD_NUMBER: _builtins.int
+    CLIENT_USER_FIELD_NUMBER: _builtins.int
+    CLIENT_HOST_FIELD_NUMBER: _builtins.int
+    BY_FIELD_NUMBER: _builtins.int
+    is_ordered: _builtins.bool
+    revert: _builtins.str
+    timeout: _builtins.int
+    message: _builtins.str
+    commit: _builtins.str
+    is_dirty: _builtins.bool
+    client_user: _builtins.str
+    client_host: _builtins.str
+    by: _builtins.str
+    @_builtins.property
+    def keep_paused(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        is_ordered: _builtins.bool = ...,
+        revert: _builtins.str = ...,
+        keep_paused: _abc.Iterable[_builtins.str] | None = ...,
+        timeout: _builtins.int = ...,
+        message: _builtins.str = ...,
+        commit: _builtins.str = ...,
+        is_dirty: _builtins.bool = ...,
+        client_user: _builtins.str = ...,
+        client_host: _builtins.str = ...,
+        by: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "client_host", b"client_host", "client_user", b"client_user", "commit", b"commit", "is_dirty", b"is_dirty", "is_ordered", b"is_ordered", "keep_paused", b"keep_paused", "message", b"message", "revert", b"revert", "timeout", b"timeout"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReleaseOptions: _TypeAlias = ReleaseOptions  # noqa: Y015
+
+@_typing.final
+class ReleasedService(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    ACTION_FIELD_NUMBER: _builtins.int
+    IS_ONE_SHOT_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    AWAITS_FIELD_NUMBER: _builtins.int
+    REPLICAS_FIELD_NUMBER: _builtins.int
+    SPARED_FIELD_NUMBER: _builtins.int
+    HAD_COMPLETED_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    action: _builtins.str
+    is_one_shot: _builtins.bool
+    replicas: _builtins.int
+    spared: _builtins.str
+    had_completed: _builtins.bool
+    @_builtins.property
+    def after(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def awaits(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        action: _builtins.str = ...,
+        is_one_shot: _builtins.bool = ...,
+        after: _abc.Iterable[_builtins.str] | None = ...,
+        awaits: _abc.Iterable[_builtins.str] | None = ...,
+        replicas: _builtins.int | None = ...,
+        spared: _builtins.str = ...,
+        had_completed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "replicas", b"replicas"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replicas", b"_replicas", "action", b"action", "after", b"after", "awaits", b"awaits", "had_completed", b"had_completed", "is_one_shot", b"is_one_shot", "name", b"name", "replicas", b"replicas", "spared", b"spared"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__replicas: _TypeAlias = _typing.Literal["replicas"]  # noqa: Y015
+    _WhichOneofArgType__replicas: _TypeAlias = _typing.Literal["_replicas", b"_replicas"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__replicas) -> _WhichOneofReturnType__replicas | None: ...
+
+Global___ReleasedService: _TypeAlias = ReleasedService  # noqa: Y015
+
+@_typing.final
+class ReleaseSpecs(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SPECS_FIELD_NUMBER: _builtins.int
+    EARLIER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def specs(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceSpec]: ...
+    @_builtins.property
+    def earlier(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceSpec]: ...
+    def __init__(
+        self,
+        *,
+        specs: _abc.Iterable[Global___ServiceSpec] | None = ...,
+        earlier: _abc.Iterable[Global___ServiceSpec] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["earlier", b"earlier", "specs", b"specs"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReleaseSpecs: _TypeAlias = ReleaseSpecs  # noqa: Y015
+
+@_typing.final
+class ReleaseCause(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CODE_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    SERVICE_FIELD_NUMBER: _builtins.int
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    RELEASE_FIELD_NUMBER: _builtins.int
+    code: _builtins.str
+    message: _builtins.str
+    service: _builtins.str
+    task_id: _builtins.str
+    release: _builtins.int
+    def __init__(
+        self,
+        *,
+        code: _builtins.str = ...,
+        message: _builtins.str = ...,
+        service: _builtins.str = ...,
+        task_id: _builtins.str = ...,
+        release: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "message", b"message", "release", b"release", "service", b"service", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReleaseCause: _TypeAlias = ReleaseCause  # noqa: Y015
+
+@_typing.final
+class ReleasedObject(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    IS_NEW_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    name: _builtins.str
+    id: _builtins.str
+    is_new: _builtins.bool
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        name: _builtins.str = ...,
+        id: _builtins.str = ...,
+        is_new: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "is_new", b"is_new", "kind", b"kind", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReleasedObject: _TypeAlias = ReleasedObject  # noqa: Y015
+
+@_typing.final
+class ReleaseMark(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    NUMBER_FIELD_NUMBER: _builtins.int
+    AT_FIELD_NUMBER: _builtins.int
+    IS_REVERT_FIELD_NUMBER: _builtins.int
+    IS_ONE_SHOT_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    number: _builtins.int
+    at: _builtins.int
+    is_revert: _builtins.bool
+    is_one_shot: _builtins.bool
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        number: _builtins.int = ...,
+        at: _builtins.int = ...,
+        is_revert: _builtins.bool = ...,
+        is_one_shot: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "id", b"id", "is_one_shot", b"is_one_shot", "is_revert", b"is_revert", "number", b"number"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReleaseMark: _TypeAlias = ReleaseMark  # noqa: Y015
+
+@_typing.final
+class Release(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    META_FIELD_NUMBER: _builtins.int
+    STACK_FIELD_NUMBER: _builtins.int
+    NUMBER_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
+    SPECS_FIELD_NUMBER: _builtins.int
+    HAS_SPECS_FIELD_NUMBER: _builtins.int
+    OBJECTS_FIELD_NUMBER: _builtins.int
+    IS_ROLLBACK_FIELD_NUMBER: _builtins.int
+    ROLLBACK_TO_FIELD_NUMBER: _builtins.int
+    PREVIOUS_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
+    REVERT_CAUSE_FIELD_NUMBER: _builtins.int
+    ENDED_AT_FIELD_NUMBER: _builtins.int
+    PINS_FIELD_NUMBER: _builtins.int
+    EARLIER_PINS_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    stack: _builtins.str
+    number: _builtins.int
+    state: _builtins.str
+    specs: _builtins.bytes
+    """ReleaseSpecs, compressed with zlib; not in an UPDATE of the log"""
+    has_specs: _builtins.bool
+    is_rollback: _builtins.bool
+    rollback_to: _builtins.int
+    previous: _builtins.int
+    ended_at: _builtins.int
+    @_builtins.property
+    def meta(self) -> Global___Meta: ...
+    @_builtins.property
+    def options(self) -> Global___ReleaseOptions: ...
+    @_builtins.property
+    def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReleasedService]: ...
+    @_builtins.property
+    def objects(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReleasedObject]: ...
+    @_builtins.property
+    def cause(self) -> Global___ReleaseCause: ...
+    @_builtins.property
+    def revert_cause(self) -> Global___ReleaseCause: ...
+    @_builtins.property
+    def pins(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def earlier_pins(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        meta: Global___Meta | None = ...,
+        stack: _builtins.str = ...,
+        number: _builtins.int = ...,
+        state: _builtins.str = ...,
+        options: Global___ReleaseOptions | None = ...,
+        services: _abc.Iterable[Global___ReleasedService] | None = ...,
+        specs: _builtins.bytes = ...,
+        has_specs: _builtins.bool = ...,
+        objects: _abc.Iterable[Global___ReleasedObject] | None = ...,
+        is_rollback: _builtins.bool = ...,
+        rollback_to: _builtins.int = ...,
+        previous: _builtins.int = ...,
+        cause: Global___ReleaseCause | None = ...,
+        revert_cause: Global___ReleaseCause | None = ...,
+        ended_at: _builtins.int = ...,
+        pins: _abc.Iterable[_builtins.str] | None = ...,
+        earlier_pins: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "meta", b"meta", "options", b"options", "revert_cause", b"revert_cause"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "earlier_pins", b"earlier_pins", "ended_at", b"ended_at", "has_specs", b"has_specs", "id", b"id", "is_rollback", b"is_rollback", "meta", b"meta", "number", b"number", "objects", b"objects", "options", b"options", "pins", b"pins", "previous", b"previous", "revert_cause", b"revert_cause", "rollback_to", b"rollback_to", "services", b"services", "specs", b"specs", "stack", b"stack", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Release: _TypeAlias = Release  # noqa: Y015
+
+@_typing.final
+class WantedService(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SPEC_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def spec(self) -> Global___ServiceSpec: ...
+    @_builtins.property
+    def after(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        spec: Global___ServiceSpec | None = ...,
+        after: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "spec", b"spec"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WantedService: _TypeAlias = WantedService  # noqa: Y015
+
+@_typing.final
+class ReleaseRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STACK_FIELD_NUMBER: _builtins.int
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
+    NETWORKS_FIELD_NUMBER: _builtins.int
+    SECRETS_FIELD_NUMBER: _builtins.int
+    CONFIGS_FIELD_NUMBER: _builtins.int
+    PRUNE_FIELD_NUMBER: _builtins.int
+    IS_ROLLBACK_FIELD_NUMBER: _builtins.int
+    ROLLBACK_TO_FIELD_NUMBER: _builtins.int
+    RUN_JOBS_FIELD_NUMBER: _builtins.int
+    stack: _builtins.str
+    prune: _builtins.bool
+    is_rollback: _builtins.bool
+    rollback_to: _builtins.int
+    run_jobs: _builtins.bool
+    @_builtins.property
+    def options(self) -> Global___ReleaseOptions: ...
+    @_builtins.property
+    def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___WantedService]: ...
+    @_builtins.property
+    def networks(self) -> _containers.RepeatedCompositeFieldContainer[Global___NetworkSpec]: ...
+    @_builtins.property
+    def secrets(self) -> _containers.RepeatedCompositeFieldContainer[Global___SecretSpec]: ...
+    @_builtins.property
+    def configs(self) -> _containers.RepeatedCompositeFieldContainer[Global___ConfigSpec]: ...
+    def __init__(
+        self,
+        *,
+        stack: _builtins.str = ...,
+        options: Global___ReleaseOptions | None = ...,
+        services: _abc.Iterable[Global___WantedService] | None = ...,
+        networks: _abc.Iterable[Global___NetworkSpec] | None = ...,
+        secrets: _abc.Iterable[Global___SecretSpec] | None = ...,
+        configs: _abc.Iterable[Global___ConfigSpec] | None = ...,
+        prune: _builtins.bool = ...,
+        is_rollback: _builtins.bool = ...,
+        rollback_to: _builtins.int = ...,
+        run_jobs: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "is_rollback", b"is_rollback", "networks", b"networks", "options", b"options", "prune", b"prune", "rollback_to", b"rollback_to", "run_jobs", b"run_jobs", "secrets", b"secrets", "services", b"services", "stack", b"stack"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReleaseRequest: _TypeAlias = ReleaseRequest  # noqa: Y015
+
+@_typing.final
+class ReleaseResult(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OUTCOME_FIELD_NUMBER: _builtins.int
+    RELEASE_FIELD_NUMBER: _builtins.int
+    OBJECTS_FIELD_NUMBER: _builtins.int
+    SKIPPED_FIELD_NUMBER: _builtins.int
+    outcome: _builtins.str
+    @_builtins.property
+    def release(self) -> Global___Release: ...
+    @_builtins.property
+    def objects(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReleasedObject]: ...
+    @_builtins.property
+    def skipped(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        outcome: _builtins.str = ...,
+        release: Global___Release | None = ...,
+        objects: _abc.Iterable[Global___ReleasedObject] | None = ...,
+        skipped: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["release", b"release"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["objects", b"objects", "outcome", b"outcome", "release", b"release", "skipped", b"skipped"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReleaseResult: _TypeAlias = ReleaseResult  # noqa: Y015

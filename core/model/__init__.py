@@ -70,6 +70,8 @@ from core.model.objects import (
     Network,
     Node,
     Rebalance,
+    Release,
+    ReleaseResult,
     RootCA,
     RootRotation,
     Router,
@@ -80,6 +82,16 @@ from core.model.objects import (
     Volume,
 )
 from core.model.paths import HostPathSpec, PathKind, PathOrder, PathState
+from core.model.releases import (
+    ReleaseCause,
+    ReleasedObject,
+    ReleasedService,
+    ReleaseMark,
+    ReleaseOptions,
+    ReleaseRequest,
+    ReleaseSpecs,
+    WantedService,
+)
 from core.model.router import AcmeAccount, AcmeSettings, RouterSpec
 from core.model.run_options import Hook, RunOptions
 from core.model.secrets_and_configs import (
@@ -271,6 +283,15 @@ __all__ = [
     "Reachability",
     "Rebalance",
     "Reference",
+    "Release",
+    "ReleaseCause",
+    "ReleaseMark",
+    "ReleaseOptions",
+    "ReleaseRequest",
+    "ReleaseResult",
+    "ReleaseSpecs",
+    "ReleasedObject",
+    "ReleasedService",
     "ResourceRequirements",
     "Resources",
     "RestartCondition",
@@ -322,4 +343,5 @@ __all__ = [
     "VolumeRuns",
     "VolumeSpec",
     "VolumeTransfer",
+    "WantedService",
 ]

@@ -10,6 +10,7 @@ from core.model.cron import CronStatus
 from core.model.images import ImageHolder, ImageSpec
 from core.model.network import NetworkAddress, NetworkError, NetworkReference, NetworkSpec, Subnet
 from core.model.paths import HostPathSpec, PathState
+from core.model.releases import ReleaseCause, ReleasedObject, ReleasedService, ReleaseMark, ReleaseOptions
 from core.model.router import AcmeAccount, RouterSpec
 from core.model.routing import RouteError
 from core.model.spec import (
@@ -139,6 +140,10 @@ class Service:
     """Set if the service is a cron job."""
     autoscale: AutoscaleStep | None = None
     """The autoscaler's last step."""
+    release: ReleaseMark | None = None
+    """None once a user has changed more than the number of replicas."""
+    halted: bool = False
+    """Whether this one-shot service gets no further task until its next update, because its release has failed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -473,6 +478,53 @@ class Certificate:
     """The end of the backoff."""
 
 
+@dataclass(frozen=True, slots=True)
+class Release:
+    """One deployment or rollback of a stack. Its progress follows from `Service.release` and from the tasks."""
+
+    id: str = ""
+    meta: Meta = field(default_factory=Meta)
+    stack: str = ""
+    number: int = 0
+    state: str = ""
+    """A `core.releases.State`."""
+    options: ReleaseOptions = field(default_factory=ReleaseOptions)
+    services: tuple[ReleasedService, ...] = ()
+    """All services of the stack, each after those that it waits for."""
+    specs: bytes = field(default=b"", repr=False)
+    """The compressed `ReleaseSpecs`. They never change, but are dropped with `has_specs`."""
+    has_specs: bool = False
+    pins: tuple[str, ...] = ()
+    """The references of the cluster's images, and the ids of the secrets and configs, that the specs need."""
+    earlier_pins: tuple[str, ...] = ()
+    """The same for the earlier specs."""
+    objects: tuple[ReleasedObject, ...] = ()
+    is_rollback: bool = False
+    rollback_to: int = 0
+    previous: int = 0
+    """The number of the last release that had succeeded before this one."""
+    cause: ReleaseCause | None = None
+    revert_cause: ReleaseCause | None = None
+    """Why the revert has failed."""
+    ended_at: int = 0
+
+    @property
+    def name(self) -> str:
+        return f"{self.stack}/{self.number}"
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseResult:
+    """The response to a `ReleaseRequest`."""
+
+    outcome: str = ""
+    """A `core.releases.Outcome`."""
+    release: Release | None = None
+    objects: tuple[ReleasedObject, ...] = ()
+    skipped: tuple[str, ...] = ()
+    """The one-shot services that a rollback leaves alone."""
+
+
 StoreObject = (
     Cluster
     | Node
@@ -488,4 +540,5 @@ StoreObject = (
     | HostPath
     | Router
     | Certificate
+    | Release
 )

@@ -230,6 +230,10 @@ class ClusterSpec:
     """`on` if the cluster keeps copies of the images that tasks pull from registries; else `off` or empty."""
     encrypt_networks: bool = False
     """Whether new networks are encrypted, unless they have the option `encrypted=false`."""
+    release_policy: str = ""
+    """`safe`, else `swarm` or empty. Clients choose the defaults of a deployment by it."""
+    release_history: int | None = None
+    """The number of each stack's successful releases that a rollback can restore; None is 0."""
 
 
 @dataclass(frozen=True, slots=True)

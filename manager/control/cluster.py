@@ -5,6 +5,7 @@ from dataclasses import replace
 from core.errors import FailedPrecondition, InvalidArgument, OutOfSequence
 from core.image_cache import OFF
 from core.model import Cluster, ClusterSpec
+from core.releases import SAFE, SINCE, SWARM
 from identity.certificates import root_fingerprint
 from identity.root import check_root, create_root
 from manager.ca.cluster import rotate_tokens, with_unlock_key
@@ -33,7 +34,7 @@ def update_cluster(tx: Transaction, version: int, spec: ClusterSpec, rotations: 
     """Replace the cluster's spec, and the tokens and keys that `rotations` selects.
 
     Raise OutOfSequence if `version` is outdated, and InvalidArgument if the new root certificate is unusable. Raise
-    FailedPrecondition if the current root certificate has expired.
+    FailedPrecondition if the current root certificate has expired, or if a node is too old for the release policy.
     """
     cluster = read_cluster(tx)
     if cluster.meta.version != version:
@@ -43,10 +44,23 @@ def update_cluster(tx: Transaction, version: int, spec: ClusterSpec, rotations: 
         encrypt_networks=cluster.spec.encrypt_networks,
         volume_placement=spec.volume_placement or cluster.spec.volume_placement,
         image_cache="" if spec.image_cache == OFF else spec.image_cache or cluster.spec.image_cache,
+        release_policy="" if spec.release_policy == SWARM else spec.release_policy or cluster.spec.release_policy,
+        release_history=cluster.spec.release_history if spec.release_history is None else spec.release_history or None,
     )
+    if spec.release_policy == SAFE != cluster.spec.release_policy:
+        _check_node_levels(tx)
     forced = spec.force_rotate != cluster.spec.force_rotate
     cluster = rotate_tokens(replace(cluster, spec=spec), worker=rotations.worker_token, manager=rotations.manager_token)
     tx.update(_with_root(with_unlock_key(cluster, rotate=rotations.unlock_key), rotations, forced, now))
+
+
+def _check_node_levels(view: View) -> None:
+    found = (node.description for node in view.nodes() if node.description is not None)
+    if outdated := sorted(description.hostname for description in found if description.level < SINCE):
+        raise FailedPrecondition(
+            f"the release policy {SAFE} needs the readiness checks of a newer version of pyswarm on all nodes: update "
+            f"pyswarm on {', '.join(outdated)}"
+        )
 
 
 def _with_root(cluster: Cluster, rotations: Rotations, forced: bool, now: int) -> Cluster:

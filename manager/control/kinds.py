@@ -18,6 +18,7 @@ from core.model import (
     Image,
     Network,
     Node,
+    Release,
     Router,
     Secret,
     Service,
@@ -110,6 +111,7 @@ _ALL: tuple[ControlKind[Any], ...] = (
     ControlKind(
         Certificate, public=without_private_keys, writes=Writes(check_size, certificates.request, certificates.remove)
     ),
+    ControlKind(Release),
 )
 CONTROLLED: Mapping[type[Any], ControlKind[Any]] = {item.kind: item for item in _ALL}
 

@@ -5,7 +5,7 @@ from sys import intern
 from typing import Any
 
 from core.codec import SpecKey, contents, decode, pack_specs, parse, unpack_specs, unpack_task
-from core.model import Config, Secret, Service, StoreObject, Task, TaskSpec
+from core.model import Config, Release, Secret, Service, StoreObject, Task, TaskSpec
 from core.model.secrets_and_configs import with_data
 from manager.store.events import EventKind
 from manager.store.fast_replace import changed
@@ -33,6 +33,8 @@ def encode_entry(changes: Sequence[Change], proposed_at: int, known: FindSpec) -
             if change.kind is EventKind.UPDATE and isinstance(item, Secret | Config):
                 # The data never changes; see `with_omitted_data`.
                 fields["spec"].pop("data", None)
+            if change.kind is EventKind.UPDATE and isinstance(item, Release):
+                fields.pop("specs", None)
             if isinstance(item, Task):
                 key = (item.service_id, item.spec_version)
                 if key not in specs and known(key) is None:
@@ -53,9 +55,11 @@ def decode_entry(data: bytes, known: FindSpec) -> tuple[list[Change], int]:
 
 
 def with_omitted_data(item: StoreObject, before: StoreObject | None) -> StoreObject:
-    """Return `item`. An updated secret or config gets its data from `before`, because the log entry has none."""
+    """Return `item`. An updated secret, config or release gets its data from `before`, because the entry has none."""
     if isinstance(item, Secret | Config) and isinstance(before, Secret | Config):
         return with_data(item, before.spec.data)
+    if isinstance(item, Release) and isinstance(before, Release):
+        return changed(item, specs=before.specs if item.has_specs else b"")
     return item
 
 

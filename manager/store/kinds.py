@@ -10,6 +10,7 @@ from typing import Any, Generic, TypeVar
 
 from core import autoscale
 from core.images import images_of, reference_of
+from core.labels import STACK
 from core.model import (
     AttachedContainer,
     BackupTarget,
@@ -21,6 +22,7 @@ from core.model import (
     MountType,
     Network,
     Node,
+    Release,
     Router,
     Secret,
     Service,
@@ -171,6 +173,7 @@ _ALL: tuple[StoredKind[Any], ...] = (
             "autoscale": lambda service: (autoscale.LABEL,) if autoscale.LABEL in service.spec.labels else (),
             "network": lambda service: [reference.network_id for reference in service.spec.task.networks],
             "main": _main_of_service,
+            "stack": lambda service: [service.spec.labels[STACK]] if STACK in service.spec.labels else [],
         },
     ),
     StoredKind(Secret, "secret", name=_secret_or_config_name, watched=_without_data),
@@ -215,6 +218,17 @@ _ALL: tuple[StoredKind[Any], ...] = (
         name=lambda certificate: certificate.spec.name,
         finds_prefixes=False,
         watched=without_private_keys,
+    ),
+    StoredKind(
+        Release,
+        "release",
+        name=lambda release: release.name,
+        ignores_case=False,
+        indexes={"stack": lambda release: [release.stack]},
+        finds_prefixes=False,
+        shown_name=lambda release: release.name,
+        labels=lambda release: {STACK: release.stack},
+        watched=lambda release: changed(release, specs=b""),
     ),
 )
 STORED: Mapping[type[Any], StoredKind[Any]] = {item.kind: item for item in _ALL}

@@ -37,6 +37,7 @@ OTHER_KEYS = {
     "tasks.NetworksAttachments.Network.Spec.IPAMOptions": "Docker has an empty object for the ingress network",
     "*.Privileges.NoNewPrivileges": "Docker has the field since version 26",
     "services.PreviousSpec": "pyswarm keeps the previous spec if an update changes nothing",
+    "*.FeatureLevel": "only pyswarm has feature levels",
     "*.Revision": "only pyswarm has versions of secrets and configs",
     "tasks.NodeID": "recorded before the task was placed",
     "tasks.Status.ContainerStatus": "recorded before the container was made",

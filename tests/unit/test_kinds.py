@@ -17,6 +17,7 @@ from core.model import (
     Image,
     Network,
     Node,
+    Release,
     Router,
     Service,
     StoreObject,
@@ -33,7 +34,7 @@ from pyswarm.daemon.wire.kinds import SHOWN
 
 WITHOUT_EVENTS = {Cluster, Task, AttachedContainer}
 """Kinds that users do not create, and that have no entry in the API's table."""
-WITH_OWN_HANDLERS = {Node, Service, Network, Volume, Image, HostPath, Router, Certificate}
+WITH_OWN_HANDLERS = {Node, Service, Network, Volume, Image, HostPath, Router, Certificate, Release}
 
 
 def missing_parts(kind: Any) -> Iterator[str]:
@@ -83,7 +84,7 @@ def test_kind_is_described_completely(kind: Any) -> None:
     assert list(missing_parts(kind)) == []
     item, stored = kind("1"), STORED[kind]
     assert isinstance(stored.shown_name(item), str)
-    assert dict(stored.labels(item)) == {}
+    assert not any(stored.labels(item).values())
     assert kind is Task or load(kind, dump(item)) == item
 
 

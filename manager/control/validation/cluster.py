@@ -4,6 +4,7 @@ from core.clock import MILLISECOND, SECOND
 from core.errors import InvalidArgument
 from core.image_cache import OFF, ON
 from core.model import ClusterSpec, NodeSpec
+from core.releases import KEPT_RECORDS, SAFE, SWARM
 from core.volumes import Policy
 from manager.control.validation.checks import check_count, check_duration, check_size
 
@@ -33,6 +34,10 @@ def validate_cluster_spec(spec: ClusterSpec) -> None:
         raise InvalidArgument(f"invalid volume placement {spec.volume_placement!r}: use pin, move, prefer or any")
     if spec.image_cache not in ("", ON, OFF):
         raise InvalidArgument(f"invalid setting of the image cache {spec.image_cache!r}: use on or off")
+    if spec.release_policy not in ("", SAFE, SWARM):
+        raise InvalidArgument(f"invalid release policy {spec.release_policy!r}: use {SAFE} or {SWARM}")
+    if not 0 <= (spec.release_history or 0) <= KEPT_RECORDS:
+        raise InvalidArgument(f"invalid release history {spec.release_history}: use a number from 0 to {KEPT_RECORDS}")
     check_size(spec)
 
 

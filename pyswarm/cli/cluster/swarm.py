@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
-from core import engine_swarm
+from core import engine_swarm, releases
 from core.errors import PyswarmError
 from core.executors import executor_of
 from core.model import tunnels
@@ -99,6 +99,22 @@ _SETTINGS = (
         "ImageCache",
         "Whether the cluster pulls each image from its registry once, and keeps it for all nodes (default off).",
     ),
+    (
+        "release_policy",
+        Choice([releases.SAFE, releases.SWARM]),
+        "",
+        "ReleasePolicy",
+        "The defaults of `pyswarm stack deploy`. With safe, new tasks get requests only when they are ready, and the "
+        "cluster undoes a failed release; swarm has Docker's defaults (default safe; swarm in upgraded clusters).",
+    ),
+    (
+        "release_history",
+        COUNT,
+        "",
+        "ReleaseHistory",
+        "Number of each stack's successful releases whose specs, images and secrets are kept for "
+        "`pyswarm stack rollback` (at most 20; default 5; 0 in upgraded clusters).",
+    ),
 )
 """The flags for the cluster's settings: name, type, section in the API (if any), field in the section, help."""
 
@@ -114,8 +130,12 @@ def _setting_options(function: F) -> F:
     return function
 
 
-def _with_settings(spec: Json, given: dict[str, Any]) -> Json:
+def _with_settings(client: Client, spec: Json, given: dict[str, Any]) -> Json:
     """Write the settings that are not None into `spec`, and return it."""
+    if (
+        given["release_policy"] == releases.SAFE or given["release_history"]
+    ) and client.feature_level() < releases.SINCE:
+        raise click.ClickException("the daemon has no releases: update pyswarm, and restart the daemon")
     for name, _, section, field, _ in _SETTINGS:
         if given[name] is not None:
             (spec.setdefault(section, {}) if section else spec)[field] = given[name]
@@ -216,7 +236,9 @@ def init(
             "Availability": availability,
             "ForceNewCluster": force_new_cluster,
             "AutoLockManagers": autolock,
-            "Spec": _with_settings({"Labels": {}} | ({"EncryptNetworks": True} if encrypt_networks else {}), settings),
+            "Spec": _with_settings(
+                ctx.obj, {"Labels": {}} | ({"EncryptNetworks": True} if encrypt_networks else {}), settings
+            ),
         },
     )
     click.echo(f"Swarm initialized: current node ({node_id}) is now a manager.\n")
@@ -361,7 +383,7 @@ def update(ctx: click.Context, /, autolock: bool | None, **settings: Any) -> Non
         click.echo(ctx.get_help())
         return
     current = ctx.obj.get("/swarm")
-    spec = _with_settings(current["Spec"], settings)
+    spec = _with_settings(ctx.obj, current["Spec"], settings)
     encryption = spec.setdefault("EncryptionConfig", {})
     was_locked = encryption.get("AutoLockManagers", False)
     if autolock is not None:

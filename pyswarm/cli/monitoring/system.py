@@ -6,6 +6,7 @@ from collections.abc import Iterator
 import click
 
 from core.clock import SECOND
+from core.releases import SWARM
 from core.units import format_duration
 from pyswarm.cli.output.printing import print_object, print_text
 from pyswarm.cli.parsing.commands import Group, command
@@ -89,6 +90,8 @@ def _settings(spec: Json) -> Iterator[str]:
     yield f"  Force Rotate: {spec['CAConfig'].get('ForceRotate', 0)}"
     yield f" Autolock Managers: {str(spec['EncryptionConfig']['AutoLockManagers']).lower()}"
     yield f" Volume Placement: {spec.get('VolumePlacement') or _UNSET_PLACEMENT}"
+    yield f" Release Policy: {spec.get('ReleasePolicy', SWARM)}"
+    yield f" Release History: {spec.get('ReleaseHistory', 0)}"
     if "ImageCache" in spec:
         yield f" Image Cache: {spec['ImageCache']}"
     if spec.get("EncryptNetworks"):

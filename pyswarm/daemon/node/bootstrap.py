@@ -7,6 +7,7 @@ from core.clock import WallClock
 from core.errors import FailedPrecondition, Unavailable
 from core.ids import new_id
 from core.model import NodeDescription, NodeStatus
+from core.releases import DEFAULT_HISTORY, SAFE
 from core.volumes import Policy
 from identity.credentials import Credentials
 from identity.keys import new_key_and_csr
@@ -42,7 +43,12 @@ async def create_cluster(config: DaemonConfig, state: StateDir, request: InitReq
     address = own_address(config, state, membership)
     data_path_address(membership)
     now = WallClock().now()
-    spec = replace(request.spec, volume_placement=request.spec.volume_placement or Policy.PIN.value)
+    spec = replace(
+        request.spec,
+        volume_placement=request.spec.volume_placement or Policy.PIN.value,
+        release_policy=request.spec.release_policy or SAFE,
+        release_history=DEFAULT_HISTORY if request.spec.release_history is None else request.spec.release_history,
+    )
     cluster = replace(
         new_cluster(now, new_id, spec),
         address_pools=request.address_pools,

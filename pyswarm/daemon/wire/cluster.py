@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from core.errors import InvalidArgument
+from core.levels import FIRST
 from core.model import Cluster, ClusterSpec
 from core.ports import DATA_PATH_PORT
 from core.volumes import parse_policy
@@ -22,7 +23,7 @@ def read_update(body: object, current: ClusterSpec) -> tuple[ClusterSpec, Rotati
     """Return the new spec, and the new root certificate if `body` contains one.
 
     Omitted settings get their defaults. ForceRotate keeps its value, because a change would create a new root
-    certificate. So do VolumePlacement and ImageCache, because Docker's clients do not know them. An empty body changes
+    certificate. So do pyswarm's own settings, because Docker's clients do not know them. An empty body changes
     no setting: clients send it to rotate a token or the unlock key. Raises InvalidArgument.
     """
     if body in (None, {}):
@@ -45,6 +46,8 @@ def read_cluster_spec(fields: Fields, force_rotate: int = 0) -> tuple[ClusterSpe
         volume_placement=_read_volume_placement(fields),
         image_cache=fields.text("ImageCache"),
         encrypt_networks=fields.flag("EncryptNetworks"),
+        release_policy=fields.text("ReleasePolicy"),
+        release_history=fields.maybe_integer("ReleaseHistory"),
         **_read_orchestration(fields.child("Orchestration")),
         **_read_raft(fields.child("Raft")),
     )
@@ -120,6 +123,7 @@ def show_cluster_spec(spec: ClusterSpec) -> Json:
         "EncryptionConfig": {"AutoLockManagers": spec.auto_lock},
         **omit_zero(VolumePlacement=spec.volume_placement, ImageCache=spec.image_cache),  # not in Docker's API
         **omit_zero(EncryptNetworks=spec.encrypt_networks),
+        **omit_zero(ReleasePolicy=spec.release_policy, ReleaseHistory=spec.release_history),
     }
 
 
@@ -133,6 +137,7 @@ def show_cluster(cluster: Cluster) -> Json:
         "DefaultAddrPool": list(cluster.address_pools) or None,
         "SubnetSize": cluster.subnet_size or SUBNET_SIZE,
         "DataPathPort": cluster.data_path_port or DATA_PATH_PORT,
+        "FeatureLevel": max(FIRST, cluster.level),  # not in Docker's API
     }
 
 

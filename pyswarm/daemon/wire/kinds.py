@@ -12,6 +12,7 @@ from core.model import (
     Image,
     Network,
     Node,
+    Release,
     Router,
     Secret,
     Service,
@@ -115,5 +116,6 @@ _ALL: tuple[WireKind[Any], ...] = (
     WireKind(HostPath, event_values=lambda path: {"node": path.node_id if path.is_home else ""}),
     WireKind(Router, event_values=_of_router),
     WireKind(Certificate, event_values=_of_certificate),
+    WireKind(Release, event_values=lambda release: {"state": release.state}),
 )
 SHOWN: Mapping[type[Any], WireKind[Any]] = {item.kind: item for item in _ALL}

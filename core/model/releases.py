@@ -1,0 +1,105 @@
+"""The parts of a release, and the requests that make one. core.releases has the values of their codes."""
+
+from dataclasses import dataclass, field
+
+from core.model.network import NetworkSpec
+from core.model.spec import ConfigSpec, SecretSpec, ServiceSpec
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseOptions:
+    is_ordered: bool = False
+    """Whether an update waits for all its changed dependencies. It always waits for one-shot services."""
+    revert: str = ""
+    keep_paused: tuple[str, ...] = ()
+    """The names of the services whose failure action `pause` is the user's choice, and not the default."""
+    timeout: int = 0
+    """If 0, the release fails after a time without progress."""
+    message: str = ""
+    commit: str = ""
+    is_dirty: bool = False
+    """Whether the project had uncommitted changes."""
+    client_user: str = ""
+    client_host: str = ""
+    by: str = ""
+    """Like `Service.changed_by`."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReleasedService:
+    name: str = ""
+    action: str = ""
+    is_one_shot: bool = False
+    had_completed: bool = False
+    """Whether the service had run to completion, so that its earlier spec would run it again."""
+    after: tuple[str, ...] = ()
+    """The services that get their specs first."""
+    awaits: tuple[str, ...] = ()
+    """The services that must be ready or complete first."""
+    replicas: int | None = None
+    """The count when the release was made. If it changes before the service's turn, the release keeps that count."""
+    spared: str = ""
+    """Why the revert leaves the service alone."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseSpecs:
+    specs: tuple[ServiceSpec, ...] = ()
+    """All services of the stack after the release."""
+    earlier: tuple[ServiceSpec, ...] = ()
+    """What a revert restores. A changed service without such a spec did not exist."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseCause:
+    code: str = ""
+    message: str = ""
+    service: str = ""
+    task_id: str = ""
+    release: int = 0
+    """The number of the release that has superseded this one."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReleasedObject:
+    """A network, secret or config that a release has created, or to which it has added a version."""
+
+    kind: str = ""
+    name: str = ""
+    id: str = ""
+    is_new: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseMark:
+    """Says which release has set a service's spec."""
+
+    id: str = ""
+    number: int = 0
+    at: int = 0
+    is_revert: bool = False
+    is_one_shot: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class WantedService:
+    spec: ServiceSpec = field(default_factory=ServiceSpec)
+    after: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseRequest:
+    """A deployment, or a rollback if `is_rollback` is set."""
+
+    stack: str = ""
+    options: ReleaseOptions = field(default_factory=ReleaseOptions)
+    services: tuple[WantedService, ...] = ()
+    networks: tuple[NetworkSpec, ...] = ()
+    secrets: tuple[SecretSpec, ...] = ()
+    configs: tuple[ConfigSpec, ...] = ()
+    prune: bool = False
+    is_rollback: bool = False
+    rollback_to: int = 0
+    """A release's number; 0 for the state before the last change."""
+    run_jobs: bool = False
+    """Whether a rollback includes one-shot services."""

@@ -1,0 +1,100 @@
+"""The codes and settings of releases. The codes are stored, and clients get them, so they never change."""
+
+from enum import StrEnum
+
+SINCE = 6
+"""The first feature level (core.levels) that has releases."""
+SAFE, SWARM = "safe", "swarm"
+"""The release policies. A cluster without one has `swarm`."""
+DEFAULT_HISTORY = 5
+"""The number of a stack's successful releases that a new cluster can restore."""
+KEPT_RECORDS = 20
+NO_LIMIT = -1
+"""The timeout of a release that waits for ever."""
+
+
+class State(StrEnum):
+    WAITING = "waiting"
+    """A one-shot service of an earlier release still runs."""
+    RUNNING = "running"
+    REVERTING = "reverting"
+    SUCCEEDED = "succeeded"
+    REVERTED = "reverted"
+    FAILED = "failed"
+    """The release has failed and was not reverted, or its revert has failed too."""
+    SUPERSEDED = "superseded"
+
+
+ACTIVE = (State.WAITING, State.RUNNING, State.REVERTING)
+
+
+class Revert(StrEnum):
+    """Whether a failed release is reverted."""
+
+    NEVER = "never"
+    DEFAULT = "default"
+    """The revert spares the services that `Spared` lists."""
+    ALWAYS = "always"
+    """The revert spares only one-shot services."""
+
+
+class Action(StrEnum):
+    """What a release does with a service."""
+
+    CREATE = "create"
+    UPDATE = "update"
+    REMOVE = "remove"
+    RUN = "run"
+    """The spec stays, but a one-shot service runs again, or a paused update resumes."""
+    KEEP = "keep"
+    SKIP = "skip"
+    """A rollback leaves a one-shot service alone."""
+
+
+class Spared(StrEnum):
+    """Why a revert leaves a service alone."""
+
+    ONE_SHOT = "one-shot"
+    FIRST_RELEASE = "first-release"
+    PAUSED = "paused"
+    DATA = "data"
+    """A newer image already runs on a volume for one writer, and may have converted its data."""
+
+
+class Progress(StrEnum):
+    WAITING = "waiting"
+    UPDATING = "updating"
+    WATCHING = "watching"
+    """All new tasks run, but their monitor period is not over."""
+    DONE = "done"
+    FAILED = "failed"
+    REVERTING = "reverting"
+    REVERTED = "reverted"
+    UNTOUCHED = "untouched"
+    """The release has ended before the service got its spec."""
+
+
+class Cause(StrEnum):
+    """Why a release has not succeeded."""
+
+    TASK_FAILED = "task-failed"
+    CANARY_FAILED = "canary-failed"
+    ONE_SHOT_FAILED = "one-shot-failed"
+    WRONG_PORT = "wrong-port"
+    NO_PROGRESS = "no-progress"
+    DEADLINE = "deadline"
+    REFUSED = "refused"
+    """A spec was refused when its turn came."""
+    CANCELLED = "cancelled"
+    SUPERSEDED = "superseded"
+    CHANGED = "changed"
+    """A user has changed or removed one of the release's services."""
+
+
+class Outcome(StrEnum):
+    """The result of a request for a release."""
+
+    CREATED = "created"
+    JOINED = "joined"
+    """The active release has the same specs."""
+    UNCHANGED = "unchanged"

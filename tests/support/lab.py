@@ -60,6 +60,8 @@ HOST_NETWORK = ("--network", "host")
 """For services whose network does not matter: containers without a network of their own take half the CPU time."""
 SLOW_HEARTBEAT = ("--dispatcher-heartbeat", "3s")
 """Keeps a node ready while its daemon restarts on a slow machine."""
+SWARM_POLICY = ("--release-policy", "swarm")
+"""The policy of an upgraded cluster, with which deployments are quick. Tests of `safe` give their own flag."""
 SILENCE = 10.0
 """With `SLOW_HEARTBEAT`, a node is down after this many seconds without a heartbeat."""
 
@@ -101,7 +103,7 @@ class Cluster:
         subprocess.run(command, env=environment, check=True, stdout=subprocess.DEVNULL)
 
     def init(self, name: str = "m1", *arguments: str) -> None:
-        self.pyswarm(name, "init", "--advertise-addr", self.host(name).address, *arguments)
+        self.pyswarm(name, "init", "--advertise-addr", self.host(name).address, *SWARM_POLICY, *arguments)
 
     def token(self, role: str, manager: str = "m1") -> str:
         token: str = self.api(manager).get("/swarm")["JoinTokens"][role.capitalize()]
@@ -143,7 +145,7 @@ class Cluster:
         """Create a cluster of `hosts`, by default of all: m1, m2, ... are managers, and w1, w2, ... are workers."""
         names = [host.name for host in hosts or self.hosts]
         self.start_daemons(*names)
-        self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *settings)
+        self.pyswarm("m1", "init", "--advertise-addr", self._advertised("m1"), *SWARM_POLICY, *settings)
         for name in names[1:]:
             self.join(name, "manager" if name.startswith("m") else "worker")
         self.wait_ready(len(names))

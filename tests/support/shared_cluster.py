@@ -11,7 +11,7 @@ from pyswarm.client.errors import unless_not_found
 from pyswarm.client.router import read_router, update_router
 from pyswarm.tools.dev import OWN_FOLDER, Host
 from tests.support.engine_api import EngineApi
-from tests.support.lab import ENGINE_SOCKET, Cluster, ignoring_errors, new_hosts
+from tests.support.lab import ENGINE_SOCKET, SWARM_POLICY, Cluster, ignoring_errors, new_hosts
 from tests.support.volumes import volumes
 from tests.support.waiting import wait_for
 
@@ -34,7 +34,9 @@ class SharedCluster:
         if self._cluster is None or not self._is_restored(self._cluster):
             self.take_hosts().form()
         assert self._cluster is not None
-        self._new = self._new or _state(self._cluster)
+        if not self._new:
+            self._cluster.pyswarm("m1", "update", *SWARM_POLICY)  # a test may have formed the cluster with `init`
+            self._new = _state(self._cluster)
         return self._cluster
 
     def take_hosts(self) -> Cluster:

@@ -2,6 +2,11 @@
 
 from typing import Literal, NamedTuple
 
+from core.clock import SECOND
+from core.releases import SAFE, Revert
+
+DEFAULT_TIMEOUT = 600 * SECOND
+
 
 class DeployOptions(NamedTuple):
     prune: bool = False
@@ -14,8 +19,14 @@ class DeployOptions(NamedTuple):
     """Whether to wait until the services have converged."""
     timeout: int | None = None
     """The limit of the wait in nanoseconds: 0 for no limit, None for the default."""
-    rollback_on_failure: bool = False
-    """Whether to return to the earlier state after an error. Failures of tasks count only with `wait`."""
+    rollback_on_failure: bool | None = None
+    """Whether to return to the earlier state after a failure; None if the policy decides."""
+    policy: str | None = None
+    """The release policy. `with_cluster_settings` replaces None by the cluster's."""
+    has_releases: bool = False
+    """Whether the cluster carries out releases. `with_cluster_settings` sets it."""
+    message: str = ""
+    """The user's description of the release."""
     project_paths: Literal["node", "copy"] | None = None
     """Whether bind mounts of `./`, `../` and `~` mean paths on the nodes, or files that the deployment copies."""
     leave_data: tuple[str, ...] = ()
@@ -28,6 +39,16 @@ class DeployOptions(NamedTuple):
     """Whether builds pull newer versions of their base images."""
     builder: Literal["auto", "client", "node"] = "auto"
     """Which engine builds."""
+
+    @property
+    def is_safe(self) -> bool:
+        return self.policy == SAFE
+
+    @property
+    def revert(self) -> Revert:
+        if self.rollback_on_failure is None and self.is_safe:
+            return Revert.DEFAULT
+        return Revert.ALWAYS if self.rollback_on_failure else Revert.NEVER
 
     @property
     def rebuilds(self) -> bool:

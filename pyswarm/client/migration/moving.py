@@ -15,7 +15,7 @@ from core.errors import FailedPrecondition, PyswarmError
 from core.units import format_duration
 from core.volumes import PLACEMENT, Policy
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.deployment.direct.waiting import DEFAULT_TIMEOUT
+from pyswarm.client.deployment.options import DEFAULT_TIMEOUT
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_calls import send_update
 from pyswarm.client.errors import ApiError, OperationFailed, unless_not_found

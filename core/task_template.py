@@ -8,7 +8,9 @@ from dataclasses import replace
 from typing import Any
 
 from core.gotemplate import BUILTINS, Budget, BudgetSpent, Template, TemplateError
+from core.labels import STACK
 from core.model import ContainerSpec, Mount, NodeDescription, Task
+from core.one_offs import OF_STACK, ONE_OFF
 
 _OPENING = "{{"
 
@@ -50,15 +52,18 @@ def hostname_of(task: Task, node: NodeDescription) -> str:
 
 
 def context(task: Task, node: NodeDescription) -> Mapping[str, Any]:
-    """Return the fields that templates can use."""
+    """Return the fields that templates can use. A one-off job gets those of its service's first slot."""
+    labels, name, slot = dict(task.spec.service_labels), task.service_name, task.place
+    if ONE_OFF in labels:
+        name, slot, labels[STACK] = labels[ONE_OFF], "1", labels.get(OF_STACK, "")
     return {
-        "Service": {"ID": task.service_id, "Name": task.service_name, "Labels": dict(task.spec.service_labels)},
+        "Service": {"ID": task.service_id, "Name": name, "Labels": labels},
         "Node": {
             "ID": task.node_id,
             "Hostname": node.hostname,
             "Platform": {"Architecture": node.platform.architecture, "OS": node.platform.os},
         },
-        "Task": {"ID": task.id, "Name": task.name, "Slot": task.place},
+        "Task": {"ID": task.id, "Name": task.name, "Slot": slot},
     }
 
 

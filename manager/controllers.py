@@ -27,6 +27,7 @@ from manager.orchestrator import (
 )
 from manager.orchestrator.canary import Traffic
 from manager.orchestrator.cron import CronScheduler
+from manager.orchestrator.leases import Leases
 from manager.orchestrator.path_keeper import PathKeeper
 from manager.orchestrator.router_keeper import RouterKeeper
 from manager.orchestrator.volume_keeper import VolumeKeeper
@@ -54,6 +55,7 @@ def new_controllers(
         CanarySupervisor(ids, traffic),
         ReplicatedOrchestrator(ids),
         GlobalOrchestrator(ids),
+        Leases(),
         JobOrchestrator(ids),
         CronScheduler(is_suspect),
         UpdateSupervisor(ids),

@@ -9,6 +9,7 @@ from core.defaults import grace_period
 from core.faults import keep_running
 from core.logs import logger
 from core.model import Task, TaskState, TaskStatus
+from core.one_offs import is_one_off
 from worker import machine
 from worker.executor import Controller
 from worker.groups import Groups
@@ -44,6 +45,7 @@ class TaskManager:
         self._is_removed = False
         self._has_stopped = False
         self._connected = False
+        self._awaits_client = is_one_off(task)
         self._released = False
         self._release_timer: asyncio.TimerHandle | None = None
         self._is_draining = False
@@ -81,6 +83,11 @@ class TaskManager:
     def connect(self) -> None:
         """Allow the task to start. Call this when all nodes of its networks know its addresses."""
         self._connected = True
+        self._run_next_step()
+
+    def attached(self) -> None:
+        """Allow the task of a one-off job to start. Call this when a client receives its output."""
+        self._awaits_client = False
         self._run_next_step()
 
     def drain(self) -> None:
@@ -133,7 +140,7 @@ class TaskManager:
             self._runner.cancel()
 
     def _next_step(self) -> machine.Step | None:
-        connected = self._connected or not self.task.addresses
+        connected = (self._connected or not self.task.addresses) and not self._awaits_client
         return machine.next_step(self.status.state, self.task.desired_state, self._released, connected)
 
     async def _run(self) -> None:

@@ -5,6 +5,7 @@ from dataclasses import replace
 from core.cron import CRON, PAUSED, SWARM_CRONJOB, cron_of, valid_cron
 from core.errors import InvalidArgument
 from core.model import CronRun, CronStatus, JobStatus, Service, ServiceSpec
+from core.one_offs import ONE_OFF
 from core.sidecars import valid_sidecar
 from manager.orchestrator.cron_runs import counted_from, with_new_run
 from manager.store import View
@@ -78,8 +79,13 @@ def created_job(job: Service, now: int) -> Service:
 def updated_job(view: View, old: Service, new: Service, now: int, is_rollback: bool = False) -> Service:
     """Return the job to store. `new` is `old` with the new spec.
 
-    An ordinary job runs again. A cron job runs only if an update has raised `force_update`.
+    An ordinary job runs again. A cron job runs only if an update has raised `force_update`. An update of a one-off job
+    only renews its lease.
     """
+    if ONE_OFF in old.spec.labels:
+        if new.spec != old.spec:
+            raise InvalidArgument(f"{old.spec.name} is a command of `stack run`, so it can only be removed")
+        return old
     cron = valid_cron(new.spec.labels)
     if cron is None:
         return replace(new, job_status=JobStatus((iteration_of(old) or 0) + 1, now), cron=None)

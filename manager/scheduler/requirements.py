@@ -6,6 +6,7 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import NamedTuple
 
+from core import one_offs
 from core.engine_needs import engine_needs
 from core.images import SINCE as IMAGES_SINCE
 from core.images import images_of, is_cluster_image, without_tag
@@ -150,6 +151,8 @@ def current_requirements(task: Task, view: View) -> Requirements:
 def requirements_of(task: Task, features: FeaturesByNetwork = _NO_FEATURES) -> Requirements:
     """Raises InvalidArgument for an invalid constraint. Stored tasks have valid constraints."""
     wanted = _of_spec(task, features)
+    if one_offs.is_one_off(task):
+        return wanted._replace(level=max(wanted.level, one_offs.SINCE))
     if task.main is None:
         return wanted
     networks = () if NETWORK in task.main.shares else wanted.network_features

@@ -17,6 +17,7 @@ from core.model import (
     UpdateOrder,
     Volume,
 )
+from core.one_offs import ONE_OFF
 from core.volumes import MOVE_ON_DRAIN, SINCE, Policy, Sharing, settings_of
 from manager.path_access import is_only_place
 from manager.sidecars import main_of, members_of, tasks_beside
@@ -92,7 +93,7 @@ def _binding(view: View, service: Service, slot: int, mounted: Mounted) -> Bindi
         if slot != _kept_slot(view, service, volume):
             return None
         is_alone = True
-    is_owner = (is_alone or shares) and not mounted.is_read_only
+    is_owner = (is_alone or shares) and not mounted.is_read_only and ONE_OFF not in service.spec.labels
     if volume is None and not is_owner:
         return None
     return Binding(mounted, volume, policy, is_owner, is_shared=shares or not is_owner)

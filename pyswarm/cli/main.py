@@ -42,6 +42,7 @@ COMMANDS: Lazy = {
     "route": ("pyswarm.cli.route", "route", "Show the routes of services"),
     "router": ("pyswarm.cli.router", "router", "Manage the router, which serves the routes of services"),
     "exec": ("pyswarm.cli.task.exec", "execute", "Run a command in a task's container on any node"),
+    "cp": ("pyswarm.cli.task.copy", "copy", "Copy files to or from a task's container on any node"),
     "stack": ("pyswarm.cli.stack", "stack", "Manage stacks"),
     "task": ("pyswarm.cli.service.explain", "task", "Show why tasks are pending"),
     "port-forward": ("pyswarm.cli.task.port_forward", "port_forward", "Forward local ports to a task on any node"),

@@ -106,6 +106,11 @@ class Client:
     ) -> Json:
         return self._call("GET", path, query, None, parse, headers)
 
+    def header(self, path: str, query: Mapping[str, object], name: str) -> str:
+        """Return a header of the response to a HEAD request; empty if it is missing, as after an error."""
+        self._check_engine()
+        return self._fetch("HEAD", self._target(path, query))[0].getheader(name, "")
+
     def post(
         self,
         path: str,
@@ -118,9 +123,11 @@ class Client:
     def delete(self, path: str, query: Mapping[str, object] | None = None) -> Json:
         return self._call("DELETE", path, query, None, True, None)
 
-    def put(self, path: str, chunks: Iterable[bytes], headers: Mapping[str, str]) -> None:
+    def put(
+        self, path: str, chunks: Iterable[bytes], headers: Mapping[str, str], query: Mapping[str, object] | None = None
+    ) -> None:
         """Send `chunks` as the body of a PUT request."""
-        self._read("PUT", path, None, chunks, headers)
+        self._read("PUT", path, query, chunks, headers)
 
     def upload(self, path: str, file: BinaryIO, query: Mapping[str, object], headers: Mapping[str, str]) -> Json:
         return self._parsed(self._read("POST", path, query, file, headers))
@@ -149,9 +156,11 @@ class Client:
             raise ApiError(response.status, reason_of(self._do(response.read)))
         return Duplex(connection.sock, response)
 
-    def upgrade(self, path: str, body: Json) -> tuple[socket.socket, BufferedReader]:
+    def upgrade(
+        self, path: str, body: Json, headers: Mapping[str, str] | None = None
+    ) -> tuple[socket.socket, BufferedReader]:
         """Make a call that turns the connection into a raw stream. Return a socket to write to, and a file to read."""
-        headers = {"Content-Type": "application/json", "Connection": "Upgrade", "Upgrade": "tcp"}
+        headers = {"Content-Type": "application/json", "Connection": "Upgrade", "Upgrade": "tcp", **(headers or {})}
         response = self._send("POST", path, None, json.dumps(body), headers)
         reader, response.fp = response.fp, BufferedReader(BytesIO())  # keep `reader` open when `response` is deleted
         return socket.socket(fileno=os.dup(reader.fileno())), reader

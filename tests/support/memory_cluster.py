@@ -47,6 +47,7 @@ from manager.images.orders import record_status
 from manager.ingress_network import create_ingress_network
 from manager.orchestrator import CanarySupervisor
 from manager.orchestrator.cron import CronScheduler
+from manager.orchestrator.leases import Leases
 from manager.orchestrator.volume_keeper import VolumeKeeper
 from manager.replicator import Replicator
 from manager.routing.traffic import ServiceTraffic
@@ -210,7 +211,8 @@ class _Settling(LoneConsensus):
         super().__init__(store)
         self._clock = clock
         canaries = _CanariesWithoutTimer(new_id, lambda _: ServiceTraffic())
-        left_out = (ImageKeeper, Autoscaler)  # the autoscaler's timer never ends, and no node reports a load here
+        # The autoscaler's timer never ends, and no node reports a load here. Leases would end at once.
+        left_out = (ImageKeeper, Autoscaler, Leases)
         usual = (item for item in new_controllers(new_id, lambda _: False) if not isinstance(item, left_out))
         controllers = (canaries if isinstance(item, CanarySupervisor) else item for item in usual)
         controllers = (_CronWithoutTimer(lambda _: False) if isinstance(c, CronScheduler) else c for c in controllers)

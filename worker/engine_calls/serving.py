@@ -11,6 +11,7 @@ import psutil
 from core.errors import NotFound, PyswarmError, Unavailable
 from core.hijack import Connection, take_over
 from core.model import ContainerStatus
+from core.one_offs import is_one_off
 from core.streams import MAX_DATA, Stream
 from proto.streams_pb2 import EngineCall, EngineResponse, ExecExit, Header, StreamFrame, TerminalSize
 from worker.engine_calls.allowed import path_of
@@ -93,6 +94,9 @@ class EngineCalls:
     async def _open_raw(self, call: EngineCall, path: str, headers: list[tuple[str, str]], stream: Stream) -> None:
         async with self._upgraded(call, path, headers, call.version, stream) as connection:
             if connection is not None:
+                for manager in self._tasks():
+                    if manager.task.id == call.task_id and is_one_off(manager.task):
+                        manager.attached()
                 await _copy(connection, stream)
 
     async def _run_command(self, call: EngineCall, path: str, headers: list[tuple[str, str]], stream: Stream) -> None:

@@ -14,6 +14,7 @@ from core.defaults import grace_period
 from core.images import engine_name
 from core.logs import logger
 from core.model import ContainerStatus, Hook, LogLine, LogOptions, RunOptions, Task
+from core.one_offs import is_one_off
 from core.routes import is_router
 from core.sidecars import IPC
 from core.units import format_duration
@@ -80,8 +81,12 @@ class ContainerController:
         return self._observed
 
     async def prepare(self) -> None:
-        if await self._find() is not None:
-            return
+        if await self._find() is None:
+            await self._prepare()
+        if is_one_off(self._task) and (container := await self._find()):  # its client attaches before the start
+            self._observed = Observed(ContainerStatus(container_id=container.id))
+
+    async def _prepare(self) -> None:
         self._attachments = await self._shared.networks.attachments(self._task)
         spec = self._task.spec.container
         if self._shared.pull_policy.is_due(spec, time.monotonic_ns()):

@@ -23,6 +23,7 @@ EXAMPLES = {
     "restore": ["pyswarm restore --passphrase-file /root/passphrase /mnt/swarm.backup"],
     "dashboard": ["pyswarm dashboard", "pyswarm dashboard --read-only --port 9000"],
     "exec": ["pyswarm exec web", "pyswarm exec -it web.3 sh", "pyswarm exec -i db psql < dump.sql"],
+    "cp": ["pyswarm cp web:/app/media ./media", "pyswarm cp dump.sql db.1:/tmp/", "pyswarm cp web:/etc - > etc.tar"],
     "events": ["pyswarm events --since 1h --filter type=service"],
     "port-forward": [
         "pyswarm port-forward db 15432:5432",
@@ -102,6 +103,11 @@ EXAMPLES = {
         "pyswarm stack deploy -c docker-compose.yml shop",
         "pyswarm stack deploy -c docker-compose.yml --prune --timeout 5m --rollback-on-failure shop",
         "pyswarm stack deploy -c docker-compose.yml --pull --builder node shop",
+    ],
+    "stack run": [
+        "pyswarm stack run shop_web python manage.py createsuperuser",
+        "pyswarm stack run -T web python - < script.py",
+        "pyswarm stack run --build web python manage.py migrate --plan",
     ],
     "stack logs": ["pyswarm stack logs --follow --tail 10 shop"],
 }

@@ -26,6 +26,7 @@ UNSUPPORTED_FLAGS: Mapping[str, frozenset[str]] = {
 _OTHER_WORDS = {
     "node drain": "node update --availability drain NODE",
     "logs": "service logs SERVICE, or stack logs",
+    "run": "stack run SERVICE",
     "ps": "service ps SERVICE, or stack ps",
     **dict.fromkeys(("restart", "service restart", "stack restart"), "service update --force SERVICE"),
     **dict.fromkeys(("stop", "service stop", "stack stop"), "service scale SERVICE=0"),

@@ -14,6 +14,7 @@ stack = Group(
         "ps": ("pyswarm.cli.stack.show", "ps", "List the tasks in the stack"),
         "rm": ("pyswarm.cli.stack.remove", "remove", "Remove one or more stacks"),
         "rollback": ("pyswarm.cli.stack.rollback", "rollback", "Return the stack to its state before the last change"),
+        "run": ("pyswarm.cli.stack.run", "run", "Run a command once in a new container of a service"),
         "services": ("pyswarm.cli.stack.show", "services", "List the services in the stack"),
     },
     help="Manage stacks.",

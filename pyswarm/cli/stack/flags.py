@@ -2,7 +2,7 @@
 
 import os
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, TypeVar
 
 import click
@@ -77,7 +77,9 @@ def files_options(command: F) -> F:
     return files(profiles(env_files(directory(command))))
 
 
-def read_stack(given: Mapping[str, Any], name: str = "", interpolate: bool = True) -> Stack:
+def read_stack(
+    given: Mapping[str, Any], name: str = "", interpolate: bool = True, wanted: Collection[str] = ()
+) -> Stack:
     """Return the stack for the values of the flags that `files_options` adds. Print warnings to standard error."""
     paths = _paths(given)
     stack = load(
@@ -89,6 +91,7 @@ def read_stack(given: Mapping[str, Any], name: str = "", interpolate: bool = Tru
         name=name,
         directory=given["project_directory"] or "",
         env_files=given["env_files"],
+        wanted=wanted,
     )
     for warning in once_each((*stack.warnings, *check(stack))):
         print_text(warning, err=True)
@@ -105,8 +108,7 @@ def wait_options(command: F) -> F:
     return timeout(quiet_progress_option(command))
 
 
-_OPTIONS = (
-    click.option("--prune", is_flag=True, help="Remove the stack's services that are no longer in the files."),
+_SOURCE_OPTIONS = (
     click.option(
         "--resolve-image",
         type=Choice(["always", "changed", "never"]),
@@ -137,6 +139,10 @@ _OPTIONS = (
         help="Build with this machine's Docker Engine, or on the manager's node.",
     ),
     click.option("--with-registry-auth", is_flag=True, help="Send registry authentication details to the nodes."),
+)
+_OPTIONS = (
+    click.option("--prune", is_flag=True, help="Remove the stack's services that are no longer in the files."),
+    *_SOURCE_OPTIONS,
     click.option(
         "-d/ ",
         "--detach/--no-detach",
@@ -150,6 +156,13 @@ _OPTIONS = (
         help="Return to the earlier state if the services do not come up. Implies --detach=false.",
     ),
 )
+
+
+def source_options(command: F) -> F:
+    """Add the flags that say where images and mounted files come from."""
+    for option in reversed(_SOURCE_OPTIONS):
+        command = option(command)
+    return command
 
 
 def deploy_options(command: F) -> F:

@@ -13,7 +13,7 @@ from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import ENV, ENV_FILE
 from pyswarm.cli.task.terminal import exchange, on_terminal, terminal_size
 from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.errors import NOT_FOUND, ApiError
+from pyswarm.client.errors import unless_not_found
 
 _SHELL = ("sh", "-c", "if command -v bash >/dev/null; then exec bash; fi; exec sh")
 _UNKNOWN = 255
@@ -59,7 +59,7 @@ def execute(client: Client, /, target: str, arguments: tuple[str, ...], **given:
     }
     if attached and given["tty"] and sys.stdin.isatty():
         options["ConsoleSize"] = terminal_size()
-    exec_id = _create(client, target, options)
+    exec_id = client.post(f"{path_to('/containers', container_of(client, target))}/exec", options)["Id"]
     if not attached:
         client.post(f"/exec/{exec_id}/start", {"Detach": True, "Tty": given["tty"]})
         return 0
@@ -92,23 +92,10 @@ def _exit_code(client: Client, exec_id: str, has_terminal: bool) -> int:
     return _UNKNOWN if description["ExitCode"] is None else int(description["ExitCode"])
 
 
-def _create(client: Client, target: str, options: Json) -> str:
-    """Create the command in the container that `target` means, and return the command's id."""
-    try:
-        return str(client.post(f"{path_to('/containers', _container(client, target))}/exec", options)["Id"])
-    except ApiError as error:
-        if error.status == NOT_FOUND:
-            client.get(path_to("/pyswarm/port-forward", target))  # this fails too, and suggests a similar name
-        raise
-
-
-def _container(client: Client, target: str) -> str:
-    """Return the first running task if `target` is a service, else `target`."""
-    try:
-        service = client.get(path_to("/services", target))
-    except ApiError as error:
-        if error.status == NOT_FOUND:
-            return target
-        raise
-    running = client.get(path_to("/pyswarm/port-forward", service["Spec"]["Name"]))
-    return str(running[0]["ID"])
+def container_of(client: Client, target: str) -> str:
+    """Return the id of the first running task if `target` is a service, else `target`. Raises ApiError."""
+    if service := unless_not_found(client.get, path_to("/services", target)):
+        return str(client.get(path_to("/pyswarm/port-forward", service["Spec"]["Name"]))[0]["ID"])
+    if unless_not_found(client.get, f"{path_to('/containers', target)}/json") is None:
+        client.get(path_to("/pyswarm/port-forward", target))  # this fails too, and suggests a similar name
+    return target

@@ -15,7 +15,7 @@ from core.errors import PyswarmError, Unavailable
 from core.log_frames import STDERR, STDOUT, FrameParser
 from pyswarm.client.connection import Client
 
-_CHUNK = 32 << 10
+CHUNK = 32 << 10
 
 Connection = tuple[socket.socket, BufferedReader]
 """A socket to write to, and a file that reads from this socket."""
@@ -59,24 +59,28 @@ def exchange(connection: Connection, is_interactive: bool, is_framed: bool) -> N
         threading.Thread(target=_send_input, args=[writer], daemon=True).start()
     else:
         writer.shutdown(socket.SHUT_WR)
-    for stream, data in _receive(reader, is_framed):
-        output = sys.stderr.buffer if stream == STDERR else sys.stdout.buffer
-        output.write(data)
-        output.flush()
+    for stream, data in receive(reader, is_framed):
+        write_output(stream, data)
+
+
+def write_output(stream: int, data: bytes) -> None:
+    output = sys.stderr.buffer if stream == STDERR else sys.stdout.buffer
+    output.write(data)
+    output.flush()
 
 
 def _send_input(writer: socket.socket) -> None:
     with suppress(OSError):  # the command has ended
-        while data := os.read(0, _CHUNK):
+        while data := os.read(0, CHUNK):
             writer.sendall(data)
         writer.shutdown(socket.SHUT_WR)
 
 
-def _receive(reader: BufferedReader, is_framed: bool) -> Iterator[tuple[int, bytes]]:
+def receive(reader: BufferedReader, is_framed: bool) -> Iterator[tuple[int, bytes]]:
     """Yield the command's output in parts, each with the number of its stream."""
     frames = FrameParser()
     try:
-        while chunk := reader.read1(_CHUNK):
+        while chunk := reader.read1(CHUNK):
             yield from frames.feed(chunk) if is_framed else [(STDOUT, chunk)]
     except ConnectionError as error:
         raise Unavailable(f"lost the connection to the daemon: {error}. The command may still run") from None

@@ -1,7 +1,7 @@
 """Loads a stack from its compose files."""
 
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass
 from functools import cached_property
@@ -10,6 +10,7 @@ from typing import Any
 
 from pyswarm.client.compose.document import Place, Table
 from pyswarm.client.compose.environment import Resolver
+from pyswarm.client.compose.names import service_name
 from pyswarm.client.compose.project import Source, find_project
 from pyswarm.client.compose.reader import SECTIONS, Reader, shown
 from pyswarm.client.compose.routes import secrets_of_routes
@@ -66,11 +67,12 @@ def load(
     name: str = "",
     directory: str = "",
     env_files: Sequence[str] = (),
+    wanted: Collection[str] = (),
 ) -> Stack:
     """Read and merge the compose files `paths`. The path `-` stands for the text `standard_input`.
 
     `name` is the stack's name, if it is known. See `find_project` for `directory`, `env_files` and empty `paths`.
-    Raises StackError and InvalidArgument.
+    Services whose names in the cluster are in `wanted` activate their profiles. Raises StackError and InvalidArgument.
     """
     warnings: list[str] = []
     project = find_project(paths, environment, directory, env_files, warnings)
@@ -78,6 +80,7 @@ def load(
     content = reader.read(project)
     defined = content.get("services", {})
     chosen = _profiles(profiles, environment, project.variables)
+    chosen.update(*(item.get("profiles") or () for key, item in defined.items() if service_name(name, key) in wanted))
     stack = Stack(
         folder=project.folder,
         name=content.get("name", ""),

@@ -92,9 +92,14 @@ class StackBuilds:
             if not job.stored
         ]
 
-    def run(self) -> None:
-        """Build and store the images, and write them into the services. Raises OperationFailed."""
+    def run(self, only: str = "") -> None:
+        """Build and store the images, or `only` that of one service, and write them into the services.
+
+        Raises OperationFailed.
+        """
         for job in self._jobs:
+            if only and all(service["Name"] != only for service in job.services):
+                continue
             with _failure_of(job.names):
                 if job.stored:
                     self._reporter.info(f"The build for {job.names} is up to date")

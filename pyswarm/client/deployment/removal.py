@@ -4,6 +4,7 @@ import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
+from core.one_offs import OF_STACK
 from core.words import pluralize
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.reporter import Reporter
@@ -22,6 +23,7 @@ SUPPORTING_COLLECTIONS = ("secrets", "configs", "networks")
 def remove_stack(client: Client, stack: str, reporter: Reporter, wait: bool = True) -> list[str]:
     """Remove all objects of the stack but its volumes, and return the errors. With `wait`, wait until its tasks end."""
     found = {collection: objects_of(client, collection, stack) for collection in ("services", *SUPPORTING_COLLECTIONS)}
+    found["services"] += client.get("/services", {"filters": {"label": {f"{OF_STACK}={stack}": True}}})
     if not any(found.values()):
         reporter.warn(f"Nothing found in stack: {stack}")
         return []

@@ -3,23 +3,19 @@
 import asyncio
 import os
 import time
-from base64 import b64encode
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
-from pathlib import Path, PurePosixPath
 
 import psutil
 from aiohttp import web
 
 from core.clock import SECOND
 from core.errors import FailedPrecondition, InvalidArgument
-from core.linux.inside_root import opened_inside
 from core.model import LogLine
 from core.programs import run_program
 from manager.control.filters import has_labels
 from pyswarm.common.http import JSON, as_json, json_response
 from pyswarm.daemon.api.handlers.logs import read_log_options, stream_log
-from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.request import NODE, flag
 from pyswarm.daemon.native import descriptions
 from pyswarm.daemon.native.lookup import backend_of, container_of, known_filters, running_container
@@ -33,8 +29,6 @@ from worker.usage.reader import CounterReader, RunningContainer
 
 _STATS_SECONDS = 1.0
 _PS_SECONDS = 30.0
-_GO_FOLDER = 1 << 31
-"""The bit of a folder in Go's file modes."""
 _FILTERS: Mapping[str, Callable[[NativeContainer, Json, str], bool]] = {
     "id": lambda container, _, value: container.id.startswith(value),
     "name": lambda _, listed, value: _has_name(listed["Names"][0], value),
@@ -188,22 +182,3 @@ async def pause(request: web.Request) -> web.Response:
 async def unpause(request: web.Request) -> web.Response:
     (await running_container(request)).unpause()
     return web.Response(status=204)
-
-
-async def refuse_copy(request: web.Request) -> web.Response:
-    """Refuse `docker cp`, but confirm a folder. Otherwise the client reports it as missing, and omits the advice."""
-    container, path = await container_of(request), request.query.get("path", "")
-    if request.method == "HEAD" and await asyncio.to_thread(_is_folder, container, path):
-        described = b64encode(as_json({"name": PurePosixPath(path).name, "mode": _GO_FOLDER})).decode()
-        return web.Response(headers={"X-Docker-Container-Path-Stat": described})
-    raise ApiError(
-        501,
-        "the container's node uses the native executor, which does not copy files: send them through a command, as "
-        "in `docker exec CONTAINER cat FILE > FILE`, or `docker exec -i CONTAINER tar -x < ARCHIVE`",
-    )
-
-
-def _is_folder(container: NativeContainer, path: str) -> bool:
-    with suppress(OSError), opened_inside(Path(f"/proc/{container.state.pid}/root"), path, os.O_PATH | os.O_DIRECTORY):
-        return True
-    return False

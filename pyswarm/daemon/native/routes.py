@@ -1,7 +1,7 @@
 """The routes of the private socket that load some of the manager's modules, and so are imported at their first use."""
 
 from pyswarm.daemon.api.start_routes import Route, router_of
-from pyswarm.daemon.native import containers, events, networks, stores, terminals
+from pyswarm.daemon.native import archives, containers, events, networks, stores, terminals
 
 _ROUTES: tuple[Route, ...] = (
     ("GET", "/events", events.events),
@@ -21,7 +21,8 @@ _ROUTES: tuple[Route, ...] = (
     ("POST", "/exec/{ref}/start", terminals.start),
     ("POST", "/exec/{ref}/resize", terminals.resize),
     ("GET", "/exec/{ref}/json", terminals.inspect),
-    ("*", "/containers/{ref}/archive", containers.refuse_copy),
+    ("GET", "/containers/{ref}/archive", archives.archive),
+    ("PUT", "/containers/{ref}/archive", archives.archive),
     ("GET", "/images/json", stores.list_images),
     ("GET", "/images/{ref:.+}/json", stores.inspect_image),
     ("DELETE", "/images/{ref:.+}", stores.remove_image),

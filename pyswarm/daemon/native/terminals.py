@@ -1,10 +1,9 @@
 """The calls with raw streams: `exec` and `attach`."""
 
 import asyncio
-import os
 import socket
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Coroutine, Sequence
-from contextlib import aclosing, closing, suppress
+from contextlib import ExitStack, aclosing, closing, suppress
 from typing import Any
 
 from aiohttp import web
@@ -13,16 +12,19 @@ from core.errors import InvalidArgument
 from core.hijack import Connection, until_closed
 from core.log_frames import STDERR, STDOUT, framed
 from core.model import Hook
+from core.one_offs import is_one_off
 from pyswarm.common.http import json_response, parse_json
 from pyswarm.daemon.http.errors import ApiError
 from pyswarm.daemon.http.hijack import Hijack
 from pyswarm.daemon.http.request import flag
-from pyswarm.daemon.native.lookup import SESSIONS, backend_of, running_container
+from pyswarm.daemon.native.lookup import SESSIONS, backend_of, container_of, running_container
 from pyswarm.daemon.remote.forwarding import is_size, requested_size
 from pyswarm.daemon.wire.fields import Fields
 from pyswarm.daemon.wire.logs import unframed
+from worker.executor.native import monitor
 from worker.executor.native.execs.table import create_exec
 from worker.executor.native.logs.rotation import tell_monitor
+from worker.executor.native.records import Status
 from worker.task_errors import TaskError
 
 _CHUNK = 1 << 16
@@ -115,34 +117,57 @@ async def resize(request: web.Request) -> web.Response:
 
 
 async def attach(request: web.Request) -> web.StreamResponse:
-    """Connect the client to the container's first process. As in Docker, the end of the client's input detaches it."""
-    container, loop = await running_container(request), asyncio.get_running_loop()
+    """Connect the client to the container's first process, which need not have started yet.
+
+    As in Docker, the end of the client's input detaches it. For a one-off job, it ends the process's input instead.
+    """
+    container, loop = await container_of(request), asyncio.get_running_loop()
     if flag(request, "logs"):
         raise InvalidArgument("the native executor sends no earlier output to `attach`: read it with `docker logs`")
-    spec = container.task.spec.container
-    has_input = flag(request, "stdin") and spec.open_stdin
-    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK) as monitor:
-        folder = os.open(container.folder.path, os.O_PATH)  # the socket's own path is too long
-        try:
-            monitor.connect(f"/proc/self/fd/{folder}/{container.folder.attach.name}")
-        except OSError as error:
-            raise ApiError(409, f"cannot attach to {container.name}: {error.strerror}") from None
-        finally:
-            os.close(folder)
+    spec, connected = container.task.spec.container, loop.create_future()
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK) as channel, ExitStack() as stack:
+
+        def connect() -> None:
+            monitor.connect(container.folder, channel)
+            connected.set_result(None)
 
         async def output() -> Chunks:
-            while packet := await loop.sock_recv(monitor, _CHUNK):
-                yield _ATTACH_STREAMS.get(packet[0], STDOUT), packet[1:]
+            await asyncio.wait((connected, container.ended), return_when=asyncio.FIRST_COMPLETED)
+            while connected.done():
+                # If conmon ends without reading all input, this error comes once, before the rest of the output.
+                with suppress(ConnectionResetError):
+                    if not (packet := await loop.sock_recv(channel, _CHUNK)):
+                        return
+                    yield _ATTACH_STREAMS.get(packet[0], STDOUT), packet[1:]
 
-        with closing(Hijack(request)) as client:
-            connection = _begin(client, is_framed=not spec.tty)
-            streams = _streams(flag(request, "stdout"), flag(request, "stderr"))
-            await _first_of(
-                _copy_input(connection, lambda data: loop.sock_sendall(monitor, data), _ATTACH_CHUNK)
-                if has_input
-                else until_closed(connection[1]),
-                _copy_output(output(), streams, unframed if spec.tty else framed, connection),
-            )
+        async def write(data: bytes) -> None:
+            await asyncio.wait([connected])
+            with suppress(OSError):  # the process has ended, but its output may still come
+                if data:
+                    await loop.sock_sendall(channel, data)
+                else:
+                    channel.shutdown(socket.SHUT_WR)
+
+        async def send_input() -> None:
+            if flag(request, "stdin") and spec.open_stdin:
+                await _copy_input(connection, write, _ATTACH_CHUNK)
+                if not is_one_off(container.task):
+                    return
+                await write(b"")
+            await until_closed(connection[1])
+
+        if container.state.status is Status.CREATED:
+            container.before_release.append(connect)
+            stack.callback(container.before_release.remove, connect)
+        else:
+            await running_container(request)
+            try:
+                connect()
+            except OSError as error:
+                raise ApiError(409, f"cannot attach to {container.name}: {error.strerror}") from None
+        connection = _begin(stack.enter_context(closing(Hijack(request))), is_framed=not spec.tty)
+        streams = _streams(flag(request, "stdout"), flag(request, "stderr"))
+        await _first_of(send_input(), _copy_output(output(), streams, unframed if spec.tty else framed, connection))
     return web.Response()
 
 

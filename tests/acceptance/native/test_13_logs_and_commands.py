@@ -315,8 +315,6 @@ def test_calls_that_need_an_engine_say_what_to_do(cluster: Cluster) -> None:
         ("w1", ("pull", "busybox"), "--executor docker"),
         ("w1", ("rm", "--force", container), "--executor docker"),
         ("w1", ("network", "create", "local"), "--executor docker"),
-        ("m2", ("cp", f"{container}:/etc/passwd", "-"), "docker exec"),
-        ("m2", ("cp", "/etc/passwd", f"{container}:/"), "docker exec"),
     ]:
         assert advice in docker(cluster, host, *command, check=False).stderr.decode(), command
 

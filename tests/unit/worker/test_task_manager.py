@@ -309,3 +309,14 @@ async def test_task_in_a_network_stops_when_it_is_released():
     assert watched.states[-1] == S.RUNNING
     watched.manager.release()
     await watched.until(S.SHUTDOWN)
+
+
+async def test_one_off_task_starts_only_after_a_client_has_attached():
+    task = make_task(desired=S.COMPLETE)
+    spec = dataclasses.replace(task.spec, service_labels={"pyswarm.one-off": "web"})
+    watched = Watched(dataclasses.replace(task, spec=spec, job_iteration=0))
+    await watched.until(S.READY)
+    await asyncio.sleep(60)
+    assert watched.states[-1] is S.READY
+    watched.manager.attached()
+    await watched.until(S.RUNNING)

@@ -25,6 +25,7 @@ from core.model import (
     TmpfsOptions,
     VolumeOptions,
 )
+from core.one_offs import first_size, is_one_off
 from worker.executor.docker.health import health_config
 from worker.executor.docker.run_options import UNCONFINED_PATHS, host_options
 from worker.executor.labels import host_ports, task_labels, task_variables
@@ -70,6 +71,7 @@ def container_config(
         "StopSignal": spec.stop_signal,
         "Tty": spec.tty,
         "OpenStdin": spec.open_stdin,
+        "StdinOnce": is_one_off(task),
         "Healthcheck": health_config(spec.health_check, api_version),
         "ExposedPorts": {_port_key(port): {} for port in host_ports(task)},
     }
@@ -145,6 +147,7 @@ def _host_config(task: Task, api_version: tuple[int, int]) -> dict[str, Any]:
         "Binds": [_bind_string(mount) for mount in spec.mounts if _needs_bind_string(mount, api_version)],
         "PortBindings": _port_bindings(host_ports(task)),
         "Isolation": spec.isolation,
+        "ConsoleSize": first_size(task.spec.service_labels),
         "GroupAdd": list(spec.groups),
         "ReadonlyRootfs": spec.read_only,
         "ExtraHosts": _extra_hosts(spec),

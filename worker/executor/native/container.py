@@ -32,6 +32,8 @@ class NativeContainer(Container):
         self.pause_count = 0
         self.changing = asyncio.Lock()
         """Keeps a removal, for example for a volume's sake, from overlapping with the start."""
+        self.before_release: list[Callable[[], None]] = []
+        """They are called when the monitor runs, but the task's program does not run yet."""
         self._listener = listener
 
     @property

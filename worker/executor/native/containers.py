@@ -254,6 +254,8 @@ class NativeContainers:
         main = self._by_task.get(container.task.main.id) if container.task.main else None
         try:
             await self._lifecycle.set_up(container, attachments, main)
+            for call in container.before_release:
+                call()
             error = await self._lifecycle.release(container)
         except (TaskError, OSError) as failure:
             error = str(failure)

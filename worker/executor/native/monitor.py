@@ -7,11 +7,13 @@ while no daemon runs.
 import asyncio
 import fcntl
 import json
+import os
 import re
 import socket
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
+from core.one_offs import is_one_off
 from worker.executor.native import process
 from worker.executor.native.container import NativeContainer
 from worker.executor.native.folder import TaskFolder
@@ -55,6 +57,15 @@ async def create(container: NativeContainer, log_options: Sequence[str], held: C
             raise TaskError(f"conmon has failed: {errors or code}")
         pid = await _response(ours)
     return Created(ProcessId.of(int((folder / _MONITOR_PID).read_text())), ProcessId.of(pid))
+
+
+def connect(folder: TaskFolder, client: socket.socket) -> None:
+    """Connect a socket of type SOCK_SEQPACKET to the input and output of the first process. Raises OSError."""
+    descriptor = os.open(folder.path, os.O_PATH)  # the socket's own path is too long
+    try:
+        client.connect(f"/proc/self/fd/{descriptor}/{folder.attach.name}")
+    finally:
+        os.close(descriptor)
 
 
 def is_alive(folder: TaskFolder) -> bool:
@@ -115,7 +126,8 @@ def _command(container: NativeContainer, log_options: Sequence[str]) -> list[str
         "--full-attach",
         "--no-sync-log",
         *(["--terminal"] if spec.tty else []),
-        *(["--stdin", "--leave-stdin-open"] if spec.open_stdin else []),
+        *(["--stdin"] if spec.open_stdin else []),
+        *(["--leave-stdin-open"] if spec.open_stdin and not is_one_off(container.task) else []),
         *log_options,
     ]
 

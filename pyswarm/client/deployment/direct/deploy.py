@@ -1,11 +1,11 @@
 """Deploys a stack, and returns to its earlier state if the deployment fails."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 
 from core.errors import PyswarmError
-from pyswarm.client.connection import Client, Json, path_to
-from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.direct.history import Specs, read_record, recorded_deployment, write_record
 from pyswarm.client.deployment.direct.rollback import plan_restoration, restore, wait_until_restored
 from pyswarm.client.deployment.direct.sending import send_services
@@ -16,6 +16,7 @@ from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import removed_routes
 from pyswarm.client.deployment.service_waiting import report_schedules
 from pyswarm.client.deployment.stack_images import Headers
+from pyswarm.client.deployment.supporting_objects import create_objects
 from pyswarm.client.errors import OperationFailed, fail_if
 from pyswarm.client.lookups import name_of, network_names, objects_of, services_by_name, specs_of
 from pyswarm.client.progress.stack import ServiceProgress
@@ -43,7 +44,7 @@ def deploy_directly(
     known = {collection: _names(client, collection, stack) for collection in SUPPORTING_COLLECTIONS} if may_undo else {}
     earlier: Specs = {}
     try:
-        _create_objects(client, desired, reporter)
+        create_objects(client, desired, reporter)
         earlier = _earlier_specs(client, desired, before, options.prune)
         with recorded_deployment(client, stack, before, former, earlier):
             _report_removed_routes(desired, earlier, reporter)
@@ -130,14 +131,6 @@ def _names(client: Client, collection: str, stack: str) -> set[str]:
     return {name_of(item) for item in objects_of(client, collection, stack)}
 
 
-def _create_objects(client: Client, desired: DesiredStack, reporter: Reporter) -> None:
-    """Create the networks, secrets and configs. Add the ids of the secrets and configs to the services."""
-    _create_networks(client, desired, reporter)
-    ids = {noun: _write_files(client, noun, desired.files[noun], reporter) for noun in NOUNS}
-    for service in desired.services:
-        add_ids(service, lambda noun, item: ids[noun][item])
-
-
 def _earlier_specs(client: Client, desired: DesiredStack, existing: Mapping[str, Json], prune: bool) -> Specs:
     """Return the present spec of each service that the deployment changes or removes, and None for each new service."""
     networks = network_names(client) if existing else {}
@@ -169,31 +162,3 @@ def _obsolete_services(desired: DesiredStack, existing: Mapping[str, Json]) -> l
     """Return the stack's services that are no longer in the files."""
     names = {service["Name"] for service in desired.services}
     return [service for name, service in existing.items() if name not in names]
-
-
-def _create_networks(client: Client, desired: DesiredStack, reporter: Reporter) -> None:
-    existing = {network["Name"] for network in objects_of(client, "networks", desired.name)}
-    for network in desired.networks:
-        if network["Name"] not in existing:
-            reporter.info(f"Creating network {network['Name']}")
-            client.post("/networks/create", network)
-
-
-def _write_files(client: Client, noun: str, bodies: Sequence[Json], reporter: Reporter) -> dict[str, str]:
-    """Create the secrets or configs, or new versions of them if their data has changed.
-
-    The services keep the old versions for now. `send_services` later changes each service in one update. Return a dict
-    that maps the names of all secrets or configs in the cluster to their IDs.
-    """
-    ids = {item["Spec"]["Name"]: item["ID"] for item in client.get(f"/{noun}s")}
-    for body in bodies:
-        name = body["Name"]
-        if name not in ids:
-            reporter.info(f"Creating {noun} {name}")
-            ids[name] = client.post(f"/{noun}s/create", body)["ID"]
-            continue
-        before, new = ids[name], {"Data": body["Data"], "KeepServices": True}
-        ids[name] = client.post(f"/pyswarm{path_to(f'/{noun}s', name)}/versions", new)["ID"]
-        if ids[name] != before:
-            reporter.info(f"Updating {noun} {name}")
-    return ids

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from core.model import ContainerSpec, RunOptions, Task, Ulimit
+from core.one_offs import first_size
 from worker.executor.labels import task_variables
 from worker.executor.native.confinement.facts import User
 from worker.executor.native.confinement.security import Security
@@ -31,6 +32,8 @@ def main_process(task: Task, image: Mapping[str, Any], hostname: str, user: User
         "noNewPrivileges": security.no_new_privileges,
         "oomScoreAdj": spec.oom_score_adj,  # also 0, so that the task does not inherit the daemon's protection
     }
+    if size := first_size(task.spec.service_labels):
+        process["consoleSize"] = {"height": size[0], "width": size[1]}
     return _checked(process | ({"apparmorProfile": security.apparmor} if security.apparmor else {}))
 
 

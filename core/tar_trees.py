@@ -1,0 +1,198 @@
+"""Packs and unpacks the tar archives of `cp`, for the client and for native nodes.
+
+Every path is opened relative to its folder, and no symbolic link is followed. So neither an archive nor a running
+container can lead these functions out of the folder that they get. They look up no names of users, because that would
+load libraries from a container's root.
+"""
+
+import errno
+import os
+import shutil
+import stat
+import tarfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import IO
+
+Owner = tuple[int, int]
+"""A user id and a group id."""
+CONTENT = "."
+"""As the name of a packed folder: the archive has only its content."""
+
+_CHUNK = 1 << 16
+_FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+_TYPES = {
+    stat.S_IFREG: tarfile.REGTYPE,
+    stat.S_IFDIR: tarfile.DIRTYPE,
+    stat.S_IFLNK: tarfile.SYMTYPE,
+    stat.S_IFIFO: tarfile.FIFOTYPE,
+}
+
+
+def root_name(path: str) -> str:
+    """Return the name that a path has in its archive. As in Docker, `FOLDER/.` means the folder's content."""
+    name = os.path.basename(path.rstrip("/"))
+    return CONTENT if name in ("", "..") else name
+
+
+def pack(folder: int, name: str, packed_name: str, owner: Owner | None = None) -> Iterator[bytes]:
+    """Yield an archive of `name` in the open `folder`, without devices and sockets. Raises OSError."""
+    yield from _pack(folder, name, packed_name, owner)
+    yield bytes(2 * tarfile.BLOCKSIZE)
+
+
+def _pack(folder: int, name: str, path: str, owner: Owner | None) -> Iterator[bytes]:
+    with _naming(path):
+        status = os.lstat(name, dir_fd=folder)
+        if (kind := _TYPES.get(stat.S_IFMT(status.st_mode))) is None:
+            return
+        entry = tarfile.TarInfo(path)
+        entry.type, entry.mode, entry.mtime = kind, stat.S_IMODE(status.st_mode), int(status.st_mtime)
+        entry.uid, entry.gid = owner or (status.st_uid, status.st_gid)
+        entry.size = status.st_size if entry.isreg() else 0
+        entry.linkname = os.readlink(name, dir_fd=folder) if entry.issym() else ""
+        if entry.isreg():
+            yield from _pack_file(folder, name, entry, status)
+        elif path != CONTENT:
+            yield entry.tobuf()
+        if entry.isdir():
+            with _opened(name, _FOLDER, folder) as inner:
+                for child in sorted(os.listdir(inner)):
+                    with suppress(FileNotFoundError):  # it was removed meanwhile
+                        yield from _pack(inner, child, child if path == CONTENT else f"{path}/{child}", owner)
+
+
+def _pack_file(folder: int, name: str, entry: tarfile.TarInfo, status: os.stat_result) -> Iterator[bytes]:
+    with _opened(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, folder) as file:
+        if not os.path.samestat(os.fstat(file), status):
+            raise OSError(errno.ESTALE, "it was replaced while it was read")
+        yield entry.tobuf()
+        rest = entry.size
+        while rest:
+            if not (data := os.read(file, min(rest, _CHUNK))):
+                raise OSError(errno.ESTALE, "it became shorter while it was read")
+            rest -= len(data)
+            yield data
+    if padding := -entry.size % tarfile.BLOCKSIZE:
+        yield bytes(padding)
+
+
+def unpack(
+    archive: tarfile.TarFile, folder: int, root_name: str = "", keeps_owners: bool = False, owner: Owner | None = None
+) -> None:
+    """Write the archive's entries into the open `folder`. Raises OSError and TarError.
+
+    `root_name` replaces the first part of each path. With `keeps_owners`, files get `owner`, or else their owners in
+    the archive; without it, they lose the bits setuid and setgid. A file is replaced only when its content is complete.
+    """
+
+    def parts_of(path: str) -> list[str]:
+        parts = [part for part in path.split("/") if part not in ("", ".")]
+        if ".." in parts or "\0" in path:
+            raise OSError(errno.EINVAL, "the archive has a path that leads out of the destination", path)
+        return [root_name, *parts[1:]] if root_name else parts
+
+    def set_status(entry: tarfile.TarInfo, descriptor: int) -> None:
+        if keeps_owners:
+            os.chown(descriptor, *(owner or (entry.uid, entry.gid)))
+        os.chmod(descriptor, entry.mode & (0o7777 if keeps_owners else 0o1777))
+        os.utime(descriptor, (entry.mtime, entry.mtime))
+
+    folders, devices = [], []
+    for entry in archive:
+        if not (parts := parts_of(entry.name)):
+            continue
+        if entry.ischr() or entry.isblk():
+            devices.append(entry.name)
+            continue
+        with _naming("/".join(parts)), _entered(folder, parts if entry.isdir() else parts[:-1]) as parent:
+            if entry.isdir():
+                folders.append((parts, entry))
+                continue
+            with _replacing(parts[-1], parent) as new:
+                if entry.issym():
+                    os.symlink(entry.linkname, new, dir_fd=parent)
+                    if keeps_owners:
+                        os.chown(new, *(owner or (entry.uid, entry.gid)), dir_fd=parent, follow_symlinks=False)
+                elif entry.islnk():
+                    *above, name = parts_of(entry.linkname) or [CONTENT]
+                    with _entered(folder, above) as source:
+                        os.link(name, new, src_dir_fd=source, dst_dir_fd=parent, follow_symlinks=False)
+                elif entry.isfifo():
+                    os.mkfifo(new, entry.mode & 0o777, dir_fd=parent)
+                else:
+                    with _opened(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, parent) as file:
+                        _write(archive.extractfile(entry), file)
+                        set_status(entry, file)
+    for parts, entry in reversed(folders):  # only now, because a folder may be read-only
+        with _naming("/".join(parts)), _entered(folder, parts) as inner:
+            set_status(entry, inner)
+    if devices:
+        raise OSError(errno.EPERM, f"all was copied but {len(devices)} device files, such as this one", devices[0])
+
+
+def reason_of(error: Exception) -> str:
+    """Return the text for an error of `pack` or `unpack`."""
+    if isinstance(error, OSError) and error.strerror:
+        return f"{error.filename}: {error.strerror}" if error.filename else error.strerror
+    return f"the tar archive is invalid or incomplete: {error}"
+
+
+def _write(content: IO[bytes] | None, descriptor: int) -> None:
+    assert content is not None, "only links, folders and special files have no content"
+    with open(descriptor, "wb", closefd=False) as file:
+        shutil.copyfileobj(content, file)
+
+
+@contextmanager
+def _replacing(name: str, folder: int) -> Iterator[str]:
+    """Yield a new name in `folder`, which replaces `name` at the end of the block."""
+    new = f".pyswarm-cp-{os.urandom(8).hex()}"
+    try:
+        yield new
+        os.rename(new, name, src_dir_fd=folder, dst_dir_fd=folder)
+    finally:
+        with suppress(OSError):
+            os.unlink(new, dir_fd=folder)
+
+
+@contextmanager
+def _entered(folder: int, parts: Sequence[str]) -> Iterator[int]:
+    """Open a folder below `folder`, and create the missing ones on the way."""
+    current = os.dup(folder)
+    try:
+        for part in parts:
+            with suppress(FileExistsError):
+                os.mkdir(part, 0o755, dir_fd=current)
+            try:
+                current, former = os.open(part, _FOLDER, dir_fd=current), current
+            except OSError as error:
+                if error.errno in (errno.ENOTDIR, errno.ELOOP):
+                    raise OSError(
+                        errno.ENOTDIR, f"the destination has a file or link in place of folder {part}"
+                    ) from None
+                raise
+            os.close(former)
+        yield current
+    finally:
+        os.close(current)
+
+
+@contextmanager
+def _opened(name: str, flags: int, folder: int) -> Iterator[int]:
+    descriptor = os.open(name, flags, 0o600, dir_fd=folder)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+@contextmanager
+def _naming(path: str) -> Iterator[None]:
+    """Give an OSError the whole path, unless it has one."""
+    try:
+        yield
+    except OSError as error:
+        if "/" not in str(error.filename):
+            error.filename = path
+        raise

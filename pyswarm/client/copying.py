@@ -1,0 +1,117 @@
+"""Copies files between this machine and a container, with the rules of `docker cp`."""
+
+import json
+import os
+import posixpath
+import tarfile
+from base64 import b64decode
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from types import SimpleNamespace
+from typing import NamedTuple
+
+from core.errors import InvalidArgument
+from core.tar_trees import CONTENT, pack, reason_of, root_name, unpack
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import OperationFailed
+
+_GO_FOLDER = 1 << 31
+"""The bit of a folder in Go's file modes."""
+_ROOT = (0, 0)
+
+
+class Remote(NamedTuple):
+    """A path in a container."""
+
+    client: Client
+    container: str
+    path: str
+
+    @property
+    def _call(self) -> str:
+        return f"{path_to('/containers', self.container)}/archive"
+
+    def describe(self) -> Json:
+        """Return Docker's description of the path; None if it does not exist or cannot be read."""
+        text = self.client.header(self._call, {"path": self.path}, "X-Docker-Container-Path-Stat")
+        return json.loads(b64decode(text)) if text else None
+
+    def followed(self) -> "Remote":
+        """Return the target if the path is a symbolic link."""
+        target = (self.describe() or {}).get("linkTarget")
+        return self._replace(path=posixpath.join(posixpath.dirname(self.path), target)) if target else self
+
+    def read(self) -> Iterator[bytes]:
+        """Yield the path as a tar archive."""
+        return self.client.stream(self._call, {"path": self.path})
+
+    def write(self, archive: Iterable[bytes]) -> None:
+        """Unpack a tar archive into this folder."""
+        query = {"path": self.path, "noOverwriteDirNonDir": True}
+        self.client.put(self._call, archive, {"Content-Type": "application/x-tar"}, query)
+
+
+def download(source: Remote, destination: str, follows_link: bool, keeps_owners: bool) -> None:
+    """Copy a file or folder from a container. Nothing is written outside `destination`."""
+    name, chunks = root_name(source.path), (source.followed() if follows_link else source).read()
+    reader = SimpleNamespace(read=lambda _: next(chunks, b""))
+    with _errors(), tarfile.open(fileobj=reader, mode="r|") as archive:
+        folder = os.path.realpath(destination)
+        if name == CONTENT:
+            if not os.path.exists(folder):
+                os.mkdir(folder)
+        elif not os.path.isdir(folder):
+            if os.path.exists(destination) and not os.path.isfile(folder):
+                raise InvalidArgument(f"{destination} is neither a file nor a folder: for standard output, write -")
+            _check_not_folder(destination, (first := archive.next()) is not None and first.isdir())
+            folder, name = os.path.split(folder)
+        with _opened(folder) as descriptor:
+            unpack(archive, descriptor, "" if name == CONTENT else name, keeps_owners)
+        for _ in chunks:  # raises an error if the response is incomplete
+            pass
+
+
+def upload(source: str, destination: Remote, follows_link: bool, keeps_owners: bool) -> None:
+    """Copy a file or folder into a container. Without `keeps_owners`, the copies belong to root."""
+    name, target = root_name(source), destination.followed()
+    is_followed = follows_link or name == CONTENT or source.endswith("/")
+    path = os.path.realpath(source) if is_followed else source
+    with _errors():
+        os.lstat(source)
+        if not (os.path.isfile(path) or os.path.isdir(path) or os.path.islink(path)):
+            raise InvalidArgument(
+                f"{source} is neither a file nor a folder: for a tar archive at standard input, write -"
+            )
+    if not (target.describe() or {"mode": 0})["mode"] & _GO_FOLDER:
+        _check_not_folder(destination.path, os.path.isdir(path) and not os.path.islink(path))
+        above, name = posixpath.split(target.path.rstrip("/"))
+        target = target._replace(path=above or "/")
+
+    def chunks() -> Iterator[bytes]:
+        with _errors(), _opened(os.path.dirname(path) or ".") as folder:
+            yield from pack(folder, os.path.basename(path) or ".", name, None if keeps_owners else _ROOT)
+
+    target.write(chunks())
+
+
+def _check_not_folder(destination: str, copies_folder: bool) -> None:
+    """Raise InvalidArgument if a file would get the name of a missing folder."""
+    if destination.endswith(("/", "/.")) and not copies_folder:
+        raise InvalidArgument(f"the folder {destination} does not exist: create it, or name the new file")
+
+
+@contextmanager
+def _opened(folder: str) -> Iterator[int]:
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+@contextmanager
+def _errors() -> Iterator[None]:
+    try:
+        yield
+    except (OSError, tarfile.TarError, ValueError, OverflowError) as error:
+        raise OperationFailed(f"cannot copy: {reason_of(error)}") from None

@@ -1,0 +1,44 @@
+"""Prepares a service of the compose files for `stack run`."""
+
+from pyswarm.client.compose.load import Stack
+from pyswarm.client.compose.names import service_name
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.deployment.builds import StackBuilds
+from pyswarm.client.deployment.desired import NOUNS, desired_stack
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.stack_images import Headers, prepare_services
+from pyswarm.client.deployment.supporting_objects import create_objects
+from pyswarm.client.lookups import services_by_name
+from pyswarm.client.project_files.upload import store_archive
+
+
+def spec_from_files(
+    client: Client, stack: Stack, key: str, options: DeployOptions, reporter: Reporter
+) -> tuple[Json, Headers]:
+    """Return the spec of the service `key`, and the headers with its registry credentials.
+
+    Store its image, files, networks, secrets and configs. No service changes.
+    """
+    desired = desired_stack(client, stack, stack.deployed_as, options, reporter)
+    spec = next(spec for spec in desired.services if spec["Name"] == service_name(desired.name, key))
+    builds = StackBuilds(client, desired, options, reporter)
+    builds.run(only=spec["Name"])
+    for archive in desired.copied.archives:
+        store_archive(client, archive, reporter.start_progress())
+    headers = prepare_services(
+        client, [spec], services_by_name(client, desired.name), builds.services, options, reporter
+    )
+    networks = {network["Target"] for network in spec["TaskTemplate"].get("Networks") or ()}
+    needed = desired._replace(
+        services=[spec],
+        networks=[network for network in desired.networks if network["Name"] in networks],
+        files={noun: [body for body in desired.files[noun] if body["Name"] in _used(spec, noun)] for noun in NOUNS},
+    )
+    create_objects(client, needed, reporter)
+    return spec, headers[spec["Name"]]
+
+
+def _used(spec: Json, noun: str) -> set[str]:
+    kind = noun.capitalize()
+    return {reference[f"{kind}Name"] for reference in spec["TaskTemplate"]["ContainerSpec"].get(f"{kind}s") or ()}

@@ -1,0 +1,177 @@
+"""Runs a one-off job for as long as its client is connected."""
+
+import asyncio
+import secrets
+from contextlib import closing, suppress
+
+from aiohttp import web
+
+from core.errors import FailedPrecondition, InvalidArgument, NotFound, PyswarmError, Unavailable
+from core.hijack import Connection
+from core.log_frames import STDOUT, SYSTEM, FrameParser, framed
+from core.model import Service, Task, TaskState
+from core.one_offs import LEASE_SECONDS
+from core.streams import MAX_DATA, Stream
+from manager.control.one_offs import check_no_second_writer, one_off_spec
+from manager.tasks import ended_by_itself, is_dead, is_wanted
+from proto.streams_pb2 import EngineCall, StreamRequest
+from pyswarm.common.http import as_json, read_body
+from pyswarm.daemon.api.author import author
+from pyswarm.daemon.api.registry_auth import with_credentials
+from pyswarm.daemon.http.audit import log_change
+from pyswarm.daemon.http.errors import rpc
+from pyswarm.daemon.http.hijack import Hijack
+from pyswarm.daemon.http.request import NODE, control, new_request_id
+from pyswarm.daemon.remote.forwarding import is_size
+from pyswarm.daemon.wire.service import read_service_spec
+from worker.task_errors import ExitError
+
+_POLL_SECONDS = 0.05
+_UPGRADE = (("Connection", "Upgrade"), ("Upgrade", "tcp"))
+_ATTACH = "stream=1&stdin=1&stdout=1&stderr=1&detachKeys=" + ",".join(["ctrl-@"] * 8)
+"""Docker's detach keys cannot be turned off. The default ones would swallow Ctrl-P."""
+
+
+async def run(request: web.Request) -> web.StreamResponse:
+    """Run the container of the service spec `Spec` once, over a raw stream with Docker's frames in both directions.
+
+    With `ConsoleSize`, the container has a terminal. `HasCommand` says that the command is not the service's own.
+
+    The client's frames are standard input, and an empty one ends it. Besides the output, the client gets frames of
+    stream 3 with a JSON object: `Waiting` with a reason, `TaskID` just before the start, `Running`, and at last
+    `ExitCode`, `Error` or both. The job is removed then, or when the client closes its side of the connection.
+    """
+    cluster, body = control(request), await read_body(request)
+    if not isinstance(body, dict) or not is_size(size := body.get("ConsoleSize")):
+        raise InvalidArgument("the request body must be an object, and ConsoleSize must be [HEIGHT, WIDTH]")
+    spec = read_service_spec(body.get("Spec"))
+    with closing(Hijack(request)) as client:
+        view, _ = await rpc(cluster.read_state())
+        if not body.get("HasCommand"):
+            check_no_second_writer(view, spec)
+        spec = with_credentials(spec, request, view.service_by_name(spec.name))
+        spec = one_off_spec(view, spec, secrets.token_hex(3), size or ())
+        job = await rpc(cluster.create_service(spec, new_request_id(), author(request)))
+        try:
+            log_change(request, spec.name, "run")
+            session = _Session(request, job, client.begin(101, "UPGRADED", _UPGRADE))
+            result = await session.serve()
+        finally:
+            with suppress(PyswarmError):  # the leader removes it when its lease ends
+                await cluster.remove_service(job.id, by=author(request))
+        session.tell(**result)
+    return web.Response()
+
+
+class _Session:
+    def __init__(self, request: web.Request, job: Service, connection: Connection) -> None:
+        self._node = request.app[NODE]
+        self._job = job
+        self._reader, self._writer = connection
+        self._stream: asyncio.Future[Stream] = asyncio.get_running_loop().create_future()
+        self._task_id = ""
+
+    def tell(self, **fields: object) -> None:
+        if not self._writer.is_closing():
+            self._writer.write(framed(SYSTEM, as_json(fields)))
+
+    async def serve(self) -> dict[str, object]:
+        """Return the last message for the client, when the task has ended or the client has gone."""
+        work = asyncio.create_task(self._run_task())
+        parts = [work, asyncio.create_task(self._send_input()), asyncio.create_task(self._renew_lease())]
+        try:
+            done, _ = await asyncio.wait(parts, return_when=asyncio.FIRST_COMPLETED)
+            return (work if work in done else done.pop()).result() or {}
+        except PyswarmError as error:
+            return {"Error": error.message}
+        except ConnectionError:
+            return {}
+        finally:
+            for part in parts:
+                part.cancel()
+            await asyncio.gather(*parts, return_exceptions=True)
+
+    async def _run_task(self) -> dict[str, object] | None:
+        task = await self._wait_for(TaskState.READY)
+        if not is_dead(task):
+            call = EngineCall(task_id=task.id, method="POST", action="attach", query=_ATTACH, is_raw=True)
+            async with self._node.streams().open(task.node_id, StreamRequest(engine_call=call)) as stream:
+                task = await self._attend(stream)
+        code = task.status.container.exit_code if task.status.container is not None else 0
+        if task.status.state is TaskState.COMPLETE or task.status.err == str(ExitError(code)):
+            return {"ExitCode": code}
+        return {"Error": task.status.err or task.status.message, **({"ExitCode": code} if code else {})}
+
+    async def _attend(self, stream: Stream) -> Task:
+        """Send all output to the client, and return the ended task. The node starts the task after its response."""
+        if (await stream.receive()).response.status != 101:
+            reason = b"".join([data async for data in stream.data()]).decode(errors="replace")
+            raise Unavailable(f"cannot attach to the container: {reason}")
+        self._stream.set_result(stream)
+        self.tell(TaskID=self._task_id)
+        output, end = asyncio.create_task(self._send_output(stream)), asyncio.create_task(self._wait_for_end())
+        try:
+            for first in asyncio.as_completed([output, end]):
+                await first
+                if end.done() and not _has_exit_code(end.result()):  # it has never started, so no output ends
+                    break
+            return end.result()
+        finally:
+            output.cancel()
+            end.cancel()
+            await asyncio.gather(output, end, return_exceptions=True)
+
+    async def _wait_for_end(self) -> Task:
+        await self._wait_for(TaskState.RUNNING)
+        self.tell(Running=True)
+        return await self._wait_for(TaskState.COMPLETE)
+
+    async def _wait_for(self, state: TaskState) -> Task:
+        """Return the task when it has at least this state. Raises FailedPrecondition if the managers stop it."""
+        shown = ""
+        while True:
+            if (view := self._node.view()) is None:
+                raise Unavailable("this node is no longer a manager")
+            task = next((task for task in view.tasks_of_service(self._job.id) if self._task_id in ("", task.id)), None)
+            if self._task_id and (task is None or not (is_wanted(task) or ended_by_itself(task))):
+                raise FailedPrecondition(f"{self._job.spec.name} was removed, or had to leave its node")
+            if task is not None:
+                self._task_id = task.id
+                if task.status.state >= state:
+                    return task
+                if task.status.err not in ("", shown):
+                    self.tell(Waiting=(shown := task.status.err))
+            await asyncio.sleep(_POLL_SECONDS)
+
+    async def _send_output(self, stream: Stream) -> None:
+        frames = FrameParser()
+        async for data in stream.data():
+            parts = [(STDOUT, data)] if self._job.spec.task.container.tty else frames.feed(data)
+            self._writer.write(b"".join(framed(*part) for part in parts))
+            await self._writer.drain()
+
+    async def _send_input(self) -> None:
+        """Pass the client's input on, until the client has gone."""
+        frames = FrameParser()
+        while chunk := await self._reader.read(MAX_DATA):
+            for _, data in frames.feed(chunk):
+                stream = await self._stream
+                with suppress(PyswarmError):  # the command has ended, or `_send_output` raises the error too
+                    await (stream.send_data(data) if data else stream.end())
+
+    async def _renew_lease(self) -> None:
+        while True:
+            await asyncio.sleep(LEASE_SECONDS / 4)
+            try:
+                job = await self._node.control().get_service(self._job.id)
+                await self._node.control().update_service(job.id, job.meta.version, job.spec)
+            except NotFound:
+                raise FailedPrecondition(f"{self._job.spec.name} was removed") from None
+            except PyswarmError:
+                continue  # a new leader begins a new lease
+
+
+def _has_exit_code(task: Task) -> bool:
+    """Return whether the container has ended by itself."""
+    has_code = task.status.container is not None and task.status.container.exit_code != 0
+    return task.status.state is TaskState.COMPLETE or (task.status.state is TaskState.FAILED and has_code)

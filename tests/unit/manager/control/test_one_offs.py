@@ -1,0 +1,109 @@
+"""The jobs of `stack run`: their specs, nodes and leases."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.errors import FailedPrecondition, InvalidArgument
+from core.levels import LEVEL
+from core.model import NodeState, Service, ServiceSpec, TaskState, Volume
+from manager.control.one_offs import check_no_second_writer, one_off_spec
+from tests.support.small_cluster import spec
+from tests.support.volume_cluster import VolumeCluster, mount, using
+
+
+@pytest.fixture
+def cluster() -> VolumeCluster:
+    cluster = VolumeCluster(placement="prefer")
+    cluster.set_cluster(level=LEVEL)
+    for node_id in "abc":
+        set_level(cluster, node_id, LEVEL)
+    return cluster
+
+
+def set_level(cluster: VolumeCluster, node_id: str, level: int) -> None:
+    cluster.change_node(node_id, description=replace(cluster.node(node_id).description, level=level))
+
+
+def run(cluster: VolumeCluster, service: ServiceSpec) -> Service:
+    return cluster.create(one_off_spec(cluster.store, service, "abc123", ()))
+
+
+def test_job_is_removed_a_minute_after_its_last_renewal(cluster: VolumeCluster):
+    job = run(cluster, spec())
+    (task,) = cluster.tasks(job.id)
+    for _ in range(3):
+        cluster.wait(59)
+        cluster.update(job.id, job.spec)
+    assert [(each.id, each.desired_state) for each in cluster.tasks(job.id)] == [(task.id, TaskState.COMPLETE)]
+    cluster.wait(60)
+    assert cluster.store.service(job.id) is None
+    assert cluster.task(task.id).desired_state is TaskState.REMOVE
+
+
+def test_new_leader_begins_a_new_lease(cluster: VolumeCluster):
+    job = run(cluster, spec())
+    cluster.wait(50)
+    cluster.change_leader()
+    cluster.wait(59)
+    assert cluster.store.service(job.id) is not None
+    cluster.wait(1)
+    assert cluster.store.service(job.id) is None
+
+
+def test_failed_command_is_not_repeated_even_by_an_update(cluster: VolumeCluster):
+    job = run(cluster, spec())
+    cluster.report(cluster.tasks(job.id)[0].id, TaskState.FAILED, exit_code=7)
+    cluster.wait(30)
+    with pytest.raises(InvalidArgument, match="can only be removed"):
+        cluster.update(job.id, replace(job.spec, task=replace(job.spec.task, force_update=1)))
+    assert len(cluster.tasks(job.id)) == 1
+
+
+@pytest.mark.parametrize("name", ["data", "{{.Service.Name}}-{{.Task.Slot}}"])
+def test_job_runs_beside_the_service_on_its_volume(cluster: VolumeCluster, name: str):
+    service = cluster.deploy(using(replace(mount(name), target="/data")))
+    own = cluster.only_task(service)
+    (task,) = cluster.tasks(run(cluster, service.spec).id)
+    assert task.node_id == own.node_id
+    assert task.volumes == (replace(own.volumes[0], is_shared=True),)
+    assert cluster.only_task(service) == own
+
+
+def test_job_never_gives_a_volume_a_new_home(cluster: VolumeCluster):
+    service = cluster.deploy(using())
+    home = cluster.volume().node_id
+    cluster.remove_service(service.id)
+    cluster.follow()
+    cluster.set_state(home, NodeState.DOWN)
+    (task,) = cluster.tasks(run(cluster, service.spec).id)
+    assert (task.status.state, cluster.volume().node_id) == (TaskState.PENDING, home)
+
+
+def test_job_does_not_bind_the_local_volumes_of_several_replicas(cluster: VolumeCluster):
+    service = cluster.deploy(using(replicas=2))
+    (task,) = cluster.tasks(run(cluster, service.spec).id)
+    assert task.node_id == cluster.live(service.id)[0].node_id
+    assert cluster.store.named(Volume, "data") is None
+
+
+def test_own_command_is_refused_only_beside_the_one_writer_of_a_volume(cluster: VolumeCluster):
+    check_no_second_writer(cluster.store, using())
+    check_no_second_writer(cluster.store, cluster.deploy(using(mount("media", sharing="all"), name="web")).spec)
+    with pytest.raises(FailedPrecondition, match="db is writing to volume data"):
+        check_no_second_writer(cluster.store, cluster.deploy(using()).spec)
+
+
+def test_job_avoids_nodes_of_an_earlier_version(cluster: VolumeCluster):
+    for node_id in "ac":
+        set_level(cluster, node_id, 5)
+    assert [task.node_id for task in cluster.tasks(run(cluster, spec()).id)] == ["b"]
+
+
+def test_job_is_refused_if_its_node_or_a_manager_has_an_earlier_version(cluster: VolumeCluster):
+    service = cluster.deploy(using())
+    set_level(cluster, home := cluster.volume().node_id, 5)
+    with pytest.raises(FailedPrecondition, match=f"must run on {home}, where pyswarm is too old"):
+        run(cluster, service.spec)
+    with pytest.raises(FailedPrecondition, match="newer pyswarm on all managers"):
+        cluster.write(lambda tx: (tx.update(replace(tx.cluster, level=5)), one_off_spec(tx, spec(), "abc123", ())))

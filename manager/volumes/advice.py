@@ -62,9 +62,9 @@ def on_obstacle(view: View, volume: Volume, obstacle: str) -> str:
     if obstacle == DOWN and home is not None:
         since = home.meta.updated_at
         return (
-            f"{is_there}{f' since {time_of(since)}' if since else ''}. Start {host}. If it is lost for good, "
-            f"{_recovery(view, volume, ' --node-is-off', since)}. If the volume is a cache, run "
-            f"`pyswarm volume update {name} --placement any`"
+            f"{is_there}{f' since {time_of(since)}' if since else ''}. Start {host}, or join it again if it has "
+            f"left. If it is lost for good, {_recovery(view, volume, ' --node-is-off', since)}. If the volume is a "
+            f"cache, run `pyswarm volume update {name} --placement any`"
         )
     return is_there
 

@@ -86,6 +86,8 @@ class Code(StrEnum):
     """No router runs, or a router cannot apply its configuration."""
     CERTIFICATE = "certificate"
     """A route's certificate is missing, expires or cannot be renewed."""
+    FAILING_REQUESTS = "failing-requests"
+    """All requests to a route have failed in the last minute."""
     NO_SERVERS = "no-servers"
     """A route has no healthy task, and responds with the status 503."""
     CRON = "cron"

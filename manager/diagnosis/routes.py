@@ -8,7 +8,7 @@ from core.errors import InvalidArgument
 from core.model import NodeState, Service, ServiceMode, Task, TaskState
 from core.model.routes import Route
 from core.model.routing import RouteServer
-from core.model.traffic import RoutingStatus
+from core.model.traffic import RouteCounts, RouteStatus, RoutingStatus
 from core.routes import HTTPS, OFF, ROUTER_NAME, SINCE, routes_of, tls_of, valid_routes
 from core.words import pluralize
 from manager.certificates.choice import certificate_for
@@ -29,10 +29,13 @@ from manager.diagnosis.service import of_service
 from manager.distribution.route_claims import RouteClaims
 from manager.distribution.route_servers import ServiceServers
 from manager.routing.settings import router_of
+from manager.routing.traffic import LONGEST_RECENT
 from manager.store import View
 from manager.store.level import level_of
 from manager.tasks import is_dirty, is_live, replicas_of
 from manager.volumes.homes import hostname_of
+
+_FEWEST_FAILURES = 5
 
 
 def url_of(view: View, route: Route) -> str:
@@ -57,7 +60,7 @@ class RouteCheck:
         self._view = view
         self._now = now
         self._pending = frozenset(routing.pending)
-        self._refusing = {(item.service_id, item.route_key): item.refusing for item in routing.routes}
+        self._statuses = {(item.service_id, item.route_key): item for item in routing.routes}
         self._claims = RouteClaims()
         self._claimed: set[str] = set()
         """The host names and the ids of the services that `_claims` has."""
@@ -144,7 +147,8 @@ class RouteCheck:
         others: Sequence[Finding],
     ) -> Iterator[Finding]:
         """Yield which tasks refuse connections, and the verdict unless it follows from the `others`."""
-        ids = self._refusing.get((service.id, route.key), ())
+        status = self._statuses.get((service.id, route.key), RouteStatus(service.id, route.key))
+        ids = status.refusing
         refusing = [(task, server.port_for(route)) for task, server in servers if task.id in ids]
         working = [(task, server.port_for(route)) for task, server in servers if task.id not in ids]
         if refusing:
@@ -168,6 +172,9 @@ class RouteCheck:
             task, port = working[0]
             message = f"{url} leads to port {port} of {len(working)} {pluralize(len(working), 'task')}"
             yield Finding(Code.ROUTE, Severity.NOTE, message, task=task, port=port)
+            changed_at = max(service.meta.updated_at, *(task.meta.updated_at for task, _ in working))
+            if self._now - changed_at > LONGEST_RECENT:  # earlier failures may have been fixed
+                yield from _failing(service, route, url, status.recent)
 
     def _served(self, service: Service, routes: Sequence[Route]) -> set[Route]:
         for host in {host for route in routes for host in route.hosts} - self._claimed:
@@ -183,6 +190,14 @@ class RouteCheck:
         oldest = min(others, key=lambda other: (other.id == service.id, other.meta.created_at))
         message = f"{url} is not served, because a route of service {oldest.spec.name} has its host name"
         return Finding(Code.ROUTE_LABELS, Severity.ERROR, message, "change or remove one of the routes")
+
+
+def _failing(service: Service, route: Route, url: str, recent: RouteCounts) -> Iterator[Finding]:
+    if recent.server_errors >= max(recent.requests, _FEWEST_FAILURES):
+        message = f"all {recent.requests} requests to {url} have failed in the last minute"
+        tls = "" if route.protocol == HTTPS else "if the port expects TLS, give the route `protocol: https`; else "
+        remedy, command = f"{tls}read the tasks' output", f"pyswarm service logs {service.spec.name}"
+        yield Finding(Code.FAILING_REQUESTS, Severity.WARNING, message, remedy, command=command)
 
 
 def _malformed(service: Service) -> Iterator[Finding]:

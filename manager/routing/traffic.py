@@ -15,6 +15,8 @@ from manager.tasks import is_dead, is_live
 
 _RECENT = 60 * SECOND
 _BUCKET = 5 * SECOND
+LONGEST_RECENT = _RECENT + _BUCKET
+"""The age (ns) of the oldest request that a route's recent counts may include."""
 _MAX_COUNT = 2**32
 
 

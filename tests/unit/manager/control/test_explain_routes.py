@@ -7,7 +7,7 @@ import pytest
 from core.clock import SECOND
 from core.model import Certificate, Cluster, Node, PortError, Router, RouterSpec, Service, Task, TaskState, TaskStatus
 from core.model.routing import RouteError
-from core.model.traffic import NO_REPORTS, RouteStatus, RoutingStatus
+from core.model.traffic import NO_REPORTS, RouteCounts, RouteStatus, RoutingStatus
 from core.routes import route_labels
 from manager.diagnosis import Code, Finding, RouteCheck, Severity
 from manager.diagnosis.containers import with_facts
@@ -54,6 +54,17 @@ async def set_state(world: RouteWorld, state: TaskState, *task_ids: str, err: st
 async def test_working_route_answers(world: RouteWorld) -> None:
     assert verdict(found(world)) == (NOTE, "https://shop.test/ leads to port 8000 of 2 tasks", True)
     assert found(world)[0] in await world.control.service_findings("web")
+
+
+@pytest.mark.parametrize(
+    ("requests", "errors", "seconds", "is_named"),
+    [(6, 6, 70, True), (7, 6, 70, False), (2, 2, 70, False), (6, 6, 30, False)],
+)
+async def test_route_is_named_if_all_requests_since_its_last_change_fail(world, requests, errors, seconds, is_named):
+    routing = RoutingStatus((RouteStatus("web", SHOP.key, RouteCounts(requests, server_errors=errors)),))
+    check = RouteCheck(world.store, routing, world.clock.now() + seconds * SECOND)
+    first = check.of_service(world.store.service("web"))[0]
+    assert (first.code is Code.FAILING_REQUESTS, "`protocol: https`" in first.advice) == (is_named, is_named)
 
 
 async def test_route_does_not_answer_before_the_routers_have_confirmed_it(world: RouteWorld) -> None:

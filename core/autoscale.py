@@ -5,15 +5,17 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.label_families import InvalidLabel, Parsers, read_family
-from core.model import Resources, ServiceMode, ServiceSpec
-from core.model.autoscale import Load
 from core.units import format_size, parse_duration, parse_size
 from core.words import shortened
+
+if TYPE_CHECKING:  # commands start faster without the model
+    from core.model import ServiceSpec
+    from core.model.autoscale import Load
 
 LABEL = "pyswarm.autoscale"
 DOWN_AFTER = f"{LABEL}.down-after"
@@ -106,21 +108,9 @@ def valid_autoscale(labels: Mapping[str, str]) -> Autoscale | None:
     return None
 
 
-def settings_for(spec: ServiceSpec) -> Autoscale | None:
+def settings_for(spec: "ServiceSpec") -> Autoscale | None:
     """Return the settings if the autoscaler owns the number of replicas in this spec."""
-    return valid_autoscale(spec.labels) if spec.mode is ServiceMode.REPLICATED else None
-
-
-def idle_loads(settings: Autoscale, spec: ServiceSpec) -> list[Load]:
-    """Return a load of 0 for each target. A percentage of a missing reservation gives a target of 0."""
-    reserved = (spec.task.resources.reservations if spec.task.resources else None) or Resources()
-    whole = {Metric.CPU: reserved.nano_cpus / SECOND, Metric.MEMORY: float(reserved.memory_bytes)}
-    return [
-        Load(metric.value, 0.0, whole[metric] * value / 100, whole[metric])
-        if is_percentage
-        else Load(metric.value, 0.0, value)
-        for metric, (value, is_percentage) in settings.targets.items()
-    ]
+    return valid_autoscale(spec.labels) if spec.mode.has_replicas else None
 
 
 def kept_replicas(settings: Autoscale, requested: int | None, current: int | None) -> int:
@@ -134,20 +124,20 @@ def kept_replicas(settings: Autoscale, requested: int | None, current: int | Non
     return settings.within_range(1 if kept is None else kept)
 
 
-def with_kept_replicas(spec: ServiceSpec, current: ServiceSpec | None) -> ServiceSpec:
+def with_kept_replicas(spec: "ServiceSpec", current: "ServiceSpec | None") -> "ServiceSpec":
     """Return the spec to store when `spec` replaces `current`, which is None for a new service."""
     if (settings := settings_for(spec)) is None:
         return spec
     return replace(spec, replicas=kept_replicas(settings, spec.replicas, current.replicas if current else 0))
 
 
-def describe_load(load: Load) -> str:
+def describe_load(load: "Load") -> str:
     """Return a text such as `CPU 112 %, target 70 %` or `memory 512MiB, target 400MiB`."""
     value, target = (_amount(load, number) for number in (load.value, load.target))
     return f"{'CPU' if load.metric == Metric.CPU else load.metric} {value}, target {target}"
 
 
-def _amount(load: Load, number: float) -> str:
+def _amount(load: "Load", number: float) -> str:
     if load.reservation:
         return f"{round(100 * number / load.reservation, 0 if number >= load.reservation / 10 else 1):g} %"
     if load.metric == Metric.MEMORY:

@@ -5,13 +5,15 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.model import Service
 from core.units import parse_duration
 from core.words import shortened
+
+if TYPE_CHECKING:  # commands start faster without the model
+    from core.model import Service
 
 PREFIX = "pyswarm.canary."
 MIN_REQUESTS = 100
@@ -30,7 +32,7 @@ class Canary:
     """Whether the last step lasts until `service promote`."""
 
 
-def share_of(service: Service) -> int:
+def share_of(service: "Service") -> int:
     """Return the percentage of the routes' requests for the service's tasks that have `Task.is_canary`."""
     return service.canary.share if service.canary is not None else 0
 

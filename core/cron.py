@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING
 from core.clock import SECOND
 from core.errors import InvalidArgument
 from core.label_families import InvalidLabel, Parsers, read_family
-from core.model import Service
 from core.units import parse_duration
 from core.words import shortened
 
 if TYPE_CHECKING:
     from core.cron_times import Schedule
+    from core.model import Service
 
 CRON = "pyswarm.cron"
 TIMEZONE = f"{CRON}.timezone"
@@ -82,7 +82,7 @@ def valid_cron(labels: Mapping[str, str]) -> Cron | None:
     return None
 
 
-def is_overdue(service: Service, now: int) -> bool:
+def is_overdue(service: "Service", now: int) -> bool:
     """Return whether the service is a cron job whose next time has passed without a decision of the leader."""
     return service.cron is not None and 0 < service.cron.next_at < now - OVERDUE
 

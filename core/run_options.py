@@ -7,11 +7,13 @@ are derived from this table.
 import csv
 import re
 from enum import Enum, auto
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from core.clock import SECOND
 from core.errors import InvalidArgument
-from core.model import Platform, RunOptions
+
+if TYPE_CHECKING:  # commands start faster without the model
+    from core.model import RunOptions
 
 GPU, CDI = "gpu", "cdi"
 """Values of `NodeDescription.engine_features`. The others are from `runtime_feature`."""
@@ -23,7 +25,6 @@ _PATH = r"/[^:]*"
 _PERMISSIONS = "[rwm]{1,3}"
 _PAIR = r"[^=]+=.*"
 _UNITS = {"w": 7 * 86400, "d": 86400, "h": 3600, "m": 60, "s": 1}
-_SYSTEMS = ("linux", "windows")
 
 
 class Kind(Enum):
@@ -172,7 +173,7 @@ def is_cdi_name(device: str) -> bool:
     return not device.startswith("/")
 
 
-def host_devices(options: RunOptions) -> list[Device]:
+def host_devices(options: "RunOptions") -> list[Device]:
     """Return the devices that are paths on the node."""
     found = []
     for source, *rest in (text.split(":") for text in options.devices if not is_cdi_name(text)):
@@ -215,21 +216,11 @@ def pull_interval(policy: str) -> int:
     return sum(int(number) * _UNITS[unit] for number, unit in re.findall(r"(\d+)([wdhms])", policy)) * SECOND
 
 
-def node_platform(platform: str) -> Platform:
-    """Return the platform that a node needs for images of a platform such as `linux/amd64`, `linux` or `amd64`."""
-    first, *rest = platform.lower().split("/")
-    if first == "wasi":  # a runtime for WebAssembly runs these images on any node
-        return Platform()
-    system, architecture = (first, "".join(rest[:1])) if rest or first in _SYSTEMS else ("", first)
-    # 64-bit nodes can run these too, and 32-bit nodes report a variant such as `armv7l`.
-    return Platform(architecture="" if architecture in ("arm", "386") else architecture, os=system)
-
-
 def runtime_feature(runtime: str) -> str:
     return f"runtime {runtime}"
 
 
-def needed_features(options: RunOptions) -> tuple[str, ...]:
+def needed_features(options: "RunOptions") -> tuple[str, ...]:
     """Return the `NodeDescription.engine_features` that a node needs for these options."""
     needed = {CDI for device in options.devices if is_cdi_name(device)}
     needed |= {CDI if parse_gpus(text).driver == CDI else GPU for text in options.gpus}

@@ -54,6 +54,10 @@ class ServiceMode(IntEnum):
     GLOBAL_JOB = 3
 
     @property
+    def has_replicas(self) -> bool:
+        return self is ServiceMode.REPLICATED
+
+    @property
     def is_job(self) -> bool:
         """Whether the service is a job. A job's tasks are not restarted once they have completed."""
         return self in (ServiceMode.REPLICATED_JOB, ServiceMode.GLOBAL_JOB)

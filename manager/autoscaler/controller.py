@@ -4,12 +4,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from statistics import fmean
 
-from core.autoscale import READY_AFTER, SINCE, Autoscale, Hold, Metric, idle_loads, settings_for
+from core.autoscale import READY_AFTER, SINCE, Autoscale, Hold, Metric, settings_for
 from core.clock import SECOND
 from core.model import AutoscaleStep, NodeState, Service, Task, TaskState
 from core.model.autoscale import AutoscaleStatus, Load
 from manager.autoscaler.decision import Observation, Reading, Window, decide
 from manager.autoscaler.readings import PERIOD, Readings, TaskLoad, labelled_services
+from manager.autoscaler.targets import idle_loads
 from manager.orchestrator.canary import Traffic
 from manager.orchestrator.update_status import is_under_way
 from manager.routing.settings import router_service

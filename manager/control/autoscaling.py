@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from core.autoscale import LABEL, MEMORY_WARNING, SINCE, Autoscale, Metric, autoscale_of, idle_loads, settings_for
+from core.autoscale import LABEL, MEMORY_WARNING, SINCE, Autoscale, Metric, autoscale_of, settings_for
 from core.canary import valid_canary
 from core.errors import InvalidArgument
 from core.label_families import InvalidLabel
@@ -11,6 +11,7 @@ from core.model import Service, ServiceMode, ServiceSpec
 from core.routes import route_fields
 from core.sidecars import SIDECAR_OF
 from core.volumes import PLACEMENT, Policy
+from manager.autoscaler.targets import idle_loads
 from manager.control import canaries
 from manager.control.validation.service import MAX_REPLICAS
 from manager.store import View

@@ -11,13 +11,13 @@ from core.autoscale import (
     Metric,
     autoscale_of,
     describe_load,
-    idle_loads,
 )
 from core.label_families import InvalidLabel
 from core.model import Service, ServiceMode
 from core.model.autoscale import AutoscaleStatus
 from core.routes import ROUTER_NAME
 from core.units import format_duration
+from manager.autoscaler.targets import idle_loads
 from manager.diagnosis.finding import Code, Finding, Severity, whole_seconds
 from manager.tasks import replicas_of
 

@@ -32,7 +32,7 @@ from core.model.network import is_encrypted
 from core.model.tunnels import WIREGUARD
 from core.newer_values import level_needed
 from core.routes import SINCE as ROUTES_SINCE
-from core.run_options import needed_features, node_platform
+from core.run_options import needed_features
 from core.sidecars import NETWORK
 from core.sidecars import SINCE as SIDECARS_SINCE
 from manager.encryption import is_encrypted_ingress
@@ -47,6 +47,7 @@ FeaturesByNetwork = Mapping[str, tuple[str, ...]]
 INGRESS = "ingress"
 """A further key of FeaturesByNetwork if the ingress network is encrypted. Tasks use it without naming it."""
 _NO_FEATURES: FeaturesByNetwork = {}
+_SYSTEMS = ("linux", "windows")
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _MACHINES = {"arm": ("armv6l", "armv7l", "armv8l"), "386": ("i386", "i686")}
 """The architectures that nodes report for those of images."""
@@ -107,6 +108,16 @@ def normal_platform(platform: Platform) -> Platform:
     """Return the platform in lower case, with one name for each architecture."""
     architecture = platform.architecture.lower()
     return Platform(_ARCHITECTURES.get(architecture, architecture), platform.os.lower())
+
+
+def node_platform(platform: str) -> Platform:
+    """Return the platform that a node needs for images of a platform such as `linux/amd64`, `linux` or `amd64`."""
+    first, *rest = platform.lower().split("/")
+    if first == "wasi":  # a runtime for WebAssembly runs these images on any node
+        return Platform()
+    system, architecture = (first, "".join(rest[:1])) if rest or first in _SYSTEMS else ("", first)
+    # 64-bit nodes can run these too, and 32-bit nodes report a variant such as `armv7l`.
+    return Platform(architecture="" if architecture in ("arm", "386") else architecture, os=system)
 
 
 def units(resource: GenericResource) -> int:

@@ -7,7 +7,7 @@ import os
 import shlex
 import signal
 import subprocess
-from contextlib import AsyncExitStack, asynccontextmanager, closing
+from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -237,6 +237,65 @@ async def test_command_logs_in_if_the_users_open_login_does_not_reach_the_daemon
     m1 = await hosts.add("m1", NO_FORWARDING)
     async with users_own_login(hosts, "m1"):
         assert "Leader" in (await hosts.run("-H", m1, "node", "ls")).stdout
+    assert hosts.sshd["m1"].logins == 2
+
+
+@asynccontextmanager
+async def keeping_logins(hosts: Hosts):
+    """Use the default time for logins. At the end of the block, let this time pass."""
+    del hosts.laptop.environment["PYSWARM_SSH_PERSIST"]
+    yield
+    await eventually("all logins have expired", lambda: let_time_pass(hosts) or not hosts.tunnels())
+
+
+def let_time_pass(hosts: Hosts) -> None:
+    """End the `sleep` of each kept login's expiry."""
+    for process in psutil.process_iter():
+        with suppress(psutil.Error):
+            if process.name() == "sleep" and process.environ().get("HOME") == str(hosts.laptop.folder):
+                process.terminate()
+
+
+@both_ways
+async def test_further_commands_need_no_login_and_no_password(hosts, setting):
+    m1, m2 = [await hosts.add(name, setting, "PubkeyAuthentication no") for name in ("m1", "m2")]
+    async with keeping_logins(hosts):
+        script = ("sh", "-c", '"$@"; exec sleep 1d', "sh", PYSWARM, "-H", m1, "node", "ls")
+        async with on_a_terminal(script, hosts.laptop.environment) as terminal:
+            await terminal.shows("password:")
+            terminal.press(f"{PASSWORD}\n".encode())
+            await terminal.shows("Leader")
+            for _ in range(2):
+                assert "Leader" in (await hosts.run("-H", m1, "node", "ls")).stdout
+            assert hosts.sshd["m1"].logins == 1
+            assert [folder.parent.stat().st_mode & 0o777 for folder in hosts.tunnels("control")] == [0o700]
+            assert "Permission denied" in (await hosts.run("-H", m2, "node", "ls")).stderr
+
+
+async def test_login_expires_but_not_while_a_command_uses_it(hosts):
+    m1 = await hosts.add("m1")
+    hosts.laptop.environment["PYSWARM_SSH_PERSIST"] = "1s"
+    with hosts.laptop.start("-H", m1, "events") as first:
+        await eventually("the login is offered", lambda: hosts.tunnels("works"))
+        with hosts.laptop.start("-H", m1, "events") as second:
+            await eventually("both commands use it", lambda: len(hosts.tunnels("user.*")) == 2)
+            first.kill()
+            await asyncio.sleep(2.5)
+            assert (second.poll(), len(hosts.tunnels("control")), hosts.sshd["m1"].logins) == (None, 1, 1)
+            second.kill()
+    await eventually("the login has ended", lambda: not hosts.laptop.processes() and not hosts.tunnels())
+
+
+async def test_command_logs_in_again_if_the_kept_login_has_ended(hosts):
+    m1 = await hosts.add("m1")
+    async with keeping_logins(hosts):
+        await hosts.run("-H", m1, "node", "ls")
+        (control,) = hosts.tunnels("control")
+        await asyncio.to_thread(
+            subprocess.run, ["ssh", "-F", os.devnull, "-S", control, "-O", "exit", "m1"], check=True
+        )
+        for _ in range(2):
+            assert "Leader" in (await hosts.run("-H", m1, "node", "ls")).stdout
     assert hosts.sshd["m1"].logins == 2
 
 

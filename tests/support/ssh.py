@@ -91,6 +91,7 @@ class Laptop:
         wrapper.write_text(f'#!/bin/sh\necho "$*" >>{self.ssh_log}\nexec {ssh} -F {self._config} "$@"\n')
         wrapper.chmod(0o755)
         self.environment = {"PATH": f"{wrapper.parent}:{os.environ['PATH']}", "HOME": str(self.folder)}
+        self.environment["PYSWARM_SSH_PERSIST"] = "0"  # otherwise, logins would outlive their test
 
     def configure(self, name: str, *settings: str) -> None:
         """Add lines of ssh_config for a host. They take precedence over earlier ones."""

@@ -3,7 +3,6 @@
 import json
 import re
 from collections.abc import Mapping
-from html import escape
 from typing import Any
 from urllib.parse import quote_plus
 
@@ -15,6 +14,7 @@ from pyswarm.client.formatting import go_time
 
 _TERMINAL_CONTROL = re.compile(r"[\x7f-\x9f\u2028\u2029]")
 """Control characters that `json.dumps` does not escape, and two line separators that Go escapes."""
+_HTML = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&#34;", "'": "&#39;"})
 
 __all__ = [
     "Duration",
@@ -125,7 +125,7 @@ FUNCTIONS: Functions = {
     "title": _title,
     "pad": _pad,
     "truncate": lambda text, length: text[:length],
-    "html": lambda *values: escape("".join(map(show, values))).replace("&quot;", "&#34;").replace("&#x27;", "&#39;"),
+    "html": lambda *values: "".join(map(show, values)).translate(_HTML),
     "urlquery": lambda *values: quote_plus("".join(map(show, values))),
 }
 

@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from pyswarm.client.errors import CannotConnect
-from pyswarm.client.ssh.session import Session
+from pyswarm.client.ssh.session import Session, SharedLogin
 
 _NOT_FOUND = 127
 """The exit code of a shell for an unknown command."""
@@ -22,7 +22,7 @@ class Dialer:
     Raises CannotConnect if this command does not reach the daemon.
     """
 
-    def __init__(self, session: Session, path: str) -> None:
+    def __init__(self, session: Session | SharedLogin, path: str) -> None:
         dial = ("pyswarm", "--host", f"unix://{session.address.socket}", "system", "dial-stdio")
         self._command = session.command(shlex.join(dial))
         self._path = path

@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
@@ -20,10 +21,12 @@ CONNECT_TIMEOUT = 20
 """In seconds."""
 SSH_FAILED = 255
 """The exit code of `ssh` for its own errors."""
+CONTROL = "control"
+"""The name of a login's control socket."""
 _POLL = 0.005
 _QUIET = 3.0
 """Seconds after which a login shows ssh's messages, because they may ask the user to touch a key or to open a page."""
-_MAX_TEMPORARY_PATH = 55
+_MAX_TEMPORARY_PATH = 50
 """A socket's path has at most 104 bytes on macOS, and ssh appends 17 to the path of its control socket."""
 _OPTIONS = (
     *("ControlMaster=yes", "ControlPersist=no", "RemoteCommand=none", "ClearAllForwardings=yes"),
@@ -50,32 +53,51 @@ _AT_THE_END = '''trap '' INT QUIT HUP TERM; read -r _ || rm -rf -- "$1"; shift; 
 """Runs a command when its input ends. Like `supervise`, it removes the folder if this process is killed."""
 
 
-def private_folder() -> "tempfile.TemporaryDirectory[str]":
-    """Return a new folder for sockets that only this user can enter."""
+def socket_parent() -> str:
+    """Return the temporary folder in which ssh can have sockets."""
     parent = tempfile.gettempdir()
     is_usable = len(os.fsencode(parent)) <= _MAX_TEMPORARY_PATH and not set(parent) & set(":%$\\[")
-    return tempfile.TemporaryDirectory(prefix="pyswarm-", dir=parent if is_usable else "/tmp")  # noqa: S108
+    return parent if is_usable else "/tmp"  # noqa: S108
+
+
+def private_folder() -> "tempfile.TemporaryDirectory[str]":
+    """Return a new folder for sockets that only this user can enter."""
+    return tempfile.TemporaryDirectory(prefix="pyswarm-", dir=socket_parent())
 
 
 class Session:
     """Logs in to `address`, and keeps its files in `folder`, which comes from `private_folder`.
 
-    With `may_prompt`, ssh may ask on the terminal for a password, or whether to accept a host key. Raises CannotConnect
-    if the login fails, and FailedPrecondition if ssh is not installed.
+    With `may_prompt`, ssh may ask on the terminal for a password, or whether to accept a host key. With `detaches`, ssh
+    continues in the background after the login, and `close` does not end it. Raises CannotConnect if the login fails,
+    and FailedPrecondition if ssh is not installed.
     """
 
     def __init__(
-        self, address: SshAddress, folder: Path, may_prompt: bool = True, timeout: int = CONNECT_TIMEOUT
+        self,
+        address: SshAddress,
+        folder: Path,
+        may_prompt: bool = True,
+        timeout: int = CONNECT_TIMEOUT,
+        detaches: bool = False,
     ) -> None:
         if shutil.which("ssh") is None:
             raise FailedPrecondition(f"cannot reach {address}: the command `ssh` is missing; install OpenSSH's client")
         self.address = address
-        self._control = folder / "control"
+        self._control = folder / CONTROL
         self._log = folder / "log"
         self._control.unlink(missing_ok=True)
         options = [*_OPTIONS, f"ConnectTimeout={timeout}", *(() if may_prompt else ("BatchMode=yes",))]
         command = [
-            *("ssh", "-N", "-a", "-x", "-S", str(self._control), *(f"-o{option}" for option in options)),
+            *(
+                "ssh",
+                "-fN" if detaches else "-N",
+                "-a",
+                "-x",
+                "-S",
+                str(self._control),
+                *(f"-o{option}" for option in options),
+            ),
             *_destination(address),
         ]
         with self._log.open("wb") as log:
@@ -87,6 +109,8 @@ class Session:
             )
         try:
             self._wait_for_login(may_prompt)
+            if detaches:
+                self._process.wait()
         except BaseException:
             self.close()
             raise
@@ -97,11 +121,11 @@ class Session:
 
     def command(self, remote: str) -> list[str]:
         """Return the command line that runs the shell command `remote` on the host."""
-        return [*_client(self._control), "-T", "--", self.address.host, remote]
+        return _command(self._control, self.address, remote)
 
     def forward(self, local: str) -> None:
         """Forward the connections to the new socket `local` to the address's socket, if the server allows it."""
-        _succeeds(_request(self._control, "forward", "-L", f"{local}:{self.address.socket}"))
+        _succeeds(request(self._control, "forward", "-L", f"{local}:{self.address.socket}"))
 
     def close(self) -> None:
         """End the login, and wait until ssh has ended."""
@@ -112,7 +136,7 @@ class Session:
         start, shown = time.monotonic(), 0
         while not self._control.exists():
             is_open, output = self.is_open, self._log.read_text(errors="replace")
-            if not is_open:
+            if not (is_open or self._control.exists()):
                 raise CannotConnect(login_failure(self.address, output.strip()))
             if shows_messages and time.monotonic() > start + _QUIET and len(output) > shown:
                 sys.stderr.write(printable(output[shown:]))
@@ -121,37 +145,53 @@ class Session:
 
 
 class SharedLogin:
-    """Forwards the new socket `local` over a login that the user's ssh keeps open at the socket `control`."""
+    """Forwards the new socket `local` over a login that another process keeps open at the socket `control`."""
 
     def __init__(self, address: SshAddress, control: Path, local: str) -> None:
+        self.address = address
         self._control = control
         forwarding = ("-L", f"{local}:{address.socket}")
         self._canceller = subprocess.Popen(
-            ["/bin/sh", "-c", _AT_THE_END, "pyswarm", Path(local).parent, *_request(control, "cancel", *forwarding)],
+            ["/bin/sh", "-c", _AT_THE_END, "pyswarm", Path(local).parent, *request(control, "cancel", *forwarding)],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
         )
         Path(local).unlink(missing_ok=True)
-        _succeeds(_request(control, "forward", *forwarding))
+        _succeeds(request(control, "forward", *forwarding))
 
     @property
     def is_open(self) -> bool:
-        return _succeeds(_request(self._control, "check"))
+        with socket.socket(socket.AF_UNIX) as probe, suppress(OSError):
+            probe.connect(str(self._control))
+            return True
+        return False
+
+    def command(self, remote: str) -> list[str]:
+        return _command(self._control, self.address, remote)
 
     def close(self) -> None:
         """End the forwarding. The login stays open."""
         self._canceller.communicate(b"\n")
 
 
-def users_control_socket(address: SshAddress) -> Path | None:
-    """Return the socket that the user's configuration names as ControlPath for `address`, if it exists."""
+def settings_of(address: SshAddress) -> bytes:
+    """Return all settings that the user's configuration gives ssh for `address`."""
     with suppress(FileNotFoundError):  # `Session` reports that ssh is missing
-        settings = subprocess.run(["ssh", "-G", *_destination(address)], stdin=subprocess.DEVNULL, capture_output=True)
-        found = re.search(rb"(?m)^controlpath (.+)", settings.stdout)
-        if found and os.path.exists(found[1]):
-            return Path(os.fsdecode(found[1]))
-    return None
+        return subprocess.run(
+            ["ssh", "-G", *_destination(address)], stdin=subprocess.DEVNULL, capture_output=True
+        ).stdout
+    return b""
+
+
+def users_control_socket(settings: bytes) -> Path | None:
+    """Return the socket that the settings name as ControlPath, if it exists."""
+    found = re.search(rb"(?m)^controlpath (.+)", settings)
+    return Path(os.fsdecode(found[1])) if found and os.path.exists(found[1]) else None
+
+
+def _command(control: Path, address: SshAddress, remote: str) -> list[str]:
+    return [*_client(control), "-T", "--", address.host, remote]
 
 
 def _destination(address: SshAddress) -> list[str]:
@@ -164,9 +204,9 @@ def _client(control: Path) -> list[str]:
     return ["ssh", "-F", os.devnull, "-S", str(control).replace("%", "%%"), "-oProxyCommand=false"]
 
 
-def _request(control: Path, *request: str) -> list[str]:
+def request(control: Path, *words: str) -> list[str]:
     """Return the command line that sends a request to the login at `control`. ssh needs a host, but ignores it."""
-    return [*_client(control), "-O", *request, "host"]
+    return [*_client(control), "-O", *words, "host"]
 
 
 def _succeeds(command: list[str]) -> bool:

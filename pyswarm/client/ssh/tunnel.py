@@ -2,6 +2,7 @@
 
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -9,7 +10,15 @@ from core.errors import FailedPrecondition, PyswarmError
 from pyswarm.client.errors import CannotConnect
 from pyswarm.client.ssh.address import SshAddress
 from pyswarm.client.ssh.dialer import Dialer
-from pyswarm.client.ssh.session import CONNECT_TIMEOUT, Session, SharedLogin, private_folder, users_control_socket
+from pyswarm.client.ssh.kept import KeptLogin, seconds_to_keep
+from pyswarm.client.ssh.session import (
+    CONNECT_TIMEOUT,
+    Session,
+    SharedLogin,
+    private_folder,
+    settings_of,
+    users_control_socket,
+)
 from pyswarm.client.unix_http import UnixConnection, pinged
 
 FAILOVER_TIMEOUT = 5
@@ -103,18 +112,36 @@ class Tunnel:
         )
 
     def _log_in(self, address: SshAddress, path: str) -> None:
-        if control := users_control_socket(address):
-            self._session = SharedLogin(address, control, path)
-        # The user's login may be stale, or older than the user's membership in the socket's group.
-        if not (control and self._reaches_daemon(path, FAILOVER_TIMEOUT)):
-            self._log_out()
-            self._session = Session(address, Path(path).parent, self._may_prompt, self._timeout)
-            self._session.forward(path)
+        settings, keeps = settings_of(address), seconds_to_keep() > 0
+        # An open login may be stale, or older than the user's membership in the socket's group.
+        control = users_control_socket(settings)
+        is_reached = control is not None and self._reuses(SharedLogin(address, control, path), path)
+        if not is_reached and keeps and (kept := KeptLogin.find(address, settings, path)):
+            is_reached = self._reuses(kept, path, kept.dials)
+        if not is_reached:
+            if keeps:
+                self._session = KeptLogin.log_in(address, settings, path, self._may_prompt, self._timeout)
+            else:
+                self._session = Session(address, Path(path).parent, self._may_prompt, self._timeout)
+                self._session.forward(path)
             # sshd does not say why it refuses a forwarded connection. The remote command works, or tells the reason.
             if not self._reaches_daemon(path, self._timeout):
                 self._dialer = Dialer(self._session, path)
+            if isinstance(self._session, KeptLogin):
+                self._session.keep(dials=self._dialer is not None)
         if self._check is not None:
             self._check(address, path)
+
+    def _reuses(self, login: SharedLogin, path: str, dials: bool = False) -> bool:
+        """Use an open login if it reaches the daemon, and return whether it does."""
+        self._session = login
+        with suppress(CannotConnect):
+            if dials:
+                self._dialer = Dialer(login, path)
+            if self._reaches_daemon(path, FAILOVER_TIMEOUT):
+                return True
+        self._log_out()
+        return False
 
     def _reaches_daemon(self, path: str, timeout: int) -> bool:
         if connection := pinged(path, timeout):

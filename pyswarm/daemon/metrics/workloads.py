@@ -6,12 +6,13 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from core.autoscale import Autoscale, idle_loads, settings_for
+from core.autoscale import Autoscale, settings_for
 from core.clock import SECOND
 from core.cron import is_overdue
 from core.labels import STACK
 from core.model import CronStatus, Service
 from core.model.autoscale import AutoscaleStatus, Load
+from manager.autoscaler.targets import idle_loads
 from manager.tasks import replicas_of
 
 _LABELS = ("service_name", "stack")

@@ -95,7 +95,7 @@ def test_earlier_name_of_dev_reconnect_is_accepted_but_not_listed():
 def test_call_to_the_daemon_loads_no_heavy_modules():
     ((shown, modules),) = loaded_by("-H unix:///nowhere/none.sock service ls")
     assert shown == "exit 1"
-    assert modules.isdisjoint(HEAVY)
+    assert modules.isdisjoint(HEAVY | {"core.model"})  # its dataclasses would double the time
 
 
 @pytest.mark.parametrize("unbuffered", ["", "1"])

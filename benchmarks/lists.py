@@ -84,6 +84,8 @@ REQUESTS = {
     "GET /tasks of the large service": '/tasks?filters={"service":["large"]}',
     "GET /tasks": "/tasks",
     "GET /pyswarm/watch": "/pyswarm/watch",
+    "GET /pyswarm/findings": "/pyswarm/findings",
+    "GET /pyswarm/status": "/pyswarm/status",
     "GET /info": "/info",
 }
 COMMANDS = (

@@ -87,13 +87,13 @@ def autoscale_of(labels: Mapping[str, str]) -> Autoscale | None:
     if not values:
         return None
     if LABEL not in values:
-        raise InvalidLabel(next(iter(values)), f"it needs a range of replicas: add a label such as {LABEL}=2-10")
+        raise InvalidLabel(next(iter(values)), "it needs a range of replicas", f"{LABEL}=2-10")
     targets = {metric: values[metric.label] for metric in Metric if metric.label in values}
     if not targets:
         raise InvalidLabel(
             LABEL,
-            f"it needs a target: add a label such as {Metric.CPU.label}=0.5, {Metric.MEMORY.label}=400M or "
-            f"{Metric.REQUESTS.label}=100",
+            "it needs a target",
+            f"{Metric.CPU.label}=0.5, {Metric.MEMORY.label}=400M or {Metric.REQUESTS.label}=100",
         )
     minimum, maximum = values[LABEL]
     settings = Autoscale(minimum, maximum, targets)

@@ -58,7 +58,7 @@ def cron_of(labels: Mapping[str, str]) -> Cron | None:
     if not values:
         return None
     if CRON not in values:
-        raise InvalidLabel(next(iter(values)), f"it needs a schedule: add a label such as {CRON}='30 2 * * *'")
+        raise InvalidLabel(next(iter(values)), "it needs a schedule", f"{CRON}='30 2 * * *'")
     timezone = values.get(TIMEZONE, "UTC")
     try:
         schedule = schedule_of(values[CRON], timezone)

@@ -2,6 +2,8 @@
 
 PyswarmError
 +-- InvalidArgument      the request is wrong
+|   +-- ServiceRefused   has the service's name
+|   +-- WrongPassphrase
 +-- NotFound
 +-- AlreadyExists
 +-- FailedPrecondition   the request is valid, but not in the present state
@@ -29,18 +31,38 @@ LEAVE_DELETES = (
 """Follows each advice to leave by force that the only manager of a cluster can get."""
 MAY_BE_MADE = "The change may have been made: check before you repeat it"
 """The last sentence of an error message after a change with an unknown outcome."""
+KIND_HEADER, SERVICE_HEADER = "Pyswarm-Error-Code", "Pyswarm-Error-Service"
+"""The headers of an error response that have `kind` and `service`. The body stays as Docker's clients know it."""
+OUT_OF_SEQUENCE, WRONG_PASSPHRASE = "out-of-sequence", "wrong-passphrase"
 
 
 class PyswarmError(Exception):
     code = "UNKNOWN"
+    service = ""
+    """The name of the service that is refused, if a request has several."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message)
         self.message = message
 
+    @property
+    def kind(self) -> str:
+        """The error's code for clients of the daemon, such as `not-found`. The values never change."""
+        return _KINDS.get(type(self)) or self.code.lower().replace("_", "-")
+
 
 class InvalidArgument(PyswarmError):
     code = "INVALID_ARGUMENT"
+
+
+class ServiceRefused(InvalidArgument):
+    def __init__(self, service: str, reason: str) -> None:
+        super().__init__(f"service {service}: {reason}")
+        self.service = service
+
+
+class WrongPassphrase(InvalidArgument):
+    pass
 
 
 class NotFound(PyswarmError):
@@ -56,7 +78,7 @@ class FailedPrecondition(PyswarmError):
 
 
 class OutOfSequence(PyswarmError):
-    """The object has changed since it was read. Clients identify this error by Swarm's message."""
+    """The object has changed since it was read. Docker's clients identify this error by Swarm's message."""
 
     code = "ABORTED"
 
@@ -139,3 +161,10 @@ class UnknownOutcome(PyswarmError):
 
 class Internal(PyswarmError):
     code = "INTERNAL"
+
+
+_KINDS: dict[type, str] = {
+    OutOfSequence: OUT_OF_SEQUENCE,
+    WrongPassphrase: WRONG_PASSPHRASE,
+    UnknownOutcome: "unknown-outcome",
+}

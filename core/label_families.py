@@ -14,10 +14,13 @@ Parsers = Mapping[str, Callable[[str], Any]]
 class InvalidLabel(InvalidArgument):
     """Has the label's name, so that a client can point to its line in a compose file."""
 
-    def __init__(self, label: str, problem: str) -> None:
-        super().__init__(f"label {shortened(label, 80)}: {problem}")
+    def __init__(self, label: str, problem: str, example: str = "") -> None:
+        """`example` is set if another label is missing."""
         self.label = label
-        self.problem = problem
+        self.problem = f"{problem}: add a label such as {example}" if example else problem
+        self.lack = problem if example else ""
+        """The problem without the advice, if another label is missing."""
+        super().__init__(f"label {shortened(label, 80)}: {self.problem}")
 
 
 def read_family(labels: Mapping[str, str], prefix: str, parsers: Parsers) -> dict[str, Any]:

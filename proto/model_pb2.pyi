@@ -1816,6 +1816,7 @@ class NodeDescription(_message.Message):
     DAEMON_ERRORS_FIELD_NUMBER: _builtins.int
     ENGINE_FEATURES_FIELD_NUMBER: _builtins.int
     ENCRYPTION_PROBLEM_FIELD_NUMBER: _builtins.int
+    REPORTS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine_version: _builtins.str
     engine_error: _builtins.str
@@ -1848,6 +1849,8 @@ class NodeDescription(_message.Message):
     def daemon_errors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def engine_features(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def reports(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeReport]: ...
     def __init__(
         self,
         *,
@@ -1871,14 +1874,41 @@ class NodeDescription(_message.Message):
         daemon_errors: _abc.Iterable[_builtins.str] | None = ...,
         engine_features: _abc.Iterable[_builtins.str] | None = ...,
         encryption_problem: _builtins.str = ...,
+        reports: _abc.Iterable[Global___NodeReport] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "encryption_problem", b"encryption_problem", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "platform", b"platform", "plugins", b"plugins", "resources", b"resources", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate_issuer", b"certificate_issuer", "daemon_errors", b"daemon_errors", "data_path_addr", b"data_path_addr", "encryption_problem", b"encryption_problem", "engine_error", b"engine_error", "engine_features", b"engine_features", "engine_labels", b"engine_labels", "engine_version", b"engine_version", "host_routes", b"host_routes", "host_subnets", b"host_subnets", "hostname", b"hostname", "level", b"level", "network_features", b"network_features", "network_problems", b"network_problems", "platform", b"platform", "plugins", b"plugins", "reports", b"reports", "resources", b"resources", "trust_root", b"trust_root", "version", b"version", "volume_features", b"volume_features"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeDescription: _TypeAlias = NodeDescription  # noqa: Y015
+
+@_typing.final
+class NodeReport(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CODE_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    IDS_FIELD_NUMBER: _builtins.int
+    code: _builtins.str
+    message: _builtins.str
+    @_builtins.property
+    def ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        code: _builtins.str = ...,
+        message: _builtins.str = ...,
+        ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["code", b"code", "ids", b"ids", "message", b"message"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeReport: _TypeAlias = NodeReport  # noqa: Y015
 
 @_typing.final
 class NodeStatus(_message.Message):

@@ -9,6 +9,7 @@ from core.logs import logger
 from core.model import NodeDescription
 from worker.executor import Executor
 from worker.network import Networks
+from worker.notices import recent_repairs
 from worker.volumes import Volumes
 
 PERIOD = 20.0
@@ -73,11 +74,12 @@ class NodeWatch:
         return dataclasses.replace(found, daemon_errors=self._errors())
 
     async def _read(self) -> NodeDescription:
-        found = await self._executor.describe()
+        found, problems = await self._executor.describe(), self._networks.problems
         return dataclasses.replace(
             found,
             network_features=self._networks.features,
-            network_problems=self._networks.problems,
+            network_problems=tuple(report.message for report in problems),
+            reports=(*problems, *recent_repairs()),
             encryption_problem=self._networks.encryption_problem,
             host_subnets=self._networks.host_subnets,
             host_routes=(*self._networks.host_routes, *found.host_routes),

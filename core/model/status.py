@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import StrEnum
 
 from core.levels import LEVEL
 from core.model.spec import Binding, Platform, PortConfig, Resources
@@ -12,6 +13,30 @@ from core.model.states import NodeState, Protocol, Reachability, TaskState, Upda
 class Plugin:
     type: str = ""
     name: str = ""
+
+
+class ReportCode(StrEnum):
+    """Nodes send these values, so they never change."""
+
+    HOST = "host"
+    """A setting of the host can disturb any network."""
+    NETWORK = "network"
+    """The host loses packets of the networks with the `ids`."""
+    DATA_PATH = "data-path"
+    """VXLAN packets do not pass between this node and the nodes with the `ids`. No ids: none that it probes."""
+    REPAIR = "repair"
+    """The node has removed or moved damaged data."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeReport:
+    """A problem that a node has found."""
+
+    code: str = ""
+    """A ReportCode. A newer node can send other values."""
+    message: str = ""
+    """With advice."""
+    ids: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +78,8 @@ class NodeDescription:
     """The runtimes and the kinds of devices that the node's engine offers (see core.run_options)."""
     encryption_problem: str = ""
     """Why the node lacks the network feature `wireguard`, with advice. It matters only for encrypted networks."""
+    reports: tuple[NodeReport, ...] = ()
+    """The `network_problems` with their codes, and recent repairs. Empty before version 0.4.0."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 
-from core.errors import FailedPrecondition, InvalidArgument
+from core.errors import FailedPrecondition, InvalidArgument, WrongPassphrase
 
 MIN_PASSPHRASE = 12
 """The minimum length of a passphrase in characters."""
@@ -90,8 +90,8 @@ def _open(aead: AESGCM, number: int, last: bool, sealed: bytes, header: bytes) -
     except (InvalidTag, ValueError):
         if number == 0:
             reason = "the passphrase is wrong, or the backup is damaged or truncated at its beginning"
-        else:
-            reason = f"the backup is damaged or truncated after byte {_HEADER + number * (CHUNK + _TAG)}"
+            raise WrongPassphrase(reason) from None
+        reason = f"the backup is damaged or truncated after byte {_HEADER + number * (CHUNK + _TAG)}"
         raise InvalidArgument(reason) from None
 
 

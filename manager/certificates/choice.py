@@ -21,6 +21,8 @@ class Choice:
     """Why there is no certificate, or why its latest renewal has failed."""
     is_blocked: bool = False
     """Whether only the user can solve the problem."""
+    names_host: bool = False
+    """Whether `problem` is a whole message about the host's certificate."""
 
     @property
     def id(self) -> str:
@@ -53,11 +55,11 @@ def certificate_for(view: View, host: str, tls: str) -> Choice:
         return Choice()
     found = view.named(Certificate, name)
     if found is None or not (found.chain or found.error):
-        return Choice(problem=f"the certificate for {host} has not been issued yet")
+        return Choice(problem=f"the certificate for {host} has not been issued yet", names_host=True)
     if not found.chain:
         return Choice(None, found.error, found.is_blocked)
     if not covers(found.names, host):
-        return Choice(None, not_covered(name, found.names, host), is_blocked=True)
+        return Choice(None, not_covered(name, found.names, host), is_blocked=True, names_host=True)
     return Choice(found, found.error, found.is_blocked)
 
 

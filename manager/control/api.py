@@ -29,7 +29,7 @@ from core.model import (
 )
 from core.model.autoscale import AutoscaleStatus
 from core.model.traffic import NO_REPORTS, RoutingStatus
-from manager.diagnosis import Finding
+from manager.diagnosis import Finding, ServiceStatus
 from manager.diagnosis.counts import TaskCounts
 from manager.store import Kind, View
 from manager.watch import Changes, Selector
@@ -270,6 +270,14 @@ class ControlApi(LeaderApi, Protocol):
         self, ref: str, routing: RoutingStatus = NO_REPORTS, autoscaling: Sequence[AutoscaleStatus] = ()
     ) -> list[Finding]:
         """Return what is wrong with the service, from the store, `routing_status` and `autoscale_status`."""
+        ...
+
+    async def service_statuses(self, filters: Filters) -> list[tuple[Service, ServiceStatus]]:
+        """Return the services with their statuses. The filters are `service` and `stack`."""
+        ...
+
+    async def object_findings(self) -> list[Finding]:
+        """Return the findings about nodes, volumes, paths and images."""
         ...
 
     async def task_findings(self, ref: str) -> list[Finding]: ...

@@ -78,6 +78,8 @@ class AllCalls(LeaderCalls):
     list_services = Call(Api.list_services, READ)
     get_service = Call(Api.get_service, READ)
     service_findings = Call(Api.service_findings, READ)
+    service_statuses = Call(Api.service_statuses, READ)
+    object_findings = Call(Api.object_findings, READ)
     task_findings = Call(Api.task_findings, READ)
     read_state = Call(Api.read_state, READ)
     check_kind = Call(Api.check_kind, READ)

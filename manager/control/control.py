@@ -48,6 +48,7 @@ from manager.control import nodes, router, secrets_and_configs, services
 from manager.control.api import NO_ROTATIONS, Filters, K, Rotations, State
 from manager.control.canaries import promote_service
 from manager.control.explain import Scratch, dry_run, explain_service, explain_task
+from manager.control.filters import services_named_by
 from manager.control.kinds import CONTROLLED, select, writes_of
 from manager.control.lookup import find_newest_task, find_node, find_service
 from manager.control.names import name_for
@@ -62,10 +63,11 @@ from manager.control.validation import (
     validate_service_spec,
 )
 from manager.control.validation.checks import check_size
-from manager.diagnosis import Finding, RouteCheck, in_order, of_service, of_task
-from manager.diagnosis.autoscaling import of_autoscaler
+from manager.diagnosis import Finding, RouteCheck, ServiceStatus, of_task
+from manager.diagnosis.cluster import completed
 from manager.diagnosis.counts import KnownCounts, TaskCounts
 from manager.diagnosis.encryption_problems import with_encryption_problems
+from manager.diagnosis.known import KnownFindings
 from manager.diagnosis.overlaps import with_overlaps
 from manager.images import catalog
 from manager.replicator import Replicator
@@ -84,6 +86,7 @@ from raft import Member
 MAX_REQUEST_ID = 64
 _NODES_PER_STEP = 1_000
 _SERVICES_PER_STEP = 100
+_STATUSES_PER_STEP = 20
 _TESTS_PER_STEP = 5_000
 
 S = TypeVar("S")
@@ -128,6 +131,7 @@ class Control:
         self._autoscaling = autoscaling
         self._router_images = router_images
         self._counts = KnownCounts(store)
+        self._findings = KnownFindings(store)
         self._port_errors = PortErrors(store)
         self._watches = Watches(store)
 
@@ -275,8 +279,20 @@ class Control:
     ) -> list[Finding]:
         await self._read_barrier()
         view, service, now = self._store, find_service(self._store, ref), self._clock.now()
-        routes = RouteCheck(view, routing, now).of_service(service)
-        return in_order([*of_service(view, service, now), *routes, *of_autoscaler(service, autoscaling, now)])
+        own = self._findings.status(service, now).findings
+        return completed(service, own, RouteCheck(view, routing, now), autoscaling, now)
+
+    async def service_statuses(self, filters: Filters) -> list[tuple[Service, ServiceStatus]]:
+        await self._read_barrier()
+        found: list[tuple[Service, ServiceStatus]] = []
+        async for part in _in_steps(services_named_by(self._store, filters), _STATUSES_PER_STEP):
+            stored, now = filter(None, (self._store.service(service.id) for service in part)), self._clock.now()
+            found += ((service, self._findings.status(service, now)) for service in stored)
+        return found
+
+    async def object_findings(self) -> list[Finding]:
+        await self._read_barrier()
+        return self._findings.of_objects(self._clock.now())
 
     async def task_findings(self, ref: str) -> list[Finding]:
         await self._read_barrier()

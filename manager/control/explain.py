@@ -71,7 +71,7 @@ def explain_service(scratch: Scratch, service: Service) -> Explanation:
             )
             for verdict in _verdicts(scratch, waiting[0] if waiting else example_task(service))
         ),
-        volumes=tuple(item.message for item in found if item.code is Code.VOLUME),
+        volumes=tuple(problems.of_service(scratch.tx, service, scratch.now)),
     )
 
 
@@ -167,9 +167,9 @@ def _message(service: Service, waiting: Collection[Task], total: int, found: Ite
     parts = [first]
     for item in found:
         if item.message == first:
-            parts.append(item.remedy)
+            parts.append(item.advice)
         elif item.severity is not Severity.PROGRESS and item.code not in (Code.RUNNING, Code.VOLUME):
-            parts.append(item.message)
+            parts.append(f"{item.message}; {item.advice}" if item.code is Code.NOT_RESTARTED else item.message)
         if item.code is Code.NODE and item.severity is Severity.ERROR and not waiting:
             parts.remove(first)
     return "; ".join(filter(None, parts))

@@ -12,6 +12,7 @@ from core.model.routes import Route
 from manager.control import networks
 from manager.control.api import Filters
 from manager.control.lookup import find_node, find_service
+from manager.diagnosis.finding import Code, Finding, Severity, SubjectKind
 from manager.store import STORED, View
 from manager.tasks import is_dirty, iteration_of
 from manager.volumes.binding import users_of
@@ -78,6 +79,30 @@ def route_filter(filters: Filters) -> Callable[[Service, Route], bool]:
     }
     matches = _matcher(filters, tests)
     return lambda service, route: matches is None or matches((service, route))
+
+
+def services_named_by(view: View, filters: Filters) -> list[Service]:
+    """Return the services that match the filters `service` and `stack`. Raises NotFound for an unknown service."""
+    named = {service.id: service for ref in filters.get("service", ()) for service in [find_service(view, ref)]}
+    tests: Mapping[str, _Test[Service]] = {
+        "service": lambda service, values: True,
+        "stack": lambda service, values: service.spec.labels.get(STACK, "") in values,
+    }
+    return list(filter(_matcher(filters, tests), named.values() or view.services()))
+
+
+def finding_filter(filters: Filters) -> Callable[[Finding], bool] | None:
+    """Return the function that tests a finding. `services_named_by` applies the filters `service` and `stack`."""
+    _check_values(filters, "code", list(Code))
+    _check_values(filters, "severity", [severity.name.lower() for severity in Severity])
+    _check_values(filters, "subject", list(SubjectKind))
+    tests: Mapping[str, _Test[Finding]] = {
+        "code": lambda item, values: item.code in map(str.lower, values),
+        "severity": lambda item, values: item.severity.name in map(str.upper, values),
+        "subject": lambda item, values: item.subject is not None and item.subject.kind in map(str.lower, values),
+        **dict.fromkeys(("service", "stack"), lambda item, values: True),
+    }
+    return _matcher(filters, tests)
 
 
 def secret_or_config_filter(kind: type[D]) -> Callable[[View, Filters], Selection[D]]:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from core.errors import NotFound
 from core.model import Network, Node, Service, Task
 from manager.store import View, lookup
 from manager.store.search import by_prefix
@@ -12,7 +13,12 @@ def find_node(view: View, ref: str) -> Node:
 
 
 def find_service(view: View, ref: str) -> Service:
-    return lookup(view, Service, ref)
+    try:
+        return lookup(view, Service, ref)
+    except NotFound as error:
+        if similar := view.service_by_name(ref.replace(".", "-")):  # stacks replace the dots in a service's key
+            raise NotFound(f"{error.message}; did you mean {similar.spec.name}?") from None
+        raise
 
 
 def find_newest_task(view: View, ref: str) -> Task:

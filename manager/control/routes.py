@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from core.errors import InvalidArgument, ResourceExhausted
+from core.errors import InvalidArgument, ResourceExhausted, ServiceRefused
 from core.ids import IdSource
 from core.model import Protocol, Secret, SecretSpec, Service, ServiceSpec
 from core.model.routes import Route
@@ -47,7 +47,7 @@ def check_routes(view: View, changes: Sequence[SpecChange], now: int, with_stack
         if routes or (former and former.task.node_networks != spec.task.node_networks and valid_routes(spec.labels)):
             _check_reachable(spec)
         if reason := route_conflict(view, spec, former, with_stack):
-            raise InvalidArgument(f"service {spec.name}: {reason}")
+            raise ServiceRefused(spec.name, reason)
         added += routes
     if added:
         _check_cluster(view, added, now)
@@ -89,7 +89,7 @@ def check_stack_routes(
         try:
             spec = with_route_ports(wanted, former)
         except InvalidArgument as error:
-            raise InvalidArgument(f"service {wanted.name}: {error.message}") from None
+            raise ServiceRefused(wanted.name, error.message) from None
         if service:
             tx.delete(Service, service.id)  # also releases its published ports
         tx.create(Service(ids(), spec=spec))
@@ -100,11 +100,10 @@ def check_stack_routes(
 
 def _check_reachable(spec: ServiceSpec) -> None:
     if spec.mode.is_job:
-        raise InvalidArgument(f"service {spec.name}: a job cannot have routes: use a replicated service")
+        raise ServiceRefused(spec.name, "a job cannot have routes: use a replicated service")
     if "host" in spec.task.node_networks:
-        raise InvalidArgument(
-            f"service {spec.name}: the router cannot reach a service on the network 'host': "
-            "leave out the routes or the network"
+        raise ServiceRefused(
+            spec.name, "the router cannot reach a service on the network 'host': leave out the routes or the network"
         )
 
 

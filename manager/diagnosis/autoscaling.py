@@ -19,6 +19,7 @@ from core.routes import ROUTER_NAME
 from core.units import format_duration
 from manager.autoscaler.targets import idle_loads
 from manager.diagnosis.finding import Code, Finding, Severity, whole_seconds
+from manager.diagnosis.remedies import Remedy
 from manager.tasks import replicas_of
 
 _NEED_ATTENTION = (Hold.MAXIMUM, Hold.UNPLACED)
@@ -51,7 +52,7 @@ def of_autoscaler(service: Service, statuses: Sequence[AutoscaleStatus], now: in
     # A decision can be 15 s old, and so from before the service was started again.
     known = (status for status in statuses if status.service_id == service.id and status.hold != Hold.STOPPED)
     status = next(known, AutoscaleStatus(service.id, hold=Hold.UNREADY))
-    reason, remedy = _explanation(service, settings, status, now)
+    reason, (remedy, command) = _explanation(service, settings, status, now)
     parts = (
         f"{spec.name} is autoscaled to {replicas_of(service)} of {settings.minimum}-{settings.maximum} replicas",
         *map(describe_load, status.loads),
@@ -59,27 +60,27 @@ def of_autoscaler(service: Service, statuses: Sequence[AutoscaleStatus], now: in
     )
     # Samples are also missing for a moment after each election, which needs no attention.
     severity = Severity.WARNING if status.hold in _NEED_ATTENTION else Severity.NOTE
-    yield Finding(Code.AUTOSCALE, severity, "; ".join(filter(None, parts)), remedy)
+    yield Finding(Code.AUTOSCALE, severity, "; ".join(filter(None, parts)), remedy, command=command)
 
 
-def _explanation(service: Service, settings: Autoscale, status: AutoscaleStatus, now: int) -> tuple[str, str]:
+def _explanation(service: Service, settings: Autoscale, status: AutoscaleStatus, now: int) -> tuple[str, Remedy]:
     """Return why the number of replicas stays, and what the user can do."""
     match status.hold:
         case Hold.MAXIMUM:
-            return "it cannot grow, because it is at its maximum", f"raise the maximum in the label {LABEL}"
+            return "it cannot grow, because it is at its maximum", Remedy(f"raise the maximum in the label {LABEL}")
         case Hold.UNPLACED:
-            return "it does not grow while tasks wait for a node", "add a node, or make room on one"
+            return "it does not grow while tasks wait for a node", Remedy("add a node, or make room on one")
         case Hold.UNREADY:
-            return f"it waits for tasks that have not been healthy for {format_duration(READY_AFTER)} yet", ""
+            return f"it waits for tasks that have not been healthy for {format_duration(READY_AFTER)} yet", Remedy("")
         case Hold.UPDATING:
-            return "it does not shrink until its update has ended", ""
+            return "it does not shrink until its update has ended", Remedy("")
         case Hold.DOWN_AFTER:
             wait, length = whole_seconds(status.shrinks_at - now), format_duration(settings.down_after)
-            return f"it shrinks in about {wait} if the load stays low ({DOWN_AFTER} is {length})", ""
+            return f"it shrinks in about {wait} if the load stays low ({DOWN_AFTER} is {length})", Remedy("")
         case Hold.NO_SAMPLES if Metric.REQUESTS in settings.targets.keys() - {load.metric for load in status.loads}:
-            remedy = f"if this lasts: pyswarm service explain {ROUTER_NAME}"
+            remedy = Remedy("if this lasts", f"pyswarm service explain {ROUTER_NAME}")
             return "it waits for the routers' counts of requests", remedy
         case Hold.NO_SAMPLES:
-            remedy = f"if this lasts, see which nodes do not report: pyswarm stats {service.spec.name}"
+            remedy = Remedy("if this lasts, see which nodes do not report", f"pyswarm stats {service.spec.name}")
             return "it waits for samples of its tasks' usage", remedy
-    return "", ""
+    return "", Remedy("")

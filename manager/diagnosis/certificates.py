@@ -6,34 +6,43 @@ from core.clock import SECOND
 from core.model.certificates import OWN
 from manager.certificates.choice import Choice, expires_soon
 from manager.diagnosis.finding import Code, Finding, Severity
+from manager.diagnosis.remedies import Remedy
 
 _HOUR = 3600 * SECOND
 _DAY = 24 * _HOUR
-_LIST = "to see all certificates: pyswarm cert ls"
+_LIST = Remedy("to see all certificates", "pyswarm cert ls")
 
 
 def of_certificate(choice: Choice, host: str, is_redirect: bool, now: int) -> Iterator[Finding]:
     """Yield what is wrong with the certificate. A route answers without the certificate of a name that redirects."""
     certificate, fatal = choice.certificate, Severity.WARNING if is_redirect else Severity.ERROR
     if certificate is None:
-        message = choice.problem if f"for {host}" in choice.problem else f"no certificate for {host}: {choice.problem}"
+        message = choice.problem if choice.names_host else f"no certificate for {host}: {choice.problem}"
         if choice.is_blocked:
-            yield Finding(Code.CERTIFICATE, fatal, message, _LIST)
+            yield Finding(Code.CERTIFICATE, fatal, message, _LIST.words, command=_LIST.command)
         else:
             yield Finding(Code.CERTIFICATE, Severity.PROGRESS, message, is_undecided=True)
         return
     left = certificate.not_after - now
-    remedy = choice.problem or _LIST
+    remedy, command = Remedy(choice.problem) if choice.problem else _LIST
     if certificate.spec.issuer == OWN and not choice.problem:
-        remedy = f"store a new one in {certificate.spec.name}, with `pyswarm secret update`"
+        remedy, command = f"store a new one in {certificate.spec.name}, with `pyswarm secret update`", ""
     if left <= 0:
-        yield Finding(Code.CERTIFICATE, fatal, f"the certificate for {host} expired {_roughly(-left)} ago", remedy)
+        yield Finding(
+            Code.CERTIFICATE,
+            fatal,
+            f"the certificate for {host} expired {_roughly(-left)} ago",
+            remedy,
+            command=command,
+        )
     elif expires_soon(certificate, now):
         message = f"the certificate for {host} expires in {_roughly(left)}"
-        yield Finding(Code.CERTIFICATE, Severity.WARNING, message, remedy)
+        yield Finding(Code.CERTIFICATE, Severity.WARNING, message, remedy, command=command)
     elif choice.problem:
         message = f"the certificate for {host} is valid for {_roughly(left)}, but cannot be renewed"
-        yield Finding(Code.CERTIFICATE, Severity.WARNING if choice.is_blocked else Severity.NOTE, message, remedy)
+        yield Finding(
+            Code.CERTIFICATE, Severity.WARNING if choice.is_blocked else Severity.NOTE, message, remedy, command=command
+        )
 
 
 def _roughly(duration: int) -> str:

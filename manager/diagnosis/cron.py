@@ -40,8 +40,10 @@ def of_cron_job(view: View, service: Service, now: int) -> Iterator[Finding]:
 def _next_time(job: Service, status: CronStatus, cron: Cron, now: int) -> Finding:
     name = job.spec.name
     if cron.is_paused:
-        resume = f"to resume it: pyswarm service update --label-rm {PAUSED} {name}"
-        return Finding(Code.CRON, Severity.NOTE, f"{name} is paused, so it runs only with --force", resume)
+        resume = f"pyswarm service update --label-rm {PAUSED} {name}"
+        return Finding(
+            Code.CRON, Severity.NOTE, f"{name} is paused, so it runs only with --force", "to resume it", command=resume
+        )
     time = _shown(status.next_at, cron)
     if is_overdue(job, now):
         message = f"the run of {time} is overdue by {whole_seconds(now - status.next_at)}"
@@ -69,7 +71,8 @@ def _results(name: str, status: CronStatus, cron: Cron) -> Iterator[Finding]:
             Code.CRON,
             Severity.WARNING if status.is_running else Severity.ERROR,
             f"the run of {_shown(failure.scheduled_at, cron)} has {verb}: {failure.message}",
-            f"read `pyswarm service logs {name}`; to run the job now: pyswarm service update --force {name}",
+            f"read `pyswarm service logs {name}`; to run the job now",
+            command=_run_now(name),
         )
     if success is not None:
         yield Finding(Code.CRON, Severity.NOTE, f"the last success is the run of {_shown(success.scheduled_at, cron)}")
@@ -86,7 +89,8 @@ def _overlaps(name: str, status: CronStatus, cron: Cron, now: int) -> Iterator[F
                 Severity.WARNING,
                 f"the run of {_shown(run.scheduled_at, cron)} has not ended after "
                 f"{whole_seconds(now - run.started_at)}, so {count} {pluralize(count, 'time')} got no run",
-                f"if it hangs, set the label {TIMEOUT}, or start a new run: pyswarm service update --force {name}",
+                f"if it hangs, set the label {TIMEOUT}, or start a new run",
+                command=_run_now(name),
             )
         else:
             message = f"the time {_shown(skipped.last, cron)} was skipped, because {skipped.reason}"
@@ -103,8 +107,12 @@ def _missed(name: str, status: CronStatus, cron: Cron) -> Iterator[Finding]:
     if missed.count > 1:
         more = " or more" if missed.count >= MAX_COUNTED else ""
         times = f"{missed.count}{more} times until {_shown(missed.last, cron)} were"
-    remedy = f"to run the job now: pyswarm service update --force {name}"
-    yield Finding(Code.CRON, Severity.WARNING, f"{times} missed, because {missed.reason}", remedy)
+    message = f"{times} missed, because {missed.reason}"
+    yield Finding(Code.CRON, Severity.WARNING, message, "to run the job now", command=_run_now(name))
+
+
+def _run_now(name: str) -> str:
+    return f"pyswarm service update --force {name}"
 
 
 def _stopping(view: View, job: Service, status: CronStatus, now: int) -> Iterator[Finding]:

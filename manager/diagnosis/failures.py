@@ -66,7 +66,8 @@ def failures(view: View, service: Service, now: int) -> Iterator[Finding]:
         message += f"; the new task has run for {whole_seconds(now - worst.newest.meta.updated_at)}"
         message += f", and the last one ended after {whole_seconds(ran)}" if (ran := run_time(last.status)) else ""
     is_undecided = severity is Severity.ERROR and is_wanted(worst.newest)
-    yield Finding(Code.FAILURES, severity, message, remedy(last, host_of(view, last)), last, is_undecided)
+    words, command = remedy(last, host_of(view, last))
+    yield Finding(Code.FAILURES, severity, message, words, last, is_undecided, command=command)
 
 
 def not_restarted(view: View, service: Service, now: int) -> Iterator[Finding]:
@@ -77,17 +78,19 @@ def not_restarted(view: View, service: Service, now: int) -> Iterator[Finding]:
         if not is_wanted(tasks[-1]) and ended_by_itself(tasks[-1]) and is_filled(view, service, tasks, now)
     ]
     failed, name = sum(task.status.state is not TaskState.COMPLETE for task in ended), service.spec.name
+    again = f"pyswarm service update --force {name}"
     if service.spec.mode.is_job:
         if failed and service.cron is None:  # `of_cron_job` reports the whole run
             message = f"the job has failed: its restart policy does not retry {failed} {pluralize(failed, 'task')}"
-            again = f"to run the job again: pyswarm service update --force {name}"
-            yield Finding(Code.NOT_RESTARTED, Severity.ERROR, message, again)
+            yield Finding(Code.NOT_RESTARTED, Severity.ERROR, message, "to run the job again", command=again)
     elif ended:
         yield Finding(
             Code.NOT_RESTARTED,
             Severity.ERROR if any(map(has_failed, ended)) else Severity.NOTE,
             f"{len(ended)} {pluralize(len(ended), 'task')} ended and will not be restarted, because of the restart "
-            f"policy; to start new ones: pyswarm service update --force {name}",
+            "policy",
+            "to start new ones",
+            command=again,
         )
 
 

@@ -58,6 +58,8 @@ class Code(StrEnum):
     """Nodes cannot serve a published port."""
     NETWORK = "network"
     """Nodes cannot set up a network, or may lose its packets."""
+    DATA_PATH = "data-path"
+    """The packets of networks do not pass between nodes, because a firewall blocks their UDP port."""
     NAME = "name"
     """A DNS name belongs to several services or containers."""
     NODE = "node"
@@ -66,6 +68,10 @@ class Code(StrEnum):
     """A setting of a node's host may disturb networks."""
     DAEMON = "daemon"
     """Background work of a node's daemon has failed."""
+    REPAIR = "repair"
+    """In the last 24 hours, a node has removed a damaged image or undone an interrupted copy into a volume."""
+    QUORUM = "quorum"
+    """A manager cannot be reached, or the managers tolerate no failure."""
     UPDATE = "update"
     """An update or rollback runs, waits or is paused."""
     ROLLED_BACK = "rolled-back"
@@ -78,6 +84,8 @@ class Code(StrEnum):
     """A volume's data, backup or standby copy needs attention."""
     VOLUME_TRANSFER = "volume-transfer"
     """A volume is being moved or restored."""
+    PATH = "path"
+    """No node can give a service a path that it mounts."""
     ROUTE = "route"
     """A route responds, or the routers have not applied its last change."""
     ROUTE_LABELS = "route-labels"
@@ -142,6 +150,8 @@ class Finding:
     """The command that carries out the remedy."""
     subject: Subject | None = None
     """The function that collects the findings about an object sets it, with `about`."""
+    services: tuple[str, ...] = ()
+    """In the list of all findings: the names of the services that the finding concerns."""
 
     @property
     def advice(self) -> str:

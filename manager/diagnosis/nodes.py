@@ -1,20 +1,81 @@
-"""Findings about the nodes of a service: ports that they cannot serve, networks, and errors of their daemons."""
+"""Findings about nodes, and what they mean for a service: its ports, its networks, and errors of the daemons."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from core.model import NodeState, Service, Task
-from core.routes import is_router
+from core.model import Network, Node, NodeDescription, NodeState, Service, Task
+from core.model.network import is_encrypted
+from core.model.status import NodeReport, ReportCode
+from core.routes import is_router, valid_routes
 from core.words import pluralize
-from manager.diagnosis.encryption_problems import failed_handshakes
-from manager.diagnosis.finding import Code, Finding, Severity
+from manager import path_access
+from manager.diagnosis.encryption_problems import failed_handshakes, with_encryption_problems
+from manager.diagnosis.finding import Code, Finding, Severity, Subject, SubjectKind, about
 from manager.diagnosis.overlaps import with_overlaps
 from manager.diagnosis.remedies import network_errors, unserved_ports
 from manager.encryption import uses_encrypted_network
 from manager.ingress_network import ingress_bindings
+from manager.paths.advice import folders_on
 from manager.store import View
+from manager.tasks import is_live
+from manager.volumes.binding import policy_of, users_of
 from manager.volumes.homes import hostname_of
+from manager.volumes.problems import homed_on
 
 _MOVE_ROUTER = "pyswarm router update --http-port PORT --https-port PORT"
+_JOURNAL = "see `journalctl -u pyswarm` there"
+_CODES: dict[str, Code] = {
+    ReportCode.NETWORK: Code.NETWORK,
+    ReportCode.DATA_PATH: Code.DATA_PATH,
+    ReportCode.REPAIR: Code.REPAIR,
+    Code.DAEMON: Code.DAEMON,
+}
+"""All other reports get the code HOST."""
+_PREDICATES = {
+    Code.DATA_PATH: "with tasks of {} cannot exchange packets with other nodes",
+    Code.NETWORK: "may lose packets of a network of {}",
+    Code.HOST: "with tasks of {} reported network problems",
+    Code.DAEMON: "with tasks of {} reported errors of pyswarm",
+}
+
+
+def subject_of_node(node: Node) -> Subject:
+    return Subject(SubjectKind.NODE, hostname_of(node), node.id)
+
+
+def of_nodes(view: View) -> Iterator[Finding]:
+    """Yield the findings about all nodes."""
+    for node in with_encryption_problems(view, with_overlaps(view.nodes(), view.networks())):
+        yield from about(subject_of_node(node), _of_node(view, node))
+
+
+def _of_node(view: View, node: Node) -> Iterator[Finding]:
+    if node.status.state is not NodeState.READY:
+        yield _not_ready(view, node)
+        return
+    engine_error = node.description.engine_error if node.description else ""
+    for text in dict.fromkeys(filter(None, (node.status.message, engine_error))):
+        yield Finding(Code.NODE, Severity.WARNING, text)
+    yield from (Finding(Code.PORT, Severity.WARNING, error.message) for error in node.port_errors)
+    yield from (Finding(Code.NETWORK, Severity.WARNING, error.message) for error in node.network_errors)
+    for report in _reports_of(node):
+        code = _CODES.get(report.code, Code.HOST)
+        severity = Severity.ERROR if code is Code.DATA_PATH else Severity.WARNING
+        yield Finding(code, severity, report.message, _JOURNAL if code is Code.DAEMON else "")
+
+
+def _not_ready(view: View, node: Node) -> Finding:
+    volumes = (volume for volume in homed_on(view, node.id) if users_of(view, volume.spec.name))
+    has_volumes = any(policy_of(view, volume.labels).waits for volume in volumes)
+    has_folders = any(path_access.users_of(view, name) for name in folders_on(view, node.id))
+    data = " and ".join(["volumes"] * has_volumes + ["folders"] * has_folders)
+    effect = "its tasks run on other nodes if there is room" + (
+        f", except those that stay with its {data}" * bool(data)
+    )
+    cause = f" ({node.status.message})" if node.status.message else ""
+    if node.status.state is not NodeState.DOWN:
+        return Finding(Code.NODE, Severity.WARNING, f"node has no session with the leader yet{cause}")
+    remedy, command = "start or reconnect it; if it is gone for good", f"pyswarm node rm {node.id}"
+    return Finding(Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", remedy, command=command)
 
 
 def on_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:
@@ -30,28 +91,45 @@ def on_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Fin
         yield _finding(view, Code.NETWORK, Severity.WARNING, f"cannot set up a network of {name}", errors)
     if broken := _broken_tunnels(view, live):
         yield _finding(view, Code.NETWORK, Severity.WARNING, f"with tasks of {name} cannot reach other nodes", broken)
-    nodes = filter(None, map(view.node, {task.node_id for task in live}))
-    networks = list(filter(None, (view.network(item.network_id) for item in service.spec.task.networks)))
-    prefixes = tuple(f"network {network.spec.name}:" for network in networks)
-    uses_networks = bool(networks or ingress_bindings(service))
-    conflicts, disturbed, faults = {}, {}, {}
-    for node in with_overlaps(nodes, networks):
-        if node.description is None or node.status.state is NodeState.DOWN:
-            continue
-        if found := [text for text in node.description.network_problems if text.startswith(prefixes)]:
-            conflicts[node.id] = "; ".join(found)
-        general = [text for text in node.description.network_problems if not text.startswith("network ")]
-        if general and uses_networks:
-            disturbed[node.id] = "; ".join(general)
-        if found := list(node.description.daemon_errors):
-            faults[node.id] = f"{'; '.join(found)}: see `journalctl -u pyswarm` there"
-    if conflicts:
-        yield _finding(view, Code.NETWORK, Severity.WARNING, f"may lose packets of a network of {name}", conflicts)
-    if disturbed:  # such a problem may concern only other services
-        predicate = f"with tasks of {name} reported network problems"
-        yield _finding(view, Code.HOST, Severity.WARNING, predicate, disturbed)
-    if faults:
-        yield _finding(view, Code.DAEMON, Severity.WARNING, f"with tasks of {name} reported errors of pyswarm", faults)
+    yield from _reported(view, service, live)
+
+
+def _reported(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:
+    """Yield the reports of the nodes with the service's tasks, as far as they can concern the service."""
+    nodes, name = filter(None, map(view.node, {task.node_id for task in live})), service.spec.name
+    own = list(filter(None, (view.network(item.network_id) for item in service.spec.task.networks)))
+    is_published = bool(ingress_bindings(service) or valid_routes(service.spec.labels))
+    found: dict[Code, dict[str, list[str]]] = {code: {} for code in _PREDICATES}
+    for node in with_overlaps(nodes, own):
+        for report in _reports_of(node) if node.status.state is not NodeState.DOWN else ():
+            code = _CODES.get(report.code, Code.HOST)
+            if code is Code.DATA_PATH and not (is_published or _needs_path(view, node, report, own)):
+                code = Code.HOST
+            if code is Code.NETWORK and not any(network.id in report.ids for network in own):
+                continue
+            if code in found and (own or is_published or code is Code.DAEMON):
+                found[code].setdefault(node.id, []).append(report.message)
+    for code, texts in found.items():
+        end = f": {_JOURNAL}" if code is Code.DAEMON else ""
+        if reasons := {node_id: "; ".join(parts) + end for node_id, parts in texts.items()}:
+            yield _finding(view, code, Severity.WARNING, _PREDICATES[code].format(name), reasons)
+
+
+def _reports_of(node: Node) -> Iterator[NodeReport]:
+    """Yield the node's reports, also those without a code. Earlier versions send only texts."""
+    description = node.description or NodeDescription()
+    coded = {report.message for report in description.reports}
+    yield from description.reports
+    yield from (NodeReport(ReportCode.HOST, text) for text in description.network_problems if text not in coded)
+    yield from (NodeReport(Code.DAEMON, text) for text in description.daemon_errors)
+
+
+def _needs_path(view: View, node: Node, report: NodeReport, networks: Sequence[Network]) -> bool:
+    """Return whether a node that `node` does not reach has a task in one of the networks."""
+    plain = {network.id for network in networks if not is_encrypted(network.spec.options)}
+    peers = report.ids or (other.id for other in view.nodes() if other.id != node.id)
+    tasks = (task for peer in peers for task in view.tasks_of_node(peer) if is_live(task))
+    return bool(plain) and any(item.network_id in plain for task in tasks for item in task.spec.networks)
 
 
 def _broken_tunnels(view: View, live: Sequence[Task]) -> dict[str, str]:
@@ -77,7 +155,8 @@ def unserved_router_ports(view: View, router: Service) -> Iterator[Finding]:
             Code.PORT,
             Severity.WARNING if len(errors) < len(nodes) else Severity.ERROR,
             f"{count} cannot serve the router's ports: {host}: {errors[host]}",
-            f"stop the program that `ss -lntp` shows on {host}, or move the router: {_MOVE_ROUTER}",
+            f"stop the program that `ss -lntp` shows on {host}, or move the router",
+            command=_MOVE_ROUTER,
         )
 
 

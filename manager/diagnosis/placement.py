@@ -114,7 +114,11 @@ def summary(service: Service, waiting: Collection[Task], total: int, planned: bo
         return f"{summary(service, others, total)}; {order}" if others else order
     if not waiting:
         return f"every task of {name} would get a node" if planned else f"no task of {name} waits for a node"
-    reasons = Counter(task.status.err or task.status.message for task in waiting)
-    reason = reasons.most_common(1)[0][0].removeprefix(WAITS)
     wait = "would wait" if planned else "waits" if len(waiting) == 1 else "wait"
-    return f"{len(waiting)} of {total} {pluralize(total, 'task')} of {name} {wait} for a node: {reason}"
+    return f"{len(waiting)} of {total} {pluralize(total, 'task')} of {name} {wait} for a node: {main_reason(waiting)}"
+
+
+def main_reason(waiting: Iterable[Task]) -> str:
+    """Return the most common reason for which the tasks have no node; empty if there is no task."""
+    reasons = Counter(task.status.err or task.status.message for task in waiting)
+    return reasons.most_common(1)[0][0].removeprefix(WAITS) if reasons else ""

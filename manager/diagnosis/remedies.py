@@ -1,6 +1,7 @@
 """Describes a service's problems for the user, with remedies."""
 
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from core.clock import SECOND
 from core.images import is_cluster_image
@@ -25,18 +26,28 @@ from manager.store import View
 from manager.tasks import is_dirty, was_evicted
 from manager.version_skew import NEEDS_UPDATE
 
+
+class Remedy(NamedTuple):
+    words: str
+    command: str = ""
+
+    def __str__(self) -> str:
+        return ": ".join(filter(None, self))
+
+
 _FAILURES = {
     TaskState.COMPLETE: "ended with exit code 0",
     TaskState.FAILED: "failed",
     TaskState.REJECTED: "rejected",
 }
 _ENDING_COMMAND = "the command of a service should keep running"
-_USE_A_JOB = "change the command, or use a job for work that ends: pyswarm service create --mode replicated-job"
-_RUN_ONCE = 'change the command, or for work that ends set `restart: "no"` or the mode of a job in the compose file'
-_KEEP_AWAY = (
-    "keep the service's tasks off this node: pyswarm service update --constraint-add node.hostname!={host} {service}"
+_USE_A_JOB = Remedy(
+    "change the command, or use a job for work that ends", "pyswarm service create --mode replicated-job"
 )
-_READ_LOGS = "read the tasks' output: pyswarm service logs {service}"
+_RUN_ONCE = 'change the command, or for work that ends set `restart: "no"` or the mode of a job in the compose file'
+_KEEP_AWAY = "pyswarm service update --constraint-add node.hostname!={host} {service}"
+"""A remedy with this command gets the words that offer it, unless the service is bound to the node."""
+_READ_LOGS = Remedy("read the tasks' output", "pyswarm service logs {service}")
 _ANOTHER_PORT = (
     "stop the program that uses the port on {host}, or publish another port; `ss -lntup` shows the program, and if it "
     "listens on one address, you can publish the port on another: --publish ADDRESS:PORT:TARGET"
@@ -60,7 +71,7 @@ _CORRECT_THE_FILE = (
     "correct the image's name in the compose file and deploy the stack again; "
     "if its registry needs a login, or the stored one has expired, deploy with --with-registry-auth"
 )
-_SOLVE = f"solve this problem, or {_KEEP_AWAY}"
+_SOLVE = Remedy("solve this problem", _KEEP_AWAY)
 _POWER_LOSS = "its host lost power or was restarted"
 _REMOVED = "was removed, but not by pyswarm"
 _EXIT_CODES = {
@@ -74,33 +85,42 @@ _EXIT_CODES = {
     "(143)": "the signal SIGTERM",
 }
 _CORRECT_THE_COMMAND = "correct the service's command or entrypoint: it must be an executable file in the image"
-_REMEDIES = {
+_REMEDIES: dict[str, str | Remedy] = {
     _POWER_LOSS: "the service needs no change; to see why {host} stopped, run `journalctl --boot=-1 --pager-end` there",
     _REMOVED: "the service needs no change; on {host}, do not remove pyswarm's containers and networks with `docker`",
     "this node cannot set up network": _SOLVE,
     "tasks on this node cannot use networks": _SOLVE,
-    _MISSING_IMAGE: "to correct the image's name: pyswarm service update --image NAME {service}; "
-    "if its registry needs a login, or the stored one has expired: "
-    "pyswarm service update --with-registry-auth {service}",
-    "the pull policy is never": "load the image on {host}, or let nodes pull it: "
-    "pyswarm service update --pull '' {service}",
+    _MISSING_IMAGE: Remedy(
+        "to correct the image's name: pyswarm service update --image NAME {service}; "
+        "if its registry needs a login, or the stored one has expired",
+        "pyswarm service update --with-registry-auth {service}",
+    ),
+    "the pull policy is never": Remedy(
+        "load the image on {host}, or let nodes pull it", "pyswarm service update --pull '' {service}"
+    ),
     "the post_start hook": "correct the hook; it runs as soon as the container has started, so it may have to wait for "
     "the application",
-    "bind source path does not exist": "create the path on {host}, or " + _KEEP_AWAY,
+    "bind source path does not exist": Remedy("create the path on {host}", _KEEP_AWAY),
     "port is already allocated": _ANOTHER_PORT,
     "address already in use": _ANOTHER_PORT,
     "cannot assign requested address": "{host} does not have the port's host address: add a constraint for the nodes "
     "that have it, or publish the port without mode=host",
     "protocol not supported": "run `modprobe sctp` on {host}, or publish the port without mode=host: the engine can "
     "publish SCTP ports only if the kernel has SCTP sockets",
-    "(OOM)": "raise the service's memory limit, if it has one: pyswarm service update --limit-memory SIZE {service}",
-    "unhealthy container": "correct the health check or the program; if the program starts slowly: "
-    "pyswarm service update --health-start-period DURATION {service}",
+    "(OOM)": Remedy(
+        "raise the service's memory limit, if it has one", "pyswarm service update --limit-memory SIZE {service}"
+    ),
+    "unhealthy container": Remedy(
+        "correct the health check or the program; if the program starts slowly",
+        "pyswarm service update --health-start-period DURATION {service}",
+    ),
     "unable to start container process: exec:": _CORRECT_THE_COMMAND,
     "starting container process caused: exec:": _CORRECT_THE_COMMAND,
     'namespace {"time"': "runc on {host} is too old for its Docker Engine: update runc there; `pyswarm check` on "
     "{host} then tests it",
-    "unable to find user": "use a user that the image has, or a numeric id: pyswarm service update --user ID {service}",
+    "unable to find user": Remedy(
+        "use a user that the image has, or a numeric id", "pyswarm service update --user ID {service}"
+    ),
     "error mounting": "correct the target of the mount, secret or config",
     "remove it from the service too": "use `pyswarm service update` with --secret-rm or --config-rm",
     "invalid template": "correct the template in the service, secret or config",
@@ -201,23 +221,30 @@ def _ingress_of(view: View, service: Service) -> set[str]:
     return {network.id for network in view.networks() if network.spec.ingress} if ingress_bindings(service) else set()
 
 
-def remedy(task: Task, host: str) -> str:
-    """`host` is the name of the task's node."""
+def remedy(task: Task, host: str) -> Remedy:
+    """Return what to do about a failed task. `host` is the name of the task's node."""
+    found = _template(task)
+    words, command = found if isinstance(found, Remedy) else Remedy(found)
+    if command == _KEEP_AWAY and _is_bound_to_a_host(task):
+        command = ""
+    elif command == _KEEP_AWAY:
+        words += ", or keep the service's tasks off this node"
+    return Remedy(*(text.format(host=host, service=task.service_name) for text in (words, command)))
+
+
+def _template(task: Task) -> str | Remedy:
     if task.status.state is TaskState.COMPLETE and not task.status.err:
         return _RUN_ONCE if STACK in task.spec.container.labels else _USE_A_JOB
     if _MISSING_IMAGE in task.status.err:
         if is_cluster_image(task.spec.container.image):
-            return _REACH_THE_HOLDERS.format(host=host)
+            return _REACH_THE_HOLDERS
         if any(part in task.status.err for part in _NO_CONNECTION):
-            return _REACH_THE_REGISTRY.format(host=host)
+            return _REACH_THE_REGISTRY
         if STACK in task.spec.container.labels:
             return _CORRECT_THE_FILE
     has_no_output = task.status.state is TaskState.REJECTED or task.status.err.startswith("starting container failed")
-    usual = f"change the service's spec, or {_KEEP_AWAY}" if has_no_output else _READ_LOGS
-    advice = next((advice for part, advice in _REMEDIES.items() if part in task.status.err), usual)
-    if _is_bound_to_a_host(task):
-        advice = advice.removesuffix(f", or {_KEEP_AWAY}")
-    return advice.format(host=host, service=task.service_name)
+    usual = Remedy("change the service's spec", _KEEP_AWAY) if has_no_output else _READ_LOGS
+    return next((advice for part, advice in _REMEDIES.items() if part in task.status.err), usual)
 
 
 def _is_bound_to_a_host(task: Task) -> bool:

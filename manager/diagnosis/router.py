@@ -28,7 +28,9 @@ def of_router(view: View, now: int) -> Iterator[Finding]:
         return
     causes = [item for item in of_service(view, service, now) if item.code is not Code.PORT]
     if causes and causes[0].severity is Severity.ERROR:
-        yield replace(_failed(causes[0].message), remedy=f"for details: pyswarm service explain {ROUTER_NAME}")
+        yield replace(
+            _failed(causes[0].message), remedy="for details", command=f"pyswarm service explain {ROUTER_NAME}"
+        )
     else:
         yield _starting(causes[0].message if causes and causes[0].severity is Severity.WARNING else "")
 

@@ -131,7 +131,9 @@ class RouteCheck:
             if key in self._errors:
                 node, error = self._errors[key]
                 message = f"the router on {node} cannot apply {subject}: {error}"
-                yield Finding(Code.ROUTER, Severity.ERROR, message, f"its log: pyswarm service logs {ROUTER_NAME}")
+                yield Finding(
+                    Code.ROUTER, Severity.ERROR, message, "its log", command=f"pyswarm service logs {ROUTER_NAME}"
+                )
 
     def _certificates(self, route: Route) -> Iterator[Finding]:
         for host in route.hosts if router_of(self._view).spec.tls and route.tls != OFF else ():
@@ -204,8 +206,13 @@ def _malformed(service: Service) -> Iterator[Finding]:
     try:
         routes_of(service.spec.labels)
     except InvalidArgument as error:
-        remedy = f"correct the labels, or remove them: pyswarm service update --label-rm KEY {service.spec.name}"
-        yield Finding(Code.ROUTE_LABELS, Severity.WARNING, f"a route is ignored: {error.message}", remedy)
+        remedy, command = (
+            "correct the labels, or remove them",
+            f"pyswarm service update --label-rm KEY {service.spec.name}",
+        )
+        yield Finding(
+            Code.ROUTE_LABELS, Severity.WARNING, f"a route is ignored: {error.message}", remedy, command=command
+        )
 
 
 def _not_in_effect(service: Service) -> Finding:
@@ -223,4 +230,4 @@ def _without_servers(view: View, service: Service, now: int) -> Finding:
     is_starting = any(is_live(task) and task.status.state < TaskState.RUNNING for task in tasks)
     if Severity.ERROR not in severities and (is_starting or Severity.PROGRESS in severities):
         return Finding(Code.NO_SERVERS, Severity.PROGRESS, f"{name} has no healthy task yet", is_undecided=True)
-    return Finding(Code.NO_SERVERS, Severity.ERROR, message, f"to see its tasks: pyswarm service ps {name}")
+    return Finding(Code.NO_SERVERS, Severity.ERROR, message, "to see its tasks", command=f"pyswarm service ps {name}")

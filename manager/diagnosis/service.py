@@ -8,20 +8,20 @@ from core.labels import NO_NODE, STOPPED
 from core.model import Service, ServiceMode, Task, UpdateState
 from core.routes import ROUTER_NAME, is_router
 from core.words import pluralize
-from manager.diagnosis import ambiguous_names, sidecars
+from manager.diagnosis import ambiguous_names, sidecars, volumes
 from manager.diagnosis.cron import of_cron_job
 from manager.diagnosis.failures import failures, not_restarted
 from manager.diagnosis.finding import Code, Finding, Severity, about, subject_of, whole_seconds
 from manager.diagnosis.images import missing_copies
 from manager.diagnosis.nodes import on_nodes
-from manager.diagnosis.placement import lost_nodes, unplaced
+from manager.diagnosis.placement import is_waiting, lost_nodes, main_reason, unplaced
+from manager.diagnosis.remedies import Remedy
 from manager.diagnosis.tasks import assigned
 from manager.orchestrator.canary import awaited
 from manager.orchestrator.update_status import HALTED, ROLLING, failure_of, state_of
 from manager.sidecars import is_sidecar
 from manager.store import View
 from manager.tasks import host_of, is_dirty, is_live, is_running, replicas_of, service_for, without_canary
-from manager.volumes import problems
 
 _ROLLBACK_WARNING = 3600 * SECOND
 """How long (ns) an automatic rollback needs attention."""
@@ -49,8 +49,8 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         *assigned(view, [task for task in live if not is_dirty(view, task, service_for(service, task))], now),
         *on_nodes(view, service, live),
         *(Finding(Code.NAME, Severity.WARNING, text) for text in ambiguous_names.of_service(view, service)),
-        *(Finding(Code.VOLUME, Severity.WARNING, text) for text in problems.of_service(view, service, now)),
-        *(Finding(Code.VOLUME_TRANSFER, Severity.NOTE, text) for text in problems.progress_in(view, service)),
+        *volumes.of_tasks(view, service, live, now, shown=main_reason(filter(is_waiting, live))),
+        *volumes.transfers(view, service),
     ]
     if not is_sidecar(service):
         found += _replicas(view, service, live, found)
@@ -58,7 +58,9 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         # The next task of a crash loop is always about to start, or has just started.
         found = [item for item in found if item.severity is not Severity.PROGRESS and item.code is not Code.RUNNING]
     if is_router(service.spec.task):
-        found = [replace(item, remedy=_OF_ROUTER) if item.code in _ABOUT_THE_SPEC else item for item in found]
+        found = [
+            replace(item, remedy=_OF_ROUTER, command="") if item.code in _ABOUT_THE_SPEC else item for item in found
+        ]
     return about(subject_of(service), found)
 
 
@@ -76,7 +78,8 @@ def _stopped_by_migration(service: Service) -> Finding | None:
         Code.REPLICAS,
         Severity.NOTE,
         f"{spec.name} is stopped by a migration from Docker Swarm",
-        f"see `pyswarm migrate status`. If it no longer runs in Swarm, start it with: pyswarm service {start}",
+        "see `pyswarm migrate status`. If it no longer runs in Swarm, start it with",
+        command=f"pyswarm service {start}",
     )
 
 
@@ -85,22 +88,20 @@ def _update(view: View, service: Service, now: int) -> Iterator[Finding]:
     if status is None:
         return
     task_id, cause = failure_of(status)
-    task = view.task(task_id)
+    task, rollback = view.task(task_id), f"pyswarm service rollback {name}"
     if awaited(service, now):
-        yield Finding(
-            Code.UPDATE, Severity.WARNING, status.message, f"to keep the old tasks: pyswarm service rollback {name}"
-        )
+        yield Finding(Code.UPDATE, Severity.WARNING, status.message, "to keep the old tasks", command=rollback)
     elif state in ROLLING:
         yield Finding(Code.UPDATE, Severity.PROGRESS, status.message)
     elif state in HALTED:
         noun = "update" if state is UpdateState.PAUSED else "rollback"
-        ways = "correct the service and update it again"
+        ways = Remedy("correct the service and update it again")
         if state is UpdateState.PAUSED and service.previous_spec is not None:
-            ways += f", or return to the previous spec: pyswarm service rollback {name}"
-        if of_sidecars := sidecars.ways_out_of_pause(view, service):
-            ways = of_sidecars if status.is_for_sidecars else f"{ways}; {of_sidecars}"
+            ways = Remedy(f"{ways}, or return to the previous spec", rollback)
+        for number, way in enumerate(sidecars.ways_out_of_pause(view, service)):
+            ways = way if status.is_for_sidecars and not number else way._replace(words=f"{ways}; {way.words}")
         message = f"the {noun} is paused, because {_failure(view, task, cause)}" if task_id else status.message
-        yield Finding(Code.UPDATE, Severity.ERROR, message, ways)
+        yield Finding(Code.UPDATE, Severity.ERROR, message, ways.words, command=ways.command)
     elif state is UpdateState.ROLLBACK_COMPLETED and (task_id or cause):
         age, reason = now - status.completed_at, _failure(view, task, cause) if task_id else cause
         yield Finding(
@@ -109,8 +110,9 @@ def _update(view: View, service: Service, now: int) -> Iterator[Finding]:
             f"the last update was rolled back {whole_seconds(age)} ago, because {reason}",
             f"the sidecars of {name} run with their previous specs"
             if status.is_for_sidecars
-            else f"{name} runs with its previous spec; to see what the update changed: pyswarm service history {name}",
+            else f"{name} runs with its previous spec; to see what the update changed",
             task,
+            command="" if status.is_for_sidecars else f"pyswarm service history {name}",
         )
 
 
@@ -136,8 +138,8 @@ def _replicas(view: View, service: Service, live: Sequence[Task], found: Sequenc
     """Return a finding if the service has 0 replicas, or if tasks are missing and `found` does not say why."""
     name, mode = service.spec.name, service.spec.mode
     if mode is ServiceMode.REPLICATED and not replicas_of(service):
-        start = f"to start a task: pyswarm service scale {name}=1"
-        return [Finding(Code.REPLICAS, Severity.NOTE, f"{name} has 0 replicas", start)]
+        start = f"pyswarm service scale {name}=1"
+        return [Finding(Code.REPLICAS, Severity.NOTE, f"{name} has 0 replicas", "to start a task", command=start)]
     if mode.is_job or any(item.severity is not Severity.NOTE or item.code is Code.NOT_RESTARTED for item in found):
         return []
     running = sum(is_running(view, task) and not is_dirty(view, task, service) for task in live)

@@ -9,6 +9,7 @@ from core.words import pluralize
 from manager.diagnosis.failures import failures
 from manager.diagnosis.finding import Code, Finding, Severity
 from manager.diagnosis.placement import is_waiting, unplaced
+from manager.diagnosis.remedies import Remedy
 from manager.diagnosis.tasks import assigned
 from manager.orchestrator.update_status import is_forward
 from manager.sidecars import main_of, main_task_of, shares_of, sidecars_of, tasks_beside
@@ -58,15 +59,16 @@ def of_main(view: View, service: Service, now: int) -> Iterator[Finding]:
                 yield replace(item, code=Code.SIDECAR, message=f"sidecar {sidecar.spec.name}: {item.message}")
 
 
-def ways_out_of_pause(view: View, service: Service) -> str:
-    """Return the remedy for a paused update that has changed sidecars of the service; empty for other updates."""
-    return "; ".join(
-        f"correct the sidecar {name}, or "
-        + (f"return to its previous spec: pyswarm service rollback {name}" if sidecar.previous_spec else "remove it")
-        for sidecar in sidecars_of(view, service.spec.name)
-        for name in (sidecar.spec.name,)
-        if is_forward(sidecar)
-    )
+def ways_out_of_pause(view: View, service: Service) -> Iterator[Remedy]:
+    """Yield a remedy for each sidecar that the service's paused update has changed."""
+    for sidecar in filter(is_forward, sidecars_of(view, service.spec.name)):
+        name = sidecar.spec.name
+        if sidecar.previous_spec is None:
+            yield Remedy(f"correct the sidecar {name}, or remove it")
+        else:
+            yield Remedy(
+                f"correct the sidecar {name}, or return to its previous spec", f"pyswarm service rollback {name}"
+            )
 
 
 def _live(view: View, service: Service) -> list[Task]:
@@ -88,5 +90,7 @@ def _not_restarted(view: View, sidecar: Service, main: Service, mains: list[Task
     if blocks_traffic:
         message += f"; without this sidecar, a task of {main.spec.name} gets no traffic"
     is_error = blocks_traffic or any(task.status.state is not TaskState.COMPLETE for task in ended)
-    again = f"to start new groups: pyswarm service update --force {main.spec.name}"
-    yield Finding(Code.NOT_RESTARTED, Severity.ERROR if is_error else Severity.NOTE, message, again)
+    again = f"pyswarm service update --force {main.spec.name}"
+    yield Finding(
+        Code.NOT_RESTARTED, Severity.ERROR if is_error else Severity.NOTE, message, "to start new groups", command=again
+    )

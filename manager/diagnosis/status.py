@@ -16,6 +16,7 @@ from manager.diagnosis.sidecars import in_run_of_main
 from manager.orchestrator.canary import awaited
 from manager.orchestrator.restart import is_filled
 from manager.orchestrator.update_status import failure_message, state_of
+from manager.sidecars import main_of
 from manager.store import View
 from manager.tasks import (
     ended_by_itself,
@@ -27,6 +28,7 @@ from manager.tasks import (
     iteration_of,
     may_have,
     must_leave,
+    newest,
     replicas_of,
 )
 
@@ -79,15 +81,17 @@ class Slot(NamedTuple):
     """Why the task waits, or why the last task has ended; empty if the slot is done."""
     is_abandoned: bool
     """Whether the task has failed and is not replaced."""
-    rejections: int
-    """The number of successive tasks that nodes have rejected."""
+    failures: int
+    """The number of successive tasks that have failed; 0 if the slot is done."""
+    is_rejected: bool
+    """Whether nodes have rejected all of these that are still stored."""
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceStatus:
     phase: Phase
     counts: TaskCounts
-    """These include tasks with an earlier spec."""
+    """These include tasks with an earlier spec. Unlike in `service ls`, completed tasks are no longer desired."""
     done: int
     """The number of slots that are done."""
     total: int
@@ -110,10 +114,13 @@ class ServiceStatus:
 
 def status_of(view: View, service: Service, now: int) -> ServiceStatus:
     slots = _slots(view, in_run_of_main(view, service), now)
-    done, total = sum(slot.is_done for slot in slots), _total(service, slots)
+    done, total = sum(slot.is_done for slot in slots), _total(main_of(view, service) or service, slots)
+    counts = count_tasks(view, service)
+    if service.spec.mode.is_job or (slots and done == total and all(is_dead(slot.task) for slot in slots)):
+        counts = counts._replace(desired=max(0, min(counts.desired, total - done)))
     return ServiceStatus(
         _phase(service, slots, done, total),
-        count_tasks(view, service),
+        counts,
         done,
         total,
         slots,
@@ -160,7 +167,7 @@ def _slots(view: View, service: Service, now: int) -> list[Slot]:
         ]
         if not tasks:
             continue
-        slot = _slot(view, service, in_order(tasks) if len(tasks) > 1 else tasks, now)
+        slot = _slot(view, service, in_order(tasks) if len(tasks) > 1 else tasks, stored, now)
         # A node on which the managers have stopped a global service, for example for a constraint, is no slot.
         if isinstance(key, int) or is_wanted(slot.task) or ended_by_itself(slot.task):
             found.append(slot)
@@ -171,18 +178,21 @@ def _has_succeeded(task: Task) -> bool:
     return task.status.state is TaskState.COMPLETE and not has_failed(task)
 
 
-def _slot(view: View, service: Service, tasks: Sequence[Task], now: int) -> Slot:
-    """`tasks` are ordered from the oldest to the newest."""
+def _slot(view: View, service: Service, tasks: Sequence[Task], stored: Sequence[Task], now: int) -> Slot:
+    """`tasks` are those of the slot's `stored` tasks that count, from the oldest to the newest."""
     task = next((task for task in reversed(tasks) if is_live(task)), tasks[-1])
     is_up = task.status.state is TaskState.RUNNING and is_wanted(task) and not service.spec.mode.is_job
-    if is_up or _has_succeeded(task):
-        return Slot(task, True, "", False, 0)
+    # After a return to an earlier spec, a task that had this spec long ago does not decide the result.
+    is_final = is_dead(task) and (service.spec.mode.is_job or newest(stored) is task)
+    if is_up or (is_final and _has_succeeded(task)):
+        return Slot(task, True, "", False, 0, False)
     # After a rollback, the slot also has tasks from before the update. Only the last one that ended counts.
     ended = [other for other in tasks if is_dead(other)]
     error = task.status.err or (_why_ended(ended[-1]) if ended and task.status.state is not TaskState.RUNNING else "")
-    is_abandoned = ended_by_itself(task) and not any(map(is_wanted, tasks)) and is_filled(view, service, tasks, now)
+    is_abandoned = is_final and ended_by_itself(task) and not is_wanted(task) and is_filled(view, service, tasks, now)
     is_rejected = bool(ended) and all(other.status.state is TaskState.REJECTED for other in ended)
-    return Slot(task, False, error, is_abandoned, task.failures.count if is_rejected and task.failures else 0)
+    failures = (task.failures.count if task.failures else 0) + has_failed(task)
+    return Slot(task, False, error, is_abandoned, failures, is_rejected)
 
 
 def _why_ended(task: Task) -> str:
@@ -192,7 +202,7 @@ def _why_ended(task: Task) -> str:
 
 def _rejections_by_all(view: View, service: Service, slots: Sequence[Slot], now: int) -> int:
     """The scheduler gives tasks to a node with MAX_FAILURES recent failures only if no other node is left."""
-    streaks = [slot.task.failures for slot in slots if slot.rejections and slot.task.failures]
+    streaks = [slot.task.failures for slot in slots if slot.is_rejected and slot.task.failures]
     if not streaks or max(min(item.last.timestamp, now) - item.since for item in streaks) < _SHORTEST_REJECTION:
         return 0
     count = sum(item.count for item in streaks)

@@ -4,18 +4,33 @@ from collections.abc import Iterator, Sequence
 
 from core.model import Task, TaskState
 from core.words import pluralize
-from manager.diagnosis.finding import Code, Finding, Severity, severity_of_wait, whole_seconds
-from manager.diagnosis.placement import is_on_down_node, is_waiting
+from manager.diagnosis import volumes
+from manager.diagnosis.finding import (
+    Code,
+    Finding,
+    Severity,
+    Subject,
+    SubjectKind,
+    about,
+    severity_of_wait,
+    whole_seconds,
+)
+from manager.diagnosis.placement import is_on_down_node, is_waiting, main_reason
 from manager.diagnosis.remedies import has_failed, reason_of, remedy
 from manager.store import View
 from manager.tasks import host_of, is_live
 
 
 def of_task(view: View, task: Task, now: int) -> list[Finding]:
-    """Return the findings about one task; none if it waits for a node or was stopped."""
+    """Return the findings about one task. Its explanation says why it has no node."""
+    found, service = [], view.service(task.service_id)
     if has_failed(task):
-        return [Finding(Code.FAILURES, Severity.ERROR, reason_of(task), remedy(task, host_of(view, task)), task)]
-    return list(assigned(view, [task], now)) if is_live(task) else []
+        words, command = remedy(task, host_of(view, task))
+        found = [Finding(Code.FAILURES, Severity.ERROR, reason_of(task), words, task, command=command)]
+    elif is_live(task) and service is not None:
+        shown = main_reason(filter(is_waiting, [task]))
+        found = [*assigned(view, [task], now), *volumes.of_tasks(view, service, [task], now, shown)]
+    return about(Subject(SubjectKind.TASK, task.name, task.id), found)
 
 
 def assigned(view: View, live: Sequence[Task], now: int) -> Iterator[Finding]:

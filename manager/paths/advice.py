@@ -9,7 +9,7 @@ from core.words import shortened
 from manager.path_access import Use, admits, admits_all, checks_paths, is_checked, state_on, users_of, uses_of
 from manager.scheduler.requirements import PathAccess
 from manager.store import View
-from manager.tasks import is_usable
+from manager.tasks import example_task, is_usable
 from manager.volumes.homes import hostname_of
 
 _LONGEST_LIST = 120
@@ -29,6 +29,18 @@ def access_of(view: View, task: Task) -> PathAccess | None:
         return PathAccess(frozenset(node.id for node in nodes))
     is_pending = any(_is_being_created(view, use.stored) for use in uses if use.stored is not None)
     return PathAccess(frozenset(node.id for node in nodes), _reason(view, uses), is_pending)
+
+
+def problem_of(view: View, path: HostPath) -> PathAccess | None:
+    """Return the access of a service that waits because of this path; None if there is no such service."""
+    usable = list(filter(is_usable, view.nodes()))
+    for use in users_of(view, path.spec.name):
+        access = access_of(view, example_task(use.service))
+        if access is not None and access.reason:
+            lacking = (item for item in uses_of(view, use.service) if not any(admits(item, node) for node in usable))
+            if next(lacking, use).name == use.name:
+                return access
+    return None
 
 
 def objections_to(view: View, service: Service, task: Task, node_id: str) -> tuple[Objection, ...]:

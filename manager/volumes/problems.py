@@ -1,7 +1,8 @@
 """Describes what needs attention about volumes, and what a change means for them. Each text has its remedy."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from typing import NamedTuple
 
 from core.model import (
     CopyKind,
@@ -42,6 +43,19 @@ from manager.volumes.transfers import CANCELLED, FAILURE_SHOWN
 
 _MOST = 20
 """The maximum number of texts about one service."""
+
+
+class Problem(NamedTuple):
+    """A problem that a task has with a volume."""
+
+    text: str
+    waiting: str = ""
+    """The task's name, if `text` is the reason why it waits for its data."""
+    volume: Volume | None = None
+    """Set if the problem is the volume's own, and the same for all its tasks."""
+
+    def __str__(self) -> str:
+        return f"{self.waiting} {WAITS}{self.text}" if self.waiting else self.text
 
 
 def of_volume(view: View, volume: Volume, now: int) -> list[str]:
@@ -117,42 +131,50 @@ def _of_runs(subject: str, runs: VolumeRuns, plan: Plan, now: int) -> Iterator[s
 
 
 def of_service(view: View, service: Service, now: int) -> list[str]:
+    return list(map(str, of_tasks(view, service, filter(is_live, view.tasks_of_service(service.id)), now)))
+
+
+def of_tasks(view: View, service: Service, live: Iterable[Task], now: int) -> list[Problem]:
     if not has_named_volumes(service.spec.task) or level_of(view) < SINCE:
         return []
-    found: dict[str, None] = {}
-    for task in sorted(filter(is_live, view.tasks_of_service(service.id)), key=lambda task: (task.slot, task.id)):
-        found.update(dict.fromkeys(of_task(view, task, now)))
+    found: dict[str, Problem] = {}
+    for task in sorted(live, key=lambda task: (task.slot, task.id)):
+        found.update({str(problem): problem for problem in _of_task(view, task, now)})
         if len(found) >= _MOST:
             break
-    return list(found)
+    return list(found.values())
 
 
 def of_task(view: View, task: Task, now: int) -> Iterator[str]:
+    return map(str, _of_task(view, task, now))
+
+
+def _of_task(view: View, task: Task, now: int) -> Iterator[Problem]:
     service = view.service(task.service_id)
     if service is None:
         return
     label, node = f"{task.service_name}.{task.place}", view.node(task.node_id)
     is_assigned = task.status.state >= TaskState.ASSIGNED
     if not is_assigned and task.status.err.startswith(WAITS):
-        yield f"{label} {task.status.err}"
+        yield Problem(task.status.err.removeprefix(WAITS), label)
     claimed = {claim.name for claim in task.volumes}
     for mounted in mounted_by(service, task.slot or 1, task.spec):
         volume = view.named(Volume, mounted.name)
         if node is not None and is_assigned and _has_other_options(node, mounted):
-            yield _on_options(mounted, [node])
+            yield Problem(_on_options(mounted, [node]))
         if volume is None or not task.slot or policy_of(view, volume.labels) is Policy.ANY:
             continue
         if mounted.name in claimed:
             if (obstacle := advice.obstacle_of(view, volume)) in (advice.DOWN, advice.LOST):
-                yield f"{label} {WAITS}{advice.on_obstacle(view, volume, obstacle)}"
+                yield Problem(advice.on_obstacle(view, volume, obstacle), label)
             elif node is not None and _must_set_aside(node, volume):
-                yield from (f"{label} {WAITS}{text}" for text in transfers.other_users(view, volume, node))
+                yield from (Problem(text, label) for text in transfers.other_users(view, volume, node))
         elif node is not None and is_assigned and node.id != volume.node_id and volume.has_data:
-            yield (
+            yield Problem(
                 f"{label} runs away from its data: it uses a separate volume {mounted.name} on "
                 f"{homes.hostname_of(node)}, and the data is on {volume.hostname}"
             )
-        yield from _of_data(view, volume, now)
+        yield from (Problem(text, volume=volume) for text in _of_data(view, volume, now))
 
 
 def _must_set_aside(home: Node, volume: Volume) -> bool:

@@ -49,6 +49,7 @@ COMMANDS: Lazy = {
     "backup": ("pyswarm.cli.cluster.backup", "backup", "Write the cluster's state to an encrypted file"),
     "restore": ("pyswarm.cli.cluster.backup", "restore", "Start a cluster from a backup"),
     "dashboard": ("pyswarm.cli.monitoring.dashboard", "dashboard", "Show and change the cluster in a browser"),
+    "explain": ("pyswarm.cli.monitoring.explain", "explain", "Show what needs attention in the cluster"),
     "events": ("pyswarm.cli.monitoring.events", "events", "Show events of the cluster and of this node"),
     "stats": ("pyswarm.cli.monitoring.stats", "stats", "Show the live resource use of services, tasks and nodes"),
     "metrics": (

@@ -153,7 +153,7 @@ class Client:
         self._do(connection.endheaders)
         response = self._do(connection.getresponse)
         if response.status >= 400:
-            raise ApiError(response.status, reason_of(self._do(response.read)))
+            raise ApiError(response.status, reason_of(self._do(response.read)), response.getheader)
         return Duplex(connection.sock, response)
 
     def upgrade(
@@ -189,7 +189,7 @@ class Client:
         self._check_engine()
         response, data = self._fetch(method, self._target(path, query), body, headers)
         if response.status >= 400:
-            raise ApiError(response.status, reason_of(data))
+            raise ApiError(response.status, reason_of(data), response.getheader)
         return data
 
     def _fetch(
@@ -215,7 +215,7 @@ class Client:
         self._check_engine()
         response = self._exchange(self._connect(), method, self._target(path, query), body, headers)
         if response.status >= 400:
-            raise ApiError(response.status, reason_of(self._do(response.read)))
+            raise ApiError(response.status, reason_of(self._do(response.read)), response.getheader)
         return response
 
     def _target(self, path: str, query: Mapping[str, object] | None) -> str:

@@ -3,8 +3,9 @@
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
-from core.errors import FailedPrecondition, OutOfSequence, PyswarmError
+from core.errors import KIND_HEADER, OUT_OF_SEQUENCE, SERVICE_HEADER, FailedPrecondition, PyswarmError
 from pyswarm.client.formatting import with_own_commands
+from pyswarm.client.older_errors import kind_from, service_from
 
 NOT_FOUND = 404
 UNAVAILABLE = 503
@@ -15,11 +16,19 @@ T = TypeVar("T")
 
 
 class ApiError(PyswarmError):
-    """An error response of the daemon, with its HTTP status."""
+    """An error response of the daemon. `header` returns a header of the response, or None."""
 
-    def __init__(self, status: int, reason: str) -> None:
-        super().__init__(DAEMON_PREFIX + with_own_commands(reason))
+    def __init__(self, status: int, reason: str, header: Callable[[str], str | None] = lambda name: None) -> None:
+        self.reason = with_own_commands(reason)
+        super().__init__(DAEMON_PREFIX + self.reason)
         self.status = status
+        self._kind = header(KIND_HEADER) or kind_from(reason)
+        self.service = header(SERVICE_HEADER) or service_from(reason)
+
+    @property
+    def kind(self) -> str:
+        """Empty for an unknown path, and for most errors of earlier versions."""
+        return self._kind
 
     @property
     def is_out_of_sequence(self) -> bool:
@@ -27,7 +36,16 @@ class ApiError(PyswarmError):
 
         The refused update has changed nothing, so it can be repeated.
         """
-        return self.message.endswith(OutOfSequence().message)
+        return self.kind == OUT_OF_SEQUENCE
+
+    def about(self, subject: str) -> str:
+        """Return the reason for a text that names `subject` already, such as `service web`."""
+        return self.reason.removeprefix(f"{subject}: ")
+
+
+def reason_in(error: PyswarmError) -> str:
+    """Return the error's message without the words that say that it comes from the daemon."""
+    return error.reason if isinstance(error, ApiError) else error.message
 
 
 class CannotConnect(FailedPrecondition):

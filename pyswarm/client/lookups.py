@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 from core.labels import STACK
 from core.sidecars import SIDECAR_OF
-from pyswarm.client.connection import Client, Json
-from pyswarm.client.errors import OperationFailed
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.workloads import main_of
 
 
@@ -27,6 +27,13 @@ def network_names(client: Client) -> dict[str, str]:
     # Services refer to `bridge` and `host` by ids that are the same on all nodes. `/networks` lists other ids for these
     # two networks: the ids in the node's engine.
     return names | {client.get(f"/networks/{name}", {"scope": "swarm"})["Id"]: name for name in ("bridge", "host")}
+
+
+def no_such_service(client: Client, reference: str, noun: str = "service") -> str:
+    """Return the error for an unknown service, with a suggestion. Stacks replace the dots in a service's key."""
+    name = reference.replace(".", "-")
+    exists = name != reference and unless_not_found(client.get, path_to("/services", name))
+    return f"no such {noun}: {reference}" + (f"; did you mean {name}?" if exists else "")
 
 
 def filters_for(stack: str) -> dict[str, dict[str, bool]]:

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from core.errors import PyswarmError, Unavailable
-from pyswarm.client.errors import DAEMON_PREFIX, UNAVAILABLE, ApiError, CannotConnect, OperationFailed
+from pyswarm.client.errors import UNAVAILABLE, ApiError, CannotConnect, OperationFailed, reason_in
 
 INTERVAL = 0.2
 """Seconds between two requests."""
@@ -42,7 +42,7 @@ def across_restarts(
             if waited > max(timeout, _TIMEOUT):
                 raise OperationFailed(f"{error.message}\n{advice}") from None
             if waited > _QUIET_TIME and not has_warned:
-                warn(f"Waiting for the daemon: {error.message.removeprefix(DAEMON_PREFIX)}".splitlines()[0])
+                warn(f"Waiting for the daemon: {reason_in(error)}".splitlines()[0])
                 has_warned = True
         time.sleep(INTERVAL)
 

@@ -21,7 +21,7 @@ from pyswarm.dashboard.views.problems import explanation_of
 from pyswarm.dashboard.views.reasons import with_commands
 from pyswarm.dashboard.views.settings import difference
 from pyswarm.dashboard.views.sidecars import sidecar_names
-from pyswarm.dashboard.views.tasks import counts_of, is_between_runs, is_wanted, node_name
+from pyswarm.dashboard.views.tasks import is_between_runs, is_wanted, node_name
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_on
 
 _IMAGE = re.compile(r"[a-zA-Z0-9][\w.:/@-]{0,999}", re.ASCII)
@@ -90,7 +90,7 @@ def _scale(cluster: Cluster, service: Json, value: str) -> Plan:
     if not (value.isascii() and value.isdigit() and len(value) <= _MAX_DIGITS):
         raise InvalidArgument("give a number of tasks, such as 3")
     wanted, name = int(value), service["Spec"]["Name"]
-    now = counts_of(cluster, service).desired
+    now = cluster.status_of(service)["Total"]
     if "Autoscale" in service and wanted:
         effect = f"Starts the service within its range of {range_of(service)} tasks. The number then follows the load."
     elif wanted == now:
@@ -107,7 +107,7 @@ def _scale(cluster: Cluster, service: Json, value: str) -> Plan:
 
 def _change_range(cluster: Cluster, service: Json, value: str) -> Plan:
     least, most = PARSERS[AUTOSCALE](value)
-    now = counts_of(cluster, service).desired
+    now = cluster.status_of(service)["Total"]
     wanted = min(max(now, least), most)
     first = f"Keeps {now} {pluralize(now, 'task')}" if wanted == now else f"Goes from {now} to {wanted} tasks"
     later = "whatever the load" if least == most else "then follows the load"
@@ -169,7 +169,7 @@ def _rebalance(cluster: Cluster, service: Json, value: str) -> Plan:
 
 
 def _remove(cluster: Cluster, service: Json, value: str) -> Plan:
-    now = counts_of(cluster, service).running
+    now = cluster.status_of(service)["Running"]
     effect = f"Stops {now} {pluralize(now, 'task')} and deletes the service with its settings."
     if sidecars := sidecar_names(cluster, service):
         effect += f" The tasks of {', '.join(sidecars)} stop too."
@@ -262,14 +262,14 @@ def _replacement(cluster: Cluster, service: Json) -> str:
         name for name in (service["Spec"]["Name"], *sidecar_names(cluster, service)) if name != own["Spec"]["Name"]
     ]
     others = f" The tasks of {', '.join(group)} beside them are replaced too." if group else ""
-    config, counts = service["Spec"].get("UpdateConfig") or {}, counts_of(cluster, service)
+    config, total = service["Spec"].get("UpdateConfig") or {}, cluster.status_of(service)["Total"]
     at_once = config.get("Parallelism", 1)
     pace = f"{at_once} at a time" if at_once else "all at once"
     starts_first = config.get("Order") == "start-first" and not any(
         map(_has_one_writer, volumes_of(cluster, [service]))
     )
     order = ", each new one before the old one stops" if starts_first else ""
-    return f"Replaces {counts.desired} {pluralize(counts.desired, 'task')}, {pace}{order}.{others}"
+    return f"Replaces {total} {pluralize(total, 'task')}, {pace}{order}.{others}"
 
 
 def _has_one_writer(volume: Json) -> bool:

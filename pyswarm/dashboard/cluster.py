@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 Json = Any
+_UNKNOWN = {"Phase": "starting", "Running": 0, "Desired": 0, "Completed": 0, "Done": 0, "Total": 0}
 
 
 @dataclass
@@ -20,14 +21,16 @@ class Cluster:
     tasks: dict[str, Json] = field(default_factory=dict)
     tasks_of: dict[str, dict[str, Json]] = field(default_factory=dict)
     """The tasks of each service, by the service's ID."""
-    counts: dict[str, Any] = field(default_factory=dict)
-    """A cache of `views.tasks.counts_of`, by the service's ID."""
+    statuses: dict[str, Json] = field(default_factory=dict)
+    """The statuses that the managers compute, by the service's ID."""
     responses: dict[str, Json] = field(default_factory=dict)
     """Answers of the API that only some pages need, by the path of the call."""
     digests: dict[str, str] = field(default_factory=dict)
     """Maps a service's image, with its tag and digest, to the digest that the tag has in its registry now."""
     own_id: str = ""
     """The ID of the node whose daemon the dashboard calls."""
+    has_findings: bool = True
+    """False if the daemon has version 0.3.0 or earlier, which lists neither statuses nor findings."""
     is_complete: bool = False
     """Whether everything was read at least once."""
     lost_at: float | None = None
@@ -44,6 +47,10 @@ class Cluster:
             self._ids = {item["Spec"]["Name"].lower(): item["ID"] for item in self.services.values()}
         return self.services.get(self._ids.get(name.lower(), ""))
 
+    def status_of(self, service: Json) -> Json:
+        """Return the service's status. That of a new service may not have been read yet."""
+        return self.statuses.get(service["ID"], _UNKNOWN)
+
     @property
     def network_names(self) -> dict[str, str]:
         """The names of the networks by their IDs."""
@@ -53,13 +60,11 @@ class Cluster:
         for task in tasks:
             self.tasks[task["ID"]] = task
             self.tasks_of.setdefault(task["ServiceID"], {})[task["ID"]] = task
-            self.counts.pop(task["ServiceID"], None)
 
     def remove_tasks(self, task_ids: Iterable[str]) -> None:
         for task_id in task_ids:
             if task := self.tasks.pop(task_id, None):
                 self.tasks_of[task["ServiceID"]].pop(task_id, None)
-                self.counts.pop(task["ServiceID"], None)
 
     def clear_tasks(self) -> None:
-        self.tasks, self.tasks_of, self.counts = {}, {}, {}
+        self.tasks, self.tasks_of = {}, {}

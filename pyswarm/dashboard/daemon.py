@@ -71,7 +71,7 @@ class Daemon:
         parameters = {key: shown_parameter(value) for key, value in (query or {}).items()}
         async with self._session.get(target, params=parameters) as response:
             if response.status >= 400:
-                raise ApiError(response.status, reason_of(await response.read()))
+                raise ApiError(response.status, reason_of(await response.read()), response.headers.get)
             yield response
 
 

@@ -9,7 +9,8 @@ from contextlib import asynccontextmanager, suppress
 from core.errors import InvalidArgument, PyswarmError
 from core.logs import logger
 from pyswarm.client.connection import path_to
-from pyswarm.client.errors import DAEMON_PREFIX
+from pyswarm.client.errors import NOT_FOUND, ApiError, reason_in
+from pyswarm.client.progress.older_daemons import counts_from
 from pyswarm.client.texts.volumes import is_active
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.daemon import Daemon
@@ -25,6 +26,8 @@ _LIST_SECONDS = 5.0
 event."""
 _PROGRESS_SECONDS = 1.0
 """Replaces `_LIST_SECONDS` while a volume is moved or restored, because its progress causes no event."""
+_PAUSE_FACTOR = 5
+"""The pause between two readings of the statuses is this multiple of the time that the last one took."""
 _USAGE_SECONDS = 5
 """Seconds between two measurements of services and nodes."""
 _LINGER_SECONDS = 30.0
@@ -56,7 +59,7 @@ class Follower:
         self._outdated = asyncio.Event()
         """Set if a list must be read again."""
         self._lists: dict[str, bytes] = {}
-        self._working = {"tasks": False, "lists": False}
+        self._working = {"tasks": False, "lists": False, "statuses": False}
         """Which parts of the cluster's state are being read without errors."""
         self._meter = self.new_meter()
         self._viewers = 0
@@ -95,7 +98,7 @@ class Follower:
             raise InvalidArgument("only services and nodes can be changed")
         found = await self._daemon.get(path_to(f"/{collection}", item_id))
         getattr(self.cluster, collection)[found["ID"]] = found
-        self.cluster.counts.clear()
+        await self._read_statuses()
 
     @property
     def usage(self) -> Usage:
@@ -114,7 +117,9 @@ class Follower:
         """Follow the cluster until nobody has looked at it for some time."""
         idle_since = time.monotonic()
         self._meter.measure({"tasks": False, "interval": _USAGE_SECONDS})
-        follow = [asyncio.create_task(work()) for work in (self._follow_tasks, self._follow_lists)]
+        follow = [
+            asyncio.create_task(work()) for work in (self._follow_tasks, self._follow_lists, self._follow_statuses)
+        ]
         try:
             while time.monotonic() - idle_since < _LINGER_SECONDS:
                 await asyncio.sleep(_RETRY_SECONDS)
@@ -168,8 +173,8 @@ class Follower:
         while True:
             self._outdated.clear()
             try:
-                for name in _LISTS:
-                    await self._read_list(name)
+                for name, source in _LISTS.items():
+                    await self._read_list(name, *source)
             except PyswarmError as error:
                 await self._report_loss("lists", error)
             else:
@@ -180,18 +185,42 @@ class Follower:
                     await self._outdated.wait()
             await asyncio.sleep(_RETRY_SECONDS / 4)
 
-    async def _read_list(self, name: str) -> None:
-        path, query, key = _LISTS[name]
+    async def _follow_statuses(self) -> None:
+        """Read the statuses after each change, and less often if they take long to compute."""
+        while True:
+            version, begin = self.version, time.monotonic()
+            try:
+                await self._read_statuses()
+            except PyswarmError as error:
+                await self._report_loss("statuses", error)
+            else:
+                self._report_success("statuses")
+            await asyncio.sleep(min(_LIST_SECONDS, max(_RETRY_SECONDS / 4, _PAUSE_FACTOR * (time.monotonic() - begin))))
+            await self.wait(version, _LIST_SECONDS)
+
+    async def _read_statuses(self) -> None:
+        try:
+            await self._read_list("statuses", "/pyswarm/status", None, "ServiceID")
+            self.cluster.has_findings = True
+        except ApiError as error:
+            if error.status != NOT_FOUND:
+                raise
+            self.cluster.has_findings = False
+            statuses = {item["ID"]: counts_from(item) for item in await self._daemon.get("/services", {"status": True})}
+            if statuses != self.cluster.statuses:
+                self.cluster.statuses = statuses
+                self._announce()
+
+    async def _read_list(self, name: str, path: str, query: Json, key: str) -> None:
         data = await self._daemon.read(path, query)
         if self._lists.get(name) != data:
             self._lists[name] = data
             setattr(self.cluster, name, {item[key]: item for item in json.loads(data)})
-            self.cluster.counts.clear()
             self._announce()
 
     async def _report_loss(self, part: str, error: PyswarmError) -> None:
         """Mark the data as outdated. If this node is no manager, find the managers."""
-        cluster, reason = self.cluster, error.message.removeprefix(DAEMON_PREFIX)
+        cluster, reason = self.cluster, reason_in(error)
         self._working[part] = False
         with suppress(PyswarmError):
             swarm = (await self._daemon.get("/info"))["Swarm"]

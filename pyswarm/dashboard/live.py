@@ -29,8 +29,7 @@ _MIN_SECONDS = 0.25
 _CPU_SHARE = 0.1
 """The share of a core for making the views of all tabs. Views that take long to make are made less often."""
 _MAX_SECONDS = 5.0
-"""A view is made anew after this time even without a change, because a task that does not start counts as
-problem only after some seconds."""
+"""A view is made anew after this time even without a change, because findings also depend on the time."""
 _RETRY_SECONDS = 2.0
 _HEARTBEAT_SECONDS = 20.0
 _MAX_MESSAGE = 4096
@@ -154,7 +153,7 @@ class _Tab:
             self._turned.clear()
             page, follower, version = self._page, self._follower, self._follower.version
             if follower.cluster.lost_at is None:
-                follower.responses.request(reads_for(page, follower.cluster, time.time()))
+                follower.responses.request(reads_for(page, follower.cluster))
             self._look_up(image_to_look_up(page, follower.cluster))
             begin = time.thread_time()
             usage = replace(follower.usage, tasks=self._meter.usage.tasks)

@@ -10,7 +10,8 @@ from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.daemon import Daemon
 
 _FRESH_SECONDS = 3.0
-"""Answers are not read again during this time."""
+"""Answers are not read again during this time, nor during a multiple of the time that the last call took."""
+_PAUSE_FACTOR = 4
 _KEPT_SECONDS = 60.0
 """Answers that no page has needed for this time are forgotten."""
 
@@ -22,8 +23,8 @@ class Responses:
         self._daemon = daemon
         self._cluster = cluster
         self._announce = announce
-        self._readings: dict[str, tuple[float, asyncio.Task[None]]] = {}
-        """The start time and the asyncio task of the last call for each path."""
+        self._readings: dict[str, tuple[float, asyncio.Task[float]]] = {}
+        """The start time and the asyncio task of the last call for each path. The task returns its duration."""
 
     def request(self, paths: Collection[str]) -> None:
         """Begin to read the responses to GET `paths`."""
@@ -33,7 +34,7 @@ class Responses:
             self._cluster.responses.pop(path, None)
         for path in paths:
             at, call = self._readings.get(path, (0.0, None))
-            if call is None or (call.done() and now - at >= _FRESH_SECONDS):
+            if call is None or (call.done() and now - at >= max(_FRESH_SECONDS, _PAUSE_FACTOR * call.result())):
                 self._readings[path] = now, asyncio.create_task(self._read(path))
 
     async def read(self, paths: Collection[str]) -> None:
@@ -47,9 +48,11 @@ class Responses:
             call.cancel()
         await asyncio.gather(*calls, return_exceptions=True)
 
-    async def _read(self, path: str) -> None:
+    async def _read(self, path: str) -> float:
+        begin = time.monotonic()
         with suppress(PyswarmError):
             response = await self._daemon.get(path)
             if response != self._cluster.responses.get(path):
                 self._cluster.responses[path] = response
                 self._announce()
+        return time.monotonic() - begin

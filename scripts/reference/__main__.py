@@ -2,13 +2,14 @@
 
 from pathlib import Path
 
-from scripts.reference import api, commands, compose, metrics
+from scripts.reference import api, commands, compose, findings, metrics
 
 FOLDER = Path(__file__).parents[2] / "docs" / "reference"
 PAGES = {
     "api.md": api.blocks,
     "commands.md": commands.blocks,
     "compose.md": compose.blocks,
+    "findings.md": findings.blocks,
     "metrics.md": metrics.blocks,
 }
 

@@ -15,7 +15,11 @@ The daemon serves HTTP on the [socket](../sockets.md) `/run/pyswarm/pyswarm.sock
 
 Every path also works after a version, such as `/v1.47/services`. `{ref}` is an object's name or id. Bodies are JSON
 unless a route says otherwise, and an error has the form `{"message": "..."}`. Calls about the cluster work only on
-managers."""
+managers.
+
+An error of the cluster or of the node has its kind in the header `Pyswarm-Error-Code`, such as `not-found`,
+`invalid-argument`, `unavailable` or `out-of-sequence`. If a check of several services refuses one of them, its name may
+be in `Pyswarm-Error-Service`."""
 _NOTES = {"POST /pyswarm/backup-targets/create": "The spec has a `Name`, a `URL`, a `Secret` by name, and `Labels`."}
 """Additions to the docstrings of handlers that serve several kinds of objects."""
 

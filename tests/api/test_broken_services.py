@@ -215,13 +215,13 @@ async def get(session: aiohttp.ClientSession, path: str, **query: str) -> Json:
 
 async def wait_for(session: aiohttp.ClientSession) -> tuple[ServiceProgress, str]:
     """Follow the service as the commands that wait do, for 100 polls. Return the progress, and all that they show."""
-    service, nodes = await get(session, f"/services/{NAME}"), await get(session, "/nodes")
-    tasks = await get(session, "/tasks", filters=json.dumps({"service": [NAME], "_up-to-date": ["true"]}))
+    service = await get(session, f"/services/{NAME}")
+    (status,) = await get(session, "/pyswarm/status", filters=json.dumps({"service": [NAME]}), slots="1")
     findings = findings_of(await get(session, f"/pyswarm/services/{NAME}/findings"))
     progress, lines = ServiceProgress(NAME), []
     progress.verification.read = lambda: findings
     for now in range(100):
-        lines += [progress.line(service, tasks, nodes, now), *warnings_of([progress])]
+        lines += [progress.line(service, status, now), *warnings_of([progress])]
     last = progress.verification.causes if progress.error else progress.verification.remarks * progress.done
     return progress, "\n".join([*(line.text for line in lines), *(text for item in last for text in lines_of(item))])
 
@@ -231,7 +231,8 @@ async def dashboard(session: aiohttp.ClientSession, world: Breakage) -> str:
     tasks = [{**task, "Image": "app"} for task in await get(session, "/tasks")]
     cluster = dashboard_data.cluster(await get(session, "/services"), await get(session, "/nodes"), tasks)
     page, now = read_page("/"), world.cluster.clock.now() / SECOND
-    cluster.responses = {path: await get(session, path) for path in reads_for(page, cluster, now)}
+    for _ in range(2):  # the findings decide which explanations the page needs
+        cluster.responses = {path: await get(session, path) for path in reads_for(page, cluster)}
     parts = view_of(Context(page, cluster, now))["parts"]
     return texts([part["items"] for part in parts if part["kind"] == "problems"])
 
@@ -249,8 +250,9 @@ async def test_cause_is_named_everywhere(world: Breakage, session, cause: Break,
         world.pyswarm("service", "explain", NAME), world.pyswarm("stack", "explain", "shop")
     )
     _, waited = await wait_for(session)
+    listed = json.dumps(await get(session, "/pyswarm/findings"), ensure_ascii=False).replace('\\"', '"')
     assert explained.stdout.startswith(("ERROR: ", "WARNING: "))
-    for shown in (explained.stdout, of_stack.stdout, waited, await dashboard(session, world)):
+    for shown in (explained.stdout, of_stack.stdout, waited, listed, await dashboard(session, world)):
         assert [text for text in expected if text not in shown] == [], shown
         assert "converged" not in shown
         assert "services of shop run as specified" not in shown
@@ -324,7 +326,7 @@ async def with_ambiguous_name(world: Breakage) -> None:
 async def test_warning_that_is_not_about_the_tasks_lets_the_service_converge(world: Breakage, session, cause, text):
     await cause(world)
     assert text in (await world.pyswarm("service", "explain", NAME)).stdout
-    assert text in await dashboard(session, world)
+    assert text.removeprefix("vm: ") in await dashboard(session, world)
     assert (await wait_for(session))[0].text == "converged"
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from pyswarm.client.errors import ApiError
 from tests.support.ports import free_port
-from tests.support.versions import PROJECT, RELEASE_0_1, RELEASE_0_2, RELEASES, Daemon, Release, unpack
+from tests.support.versions import PROJECT, RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASES, Daemon, Release, unpack
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.timeout(900)
@@ -114,6 +114,16 @@ def refusal_of(manager: Daemon, name: str) -> str:
     with pytest.raises(ApiError) as refusal:
         create(manager, name)
     return str(refusal.value)
+
+
+def test_command_waits_for_a_service_on_a_daemon_of_0_3(tmp_path: Path) -> None:
+    with daemons(tmp_path, old=unpack(RELEASE_0_3, tmp_path / "source")) as (old,):
+        old.init()
+        old.source = PROJECT  # for the commands
+        flags = ("--name=web", "--replicas=2", "--update-monitor=1ms", "--no-resolve-image")
+        created = old.pyswarm("service", "create", *flags, "busybox")
+        assert ("2 out of 2 tasks" in created, "converged" in created) == (True, True), created
+        assert "cannot list findings: update pyswarm" in old.pyswarm("explain", check=False)
 
 
 def test_manager_of_first_release_cannot_join_or_run_in_a_newer_cluster(tmp_path: Path, released: Path) -> None:

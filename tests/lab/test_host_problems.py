@@ -51,7 +51,7 @@ def kernel(host: Namespace) -> Iterator[Kernel]:
 def test_command_in_the_message_corrects_a_setting(host: Namespace, kernel: Kernel, setting: str, text: str) -> None:
     assert host.call(kernel.problems, NETWORKS) == ()
     host.set(setting)
-    (problem,) = host.call(kernel.problems, NETWORKS)
+    (problem,) = (report.message for report in host.call(kernel.problems, NETWORKS))
     assert text in problem
     (command,) = re.findall("`(.+?)`", problem)
     host.call(run, *command.split())
@@ -60,7 +60,7 @@ def test_command_in_the_message_corrects_a_setting(host: Namespace, kernel: Kern
 
 def test_firewall_is_reported_until_it_has_a_rule_for_the_networks(host: Namespace, kernel: Kernel) -> None:
     host.call(run, "nft", FIREWALL)
-    (problem,) = host.call(kernel.problems, NETWORKS)
+    (problem,) = (report.message for report in host.call(kernel.problems, NETWORKS))
     assert "table `inet office` drops forwarded packets" in problem
     (command,) = re.findall("`(nft .+?)`", problem)
     host.call(run, "sh", "-c", command)
@@ -69,7 +69,7 @@ def test_firewall_is_reported_until_it_has_a_rule_for_the_networks(host: Namespa
 
 def test_small_mtu_of_the_link_to_other_nodes_is_reported(host: Namespace, kernel: Kernel) -> None:
     host.ip("link set eth0 mtu 1400")
-    (problem,) = host.call(kernel.problems, NETWORKS)
+    (problem,) = (report.message for report in host.call(kernel.problems, NETWORKS))
     assert "MTU of 1400, so containers get 1350: use the same MTU on all nodes" in problem
 
 

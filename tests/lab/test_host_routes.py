@@ -91,7 +91,7 @@ def test_routing_rule_that_takes_the_packets_of_a_network_is_reported(host: Name
     networks = {"id": KnownNetwork("id", NetworkSettings("back", 4096, (Subnet("10.9.0.0/24", "10.9.0.1"),)))}
 
     def problems() -> list[str]:
-        return host.call(list, diverted(networks))
+        return [report.message for report in host.call(list, diverted(networks))]
 
     host.ip(f"route add 10.0.0.0/8 {GATEWAY}")
     assert problems() == []

@@ -92,6 +92,9 @@ def test_node_add_and_explain_name_a_udp_port_that_a_firewall_outside_the_hosts_
         assert incoming in said("w2", "check")
         outgoing = f"packets from m1 do not reach UDP port 4789 of w2 ({w2.address}), so"
         wait_for("explain names the port", lambda: outgoing in said("m1", "service", "explain", "shop"))
+        scaled = said("m1", "service", "scale", "shop=1")
+        assert (outgoing in scaled, "converged" in scaled) == (True, False), scaled
+        assert f"ERROR: node m1: {outgoing}" in said("m1", "explain", "--filter", "code=data-path")
         assert "do not reach" not in said("w1", "info")
     finally:
         w2.run("nft", "delete table ip provider")

@@ -160,7 +160,9 @@ def test_engine_with_nftables_lets_only_clients_of_published_ports_in(node: Fire
 @pytest.mark.parametrize("damage", ["iptables-nft -F", "iptables-nft -t nat -F"])
 def test_loss_of_the_engines_rules_is_reported(node: FirewallHost, damage: str, monkeypatch) -> None:
     def is_reported() -> bool:
-        return any("systemctl restart docker" in text for text in node.host.call(node.kernel.problems, NETWORKS))
+        return any(
+            "systemctl restart docker" in item.message for item in node.host.call(node.kernel.problems, NETWORKS)
+        )
 
     monkeypatch.setattr(engine_firewall, "GRACE", 0)
     load(node, "iptables-nft", engine_20())

@@ -4,6 +4,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from pyswarm.dashboard.cluster import Cluster
+from pyswarm.dashboard.views.pages import read_page
+from pyswarm.dashboard.views.problems import findings_path
+from pyswarm.dashboard.views.tasks import is_running
 
 Json = Any
 NOW = 1_797_740_000.0
@@ -61,4 +64,22 @@ def cluster(services: list[Json], nodes: list[Json], tasks: list[Json], volumes:
     )
     found.volumes = {item["ID"]: item for item in volumes}
     found.put_tasks(tasks)
+    for item in services:
+        total = (item["Spec"]["Mode"].get("Replicated") or {}).get("Replicas", 0)
+        running = sum(is_running(found, own) for own in found.tasks_of.get(item["ID"], {}).values())
+        counts = {"Running": running, "Desired": total, "Completed": 0, "Done": running, "Total": total}
+        found.statuses[item["ID"]] = {"Phase": "running" if running == total else "starting", **counts}
+    return found
+
+
+def finding(kind: str, name: str, message: str, severity: str = "error", **fields: Json) -> Json:
+    """Return a finding about the subject with this type and name."""
+    subject = {"Type": kind, "Name": name, "ID": f"id-{name}"}
+    services = {"Services": [name]} if kind == "service" else {}
+    return {"Code": kind, "Severity": severity, "Message": message, "Subject": subject, **services, **fields}
+
+
+def with_findings(found: Cluster, address: str, *findings: Json) -> Cluster:
+    """Give the page at `address` these findings."""
+    found.responses[findings_path(read_page(address))] = list(findings)
     return found

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from core.model import DNSConfig, NetworkAck, NetworkUpdate, Subnet, Task
+from core.model.status import NodeReport
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,8 +56,8 @@ class Networks(Protocol):
         ...
 
     @property
-    def problems(self) -> tuple[str, ...]:
-        """The problems for NodeDescription.network_problems."""
+    def problems(self) -> tuple[NodeReport, ...]:
+        """The problems for NodeDescription.reports."""
         ...
 
     @property
@@ -98,7 +99,7 @@ class NoNetworks:
     """Acknowledges every update without applying it, for simulated nodes."""
 
     features: tuple[str, ...] = ("overlay", "ipv6")
-    problems: tuple[str, ...] = ()
+    problems: tuple[NodeReport, ...] = ()
     encryption_problem = ""
     host_subnets: tuple[str, ...] = ()
     host_routes: tuple[str, ...] = ()

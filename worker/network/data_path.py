@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from core.model.network import DataPathState, NetworkPeer, node_mac_address
+from core.model.status import NodeReport, ReportCode
 from core.ports import DATA_PATH_PORT
 from worker.network.plan import device_name
 from worker.network.state import KnownNetwork, Networks
@@ -66,7 +67,7 @@ class DataPath:
     state: DataPathState = DataPathState.CHECKING
     blocked: int = 0
     """The number of partners from which or to which packets are lost."""
-    problems: tuple[str, ...] = ()
+    problems: tuple[NodeReport, ...] = ()
 
 
 def judge(links: Mapping[NetworkPeer, Link], hostname: str, port: int) -> DataPath:
@@ -78,15 +79,21 @@ def judge(links: Mapping[NetworkPeer, Link], hostname: str, port: int) -> DataPa
 
     senders = names(lambda link: link.incoming is Direction.CLOSED)
     receivers = names(lambda link: link.outgoing is Direction.CLOSED)
+    blocked = sorted(peer.node_id for peer, link in links.items() if link.is_closed)
     problems = tuple(
-        f"packets from {source} do not reach UDP port {port} of {target}, so networks and published ports fail between "
-        "these nodes: open this port between all nodes, in the provider's firewall (security group) and on the hosts"
+        NodeReport(
+            ReportCode.DATA_PATH,
+            f"packets from {source} do not reach UDP port {port} of {target}, so networks and published ports fail "
+            "between these nodes: open this port between all nodes, in the provider's firewall (security group) and on "
+            "the hosts",
+            tuple(blocked) if len(blocked) < len(links) else (),
+        )
         for source, target in ((senders, hostname), (hostname, receivers))
         if source and target
     )
     is_checking = any(link.outgoing is Direction.UNKNOWN and not link.is_closed for link in links.values())
     state = DataPathState.CHECKING if is_checking else DataPathState.CHECKED if links else DataPathState.UNCHECKED
-    return DataPath(state, sum(link.is_closed for link in links.values()), problems)
+    return DataPath(state, len(blocked), problems)
 
 
 class Probes:

@@ -12,6 +12,7 @@ from core.linux.filter_tables import FilterTables, OptionalTable
 from core.linux.host_changes import HostChanges, Part
 from core.linux.nftables import Nftables
 from core.logs import logger
+from core.model.status import NodeReport, ReportCode
 from worker.network import bridges
 from worker.network.conntrack_timeouts import CONNTRACK_TIMEOUTS
 from worker.network.dns.rules import QUERIES, queries
@@ -254,15 +255,15 @@ class Kernel:
         self._connections.delete_forwarded(MARK, removed)
         self._backends = current
 
-    def problems(self, networks: Networks) -> tuple[str, ...]:
+    def problems(self, networks: Networks) -> tuple[NodeReport, ...]:
         needs = (*of_networks(networks, self._node_id), *for_published(published_ports(self._nftables)))
-        return (
+        of_host = (
             *wrong_settings(),
             *small_mtu(own_link(networks, self._node_id)),
             *unmet(needs, firewalls(self._nftables)),
-            *diverted(networks),
             *self._engine_firewall.problems,
         )
+        return (*(NodeReport(ReportCode.HOST, text) for text in of_host), *diverted(networks))
 
     def has_addresses(self) -> bool:
         """Return whether the host still has all IPv6 addresses of the networks."""

@@ -15,6 +15,7 @@ from core.linux.host_changes import HostChanges, Part
 from core.logs import logger
 from core.model import DNSService, NetworkAck, NetworkError, NetworkUpdate, Task
 from core.model.network import PROBES
+from core.model.status import NodeReport
 from core.routes import is_router, valid_routes
 from worker.database import Database
 from worker.network import Attachment, Standalone
@@ -96,7 +97,7 @@ class NodeNetworks:
         return (*self._setup.features, *ports, PROBES, *self._encryption.features)
 
     @property
-    def problems(self) -> tuple[str, ...]:
+    def problems(self) -> tuple[NodeReport, ...]:
         return (*self._host_problems, *self.data_path.problems)
 
     @property
@@ -179,7 +180,7 @@ class NodeNetworks:
 
     def _report_probes(self) -> None:
         for problem in self.data_path.problems:
-            log.warning("packets between nodes are lost", reason=problem)
+            log.warning("packets between nodes are lost", reason=problem.message)
         self._on_ack(self._ack)
 
     def set_certificate(self, certificate: bytes) -> None:
@@ -239,7 +240,7 @@ class NodeNetworks:
         """Remove all networks from this host. Call this when their containers have been removed."""
         await remove_all(self._kernel, self._bridges)
 
-    def _find_problems(self) -> tuple[str, ...]:
+    def _find_problems(self) -> tuple[NodeReport, ...]:
         try:
             return self._kernel.problems(self._networks)
         except Exception:  # the networks can work without this advice
@@ -272,7 +273,7 @@ class NodeNetworks:
         before, self._host_problems = self._host_problems, await asyncio.to_thread(self._find_problems)
         for problem in self._host_problems:
             if problem not in before:
-                log.warning("the host disturbs networks", reason=problem)
+                log.warning("the host disturbs networks", reason=problem.message)
 
     async def _repair(self) -> None:
         """Compare the networks with the host's state, and set up what is missing."""

@@ -8,6 +8,7 @@ from ipaddress import IPv4Network, ip_address, ip_network
 from itertools import islice
 
 from core.limits import SITE_PREFIX
+from core.model.status import NodeReport, ReportCode
 from core.ports import DATA_PATH_PORT
 from worker.network import rtnetlink
 from worker.network.dns.resolvers import dns_servers
@@ -66,7 +67,7 @@ def overlapping_subnet(subnet: str) -> str:
     return str(min(filter(wanted.overlaps, _outermost(_used(wanted.version, _is_ours))), default=""))
 
 
-def diverted(networks: Networks) -> Iterator[str]:
+def diverted(networks: Networks) -> Iterator[NodeReport]:
     """Yield a problem for each network whose packets a routing rule sends elsewhere, for example into a VPN."""
     # The engine gives a new bridge its address first. The route appears when the bridge is up.
     routed = {route.destination for version in (4, 6) for route in _routes(version, set()) if route.is_main}
@@ -76,11 +77,12 @@ def diverted(networks: Networks) -> Iterator[str]:
             source = _source_for(subnet[-2])
             is_set_up = subnet in routed and _source_for(gateway) == gateway
             if is_set_up and (source is None or source not in subnet):
-                yield (
+                message = (
                     f"network {network.settings.name}: a route of this host takes the packets for its subnet {subnet}, "
                     f"so virtual IPs do not work (see `ip route get {subnet[-2]}`): run `ip -{subnet.version} rule add "
                     f"to {subnet} lookup main priority 1`, or create the network with another --subnet"
                 )
+                yield NodeReport(ReportCode.NETWORK, message, (network.id,))
 
 
 def _used(version: int, is_ignored: Callable[[str], bool]) -> set[IPNetwork]:

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from core.linux.host_changes import HostChanges, Part
 from core.model import NetworkAck, NetworkError, NetworkUpdate, Task
+from core.model.status import NodeReport, ReportCode
 from worker.network import Attachment, Standalone
 from worker.network.engine import OwnBridges
 from worker.network.state import KnownNetwork
@@ -23,7 +24,8 @@ class UnsupportedNetworks:
 
     def __init__(self, problem: str, bridges: OwnBridges | None = None) -> None:
         self._bridges = bridges
-        self.problems = (problem,) if problem else ()
+        self._problem = problem
+        self.problems = (NodeReport(ReportCode.HOST, problem),) if problem else ()
 
     async def run(self) -> None: ...
 
@@ -38,11 +40,11 @@ class UnsupportedNetworks:
 
     async def apply(self, update: NetworkUpdate) -> NetworkAck:
         ids = dict.fromkeys(change.network_id for change in update.changes)
-        return NetworkAck(update.version, tuple(NetworkError(item, "; ".join(self.problems)) for item in ids))
+        return NetworkAck(update.version, tuple(NetworkError(item, self._problem) for item in ids))
 
     async def attachments(self, task: Task) -> tuple[Attachment, ...]:
         if task.spec.networks:
-            raise TaskError(f"tasks on this node cannot use networks: {'; '.join(self.problems)}")
+            raise TaskError(f"tasks on this node cannot use networks: {self._problem}")
         return ()
 
     async def set_standalone(self, containers: Mapping[str, Standalone]) -> None: ...

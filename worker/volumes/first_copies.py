@@ -15,6 +15,7 @@ from core.linux.boot import boot_id
 from core.logs import logger
 from core.model import MountType, Task, VolumeOptions
 from core.volumes import is_name
+from worker.notices import record_repair
 from worker.task_errors import TaskError, TemporaryError
 from worker.volumes.engine import EngineUnavailable, VolumeEngine
 from worker.volumes.interfaces import VolumeError
@@ -87,6 +88,10 @@ class FirstCopies:
         aside = data.with_name(f"pyswarm.interrupted-{boot}")
         log.warning("a power cut has interrupted the first copy into a volume", volume=name, moved_to=str(aside))
         await asyncio.to_thread(_move_content, data, aside)
+        record_repair(
+            f"a power cut has interrupted the first copy of an image's files into volume {name}: the next task gets a "
+            f"new copy, and you can delete the incomplete one in {aside}"
+        )
 
     async def _sync(self, names: list[str]) -> None:
         try:

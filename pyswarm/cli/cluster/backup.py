@@ -9,6 +9,7 @@ from pathlib import Path
 
 import click
 
+from core.errors import WRONG_PASSPHRASE
 from core.files import sync_folder
 from core.image_cache import is_replaceable
 from core.images import SINCE, engine_name
@@ -21,7 +22,7 @@ from pyswarm.client.errors import ApiError
 from pyswarm.client.inputs.files import read_line, read_text
 
 _HEADER = "X-Pyswarm-Passphrase"
-_WRONG_PASSPHRASE = "the passphrase is wrong"  # noqa: S105 - an error message of the daemon
+
 _LONGEST_LIST = 1000
 _BYTE_ORDER_MARK = "\ufeff"
 
@@ -81,7 +82,7 @@ def restore(client: Client, file: Path, passphrase_file: str, advertise_addr: st
         try:
             node_id = client.upload("/pyswarm/restore", opened, query, _headers(passphrase))
         except ApiError as error:
-            if _WRONG_PASSPHRASE not in error.message:
+            if error.kind != WRONG_PASSPHRASE:
                 raise
             # Version 0.1.0 kept a file's byte-order mark in the passphrase, so add the mark and try again.
             opened.seek(0)

@@ -11,7 +11,6 @@ from pyswarm.cli.parsing.options import Choice
 from pyswarm.cli.service.flags import service_argument
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.texts.findings import NOTE, findings_of, indented, labelled
-from pyswarm.client.texts.volumes import without_repeats
 
 explain_format_option = click.option(
     "--format", "shown_as", type=Choice(["table", "json"]), default="table", show_default=True
@@ -67,12 +66,11 @@ def _summary(found: Json) -> Iterator[str]:
     findings, message = findings_of(found), found["Message"]
     if "TaskID" in found or not findings:
         yield message
-        for finding in findings:
-            yield from indented(finding.get("Details", ())) if finding["Message"] in message else labelled([finding])
-        yield from (f"WARNING: {text}" for text in without_repeats(found.get("Volumes") or (), shown=message))
+        for finding in findings:  # the message has the reason and the remedy of a failure
+            yield from indented(finding.get("Details", ())) if finding["Kind"] == "failures" else labelled([finding])
         return
     if findings[0]["Severity"] == NOTE:
-        yield message.partition("; ")[0]
+        yield f"no task of {found['ServiceName']} waits for a node"
     yield from labelled(findings)
 
 

@@ -17,7 +17,7 @@ from pyswarm.cli.service.run_options import pretty_lines
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.formatting import seconds_of
-from pyswarm.client.lookups import sidecars_of
+from pyswarm.client.lookups import no_such_service, sidecars_of
 from pyswarm.client.texts.canary import progress_of
 from pyswarm.client.texts.workloads import pretty_workload
 from pyswarm.common.durations import duration_in_words
@@ -35,7 +35,7 @@ def inspect(client: Client, services: tuple[str, ...], pretty: bool, template: s
         except ApiError as error:
             if error.status != NOT_FOUND:
                 raise
-            raise click.ClickException(f"Error: no such service: {reference}") from None
+            raise click.ClickException(f"Error: {no_such_service(client, reference)}") from None
 
     now = time.time()
 

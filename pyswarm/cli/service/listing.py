@@ -13,7 +13,7 @@ from pyswarm.cli.parsing.options import filters_of, listing_flags
 from pyswarm.cli.service.flags import services_argument
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.formatting import natural_sort_key, short_id, short_image_name
-from pyswarm.client.lookups import resolve_node
+from pyswarm.client.lookups import no_such_service, resolve_node
 from pyswarm.client.texts.services import mode_and_replicas, port_ranges
 from pyswarm.client.texts.workloads import replicas_remark
 
@@ -68,7 +68,7 @@ def ps(client: Client, /, services: tuple[str, ...], filters: tuple[tuple[str, s
         for service in {service["ID"]: service for service in (*by_id, *by_name) if service["ID"] in ids}.values():
             if service.get("Error"):
                 print_text(f"{service['Spec']['Name']}: {service['Error']}", err=True)
-    if missing := [f"no such service: {reference}" for reference, identifier in found.items() if not identifier]:
+    if missing := [no_such_service(client, reference) for reference, identifier in found.items() if not identifier]:
         raise click.ClickException("\n".join(missing))
 
 

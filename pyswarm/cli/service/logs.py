@@ -20,6 +20,7 @@ from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import NOT_FOUND, ApiError, unless_not_found
 from pyswarm.client.formatting import short_id
 from pyswarm.client.log_lines import Details, split
+from pyswarm.client.lookups import no_such_service
 from pyswarm.client.texts.workloads import zoned_time
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -118,7 +119,7 @@ def _find(client: Client, target: str) -> _Target:
         if collection == "/tasks":
             return _Target(path, found.get("Slot", 0), _has_tty(found["Spec"]))
         return _Target(path, replicas_of(found), _has_tty(found["Spec"]["TaskTemplate"]))
-    raise click.ClickException(f"no such task or service: {target}")
+    raise click.ClickException(no_such_service(client, target, "task or service"))
 
 
 def replicas_of(service: Json) -> int:

@@ -76,7 +76,7 @@ class RebalanceProgress:
     reference: str
     converged: bool = field(default=False, init=False)
 
-    def report(self, service: Json, tasks: Sequence[Json], nodes: Sequence[Json], now: float) -> Report:
+    def report(self, service: Json, status: Json, now: float) -> Report:
         state = service["Rebalance"]
         count = f"{state['Moved']} {pluralize(state['Moved'], 'task')} moved"
         if error := state.get("Error"):

@@ -10,7 +10,6 @@ from pyswarm.cli.volume.calls import find_volume, print_problems
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.errors import unless_not_found
 from pyswarm.client.inputs.mounts import named_volumes
-from pyswarm.client.texts.volumes import without_repeats
 from pyswarm.client.volumes import volumes_on
 
 
@@ -22,7 +21,7 @@ def problems_of(client: Client, service: Json) -> list[str]:
 
 
 def print_problems_of(client: Client, services: Iterable[Json]) -> None:
-    print_warnings(without_repeats(problem for service in services for problem in problems_of(client, service)))
+    print_warnings(dict.fromkeys(problem for service in services for problem in problems_of(client, service)))
 
 
 def print_plan(client: Client, specs: Iterable[Json], err: bool = False) -> None:

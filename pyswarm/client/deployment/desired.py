@@ -29,7 +29,7 @@ from pyswarm.client.deployment.refusals import refusals_with_lines
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import check_routes, removed_routes
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
-from pyswarm.client.errors import DAEMON_PREFIX, NOT_FOUND, ApiError
+from pyswarm.client.errors import NOT_FOUND, ApiError
 from pyswarm.client.inputs.workloads import FAMILIES
 from pyswarm.client.project_files.mounts import Copied
 from pyswarm.client.workloads import with_kept_count
@@ -150,7 +150,7 @@ def _check_new_networks(client: Client, stack: Stack, desired: DesiredStack, kno
                 client.post("/pyswarm/networks/check", body)
         except ApiError as error:
             if error.status != NOT_FOUND:  # daemons of earlier versions lack the route
-                definition.fail("", error.message.removeprefix(DAEMON_PREFIX))
+                definition.fail("", error.reason)
 
 
 def _check_routes(client: Client, desired: DesiredStack, prunable: Sequence[Json]) -> None:
@@ -161,10 +161,9 @@ def _check_routes(client: Client, desired: DesiredStack, prunable: Sequence[Json
         removed = [name for name in own if name not in keys]
         check_routes(client, with_placeholder_ids(desired.services), removed, desired.files["secret"])
     except ApiError as error:
-        subject, _, reason = error.message.removeprefix(DAEMON_PREFIX).partition(": ")
-        if key := keys.get(subject.removeprefix("service ")):
+        if key := keys.get(error.service):
             service = Section(desired.source.services[key], f"services.{key}")
-            service.fail(ROUTES_KEY if ROUTES_KEY in service else "deploy", reason)
+            service.fail(ROUTES_KEY if ROUTES_KEY in service else "deploy", error.about(f"service {error.service}"))
         raise
 
 

@@ -11,10 +11,15 @@ from pyswarm.client.texts.reasons import reasons
 
 
 def failure_reasons(client: Client, services: Sequence[ServiceProgress]) -> Iterator[str]:
-    """Yield the reasons and remedies for services that have not come up."""
+    """Yield the reasons and remedies for services that have not come up.
+
+    Earlier failures of a service whose tasks run now are left out, unless the tasks of all services run.
+    """
+    has_other_cause = not all(progress.is_up for progress in services)
     for progress in services:
         explanation = unless_not_found(read_explanation, client, progress.name) or {}
-        findings = findings_of(explanation)
+        is_past = has_other_cause and progress.is_up
+        findings = [item for item in findings_of(explanation) if not (is_past and item["Kind"] == "failures")]
         lines = problem_lines(findings, explanation) if problems_in(findings) or not progress.error else []
         if lines and progress.error not in ("", NOT_AS_SPECIFIED):
             lines = [progress.error, *indented(lines[:1]), *lines[1:]]

@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 from core.run_options import NEVER
 from pyswarm.client.connection import Client, Json
-from pyswarm.client.errors import DAEMON_PREFIX, ApiError
+from pyswarm.client.errors import ApiError
 
 
 def registry_path(image: str) -> str:
@@ -35,7 +35,7 @@ def pin_image(client: Client, template: Json, headers: Mapping[str, str]) -> str
             f"its digest. Each node will access {image} independently,\n"
             "possibly leading to different nodes running different\n"
             "versions of the image.\n"
-            f"Reason: {error.message.removeprefix(DAEMON_PREFIX)}\n"
+            f"Reason: {error.reason}\n"
         )
     if "@" not in image:
         container["Image"] = f"{image}@{found['Descriptor']['digest']}"

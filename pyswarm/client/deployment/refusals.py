@@ -12,7 +12,7 @@ from pyswarm.client.compose.document import Items, Place, StackError, Table
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.services import service_body
 from pyswarm.client.connection import Json
-from pyswarm.client.errors import DAEMON_PREFIX, ApiError
+from pyswarm.client.errors import ApiError
 
 
 @contextmanager
@@ -35,9 +35,9 @@ def refusals_with_lines(stack: Stack, name: str, check: Callable[[Json], object]
         key = next((key for key in stack.services if is_refused(key, refusal)), None)
         if key is None:
             raise
-        service, subject = stack.services[key], f"service {service_body(stack, name, key)['Name']}: "
+        service, subject = stack.services[key], f"service {service_body(stack, name, key)['Name']}"
         place, path = _cause(service, service.place, f"services.{key}", lambda: is_refused(key, refusal))
-        raise StackError(place, path, error.message.removeprefix(DAEMON_PREFIX).removeprefix(subject)) from None
+        raise StackError(place, path, error.about(subject)) from None
 
 
 def _cause(value: Any, place: Place, path: str, is_refused: Callable[[], bool]) -> tuple[Place, str]:

@@ -7,6 +7,7 @@ from typing import NamedTuple, Protocol
 
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.statuses import with_statuses
 from pyswarm.client.errors import OperationFailed, unless_not_found
 from pyswarm.client.lookups import sidecars_of
 from pyswarm.client.progress.groups import group_report
@@ -24,7 +25,7 @@ class Wait(Protocol):
     @property
     def converged(self) -> bool: ...
 
-    def report(self, service: Json, tasks: Sequence[Json], nodes: Sequence[Json], now: float) -> Report: ...
+    def report(self, service: Json, status: Json, now: float) -> Report: ...
 
 
 def wait_until_converged(client: Client, before: Json, reference: str, reporter: Reporter) -> None:
@@ -79,12 +80,9 @@ class _GroupWait(NamedTuple):
     def converged(self) -> bool:
         return all(wait.converged for wait in (self.own, *self.others.values()))
 
-    def report(self, service: Json, tasks: Sequence[Json], nodes: Sequence[Json], now: float) -> Report:
-        states = {name: _read_service(self.client, name) for name in self.others}
-        reports = {
-            name: self.others[name].report(item, its_tasks, nodes, now) for name, (item, its_tasks) in states.items()
-        }
-        return group_report(self.own.report(service, tasks, nodes, now), reports)
+    def report(self, service: Json, status: Json, now: float) -> Report:
+        reports = {name: wait.report(*_read_service(self.client, name), now) for name, wait in self.others.items()}
+        return group_report(self.own.report(service, status, now), reports)
 
 
 def _hint(reference: str) -> str:
@@ -114,9 +112,9 @@ def wait_until_done(
         return [item for item in found if verifies or item["Kind"] == VOLUME]
 
     def poll() -> tuple[Json, Wait, Report]:
-        service, tasks, nodes = _read_state(client, reference)
+        service, status = _read_service(client, reference)
         own, now = wait or begin(service), time.monotonic()
-        return service, own, verification.checked(own.report(service, tasks, nodes, now), now)
+        return service, own, verification.checked(own.report(service, status, now), now)
 
     verification = Verification(read, FAILURE_TIMEOUT)
     try:
@@ -156,12 +154,7 @@ def _warnings(service: Json) -> list[Line]:
     return [Line(WARNING, service["Error"])] if service.get("Error") else []
 
 
-def _read_state(client: Client, reference: str) -> tuple[Json, Sequence[Json], Sequence[Json]]:
-    """Return the service, its tasks with the current spec, and the nodes."""
-    return *_read_service(client, reference), client.get("/nodes")
-
-
-def _read_service(client: Client, reference: str) -> tuple[Json, Sequence[Json]]:
+def _read_service(client: Client, reference: str) -> tuple[Json, Json]:
+    """Return the service and its status."""
     service = client.get(path_to("/services", reference), {"insertDefaults": False})
-    filters = {"service": {service["ID"]: True}, "_up-to-date": {"true": True}}
-    return service, client.get("/tasks", {"filters": filters})
+    return with_statuses(client, [service])[service["Spec"]["Name"]]

@@ -62,5 +62,4 @@ FAMILIES = (CRON, AUTOSCALE, SIDECAR)
 
 def with_advice(error: InvalidLabel, advice: str) -> str:
     """Return the error's problem. If a setting is missing, `advice` replaces the advice to add a label."""
-    problem, is_missing, _ = error.problem.partition(": add a label")
-    return f"{problem}: {advice}" if is_missing else problem
+    return f"{error.lack}: {advice}" if error.lack else error.problem

@@ -9,7 +9,7 @@ from pyswarm.client.deployment.images import registry_path
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_calls import send_update
 from pyswarm.client.deployment.stack_images import image_of, registry_headers
-from pyswarm.client.errors import DAEMON_PREFIX, ApiError, OperationFailed
+from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.client.migration.clusters import Clusters, read_state
 from pyswarm.client.migration.copies import NOUNS, SOURCE_LABEL, files_of, network_body, origin, translated
 from pyswarm.client.migration.nodes import hostname, matching_nodes
@@ -55,7 +55,7 @@ def _reason(step: Step, error: ApiError) -> str:
     """Return why the daemon refuses an object, and what to do. Raise `error` if the daemon has failed instead."""
     if error.status >= 500:
         raise error
-    reason = error.message.removeprefix(DAEMON_PREFIX).removeprefix(f"{step.noun} {step.name}: ")
+    reason = error.about(f"{step.noun} {step.name}")
     return f"{reason}. Change or remove the {step.noun} in Swarm, or create it in pyswarm yourself"
 
 
@@ -202,5 +202,5 @@ def _pull_error(client: Client, image: str, headers: Mapping[str, str]) -> str:
     try:
         client.get(registry_path(image), headers=headers)
     except ApiError as error:
-        return " ".join(error.message.removeprefix(DAEMON_PREFIX).split())
+        return " ".join(error.reason.split())
     return ""

@@ -3,17 +3,18 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from pyswarm.client.connection import Json
+from pyswarm.client.formatting import short_id
+
 STATES = ("new", "allocated", "pending", "assigned", "accepted", "preparing", "ready", "starting", "running")
 ENDED = ("complete", "shutdown", "failed", "rejected")
 RANK = {state: rank for rank, state in enumerate((*STATES, *ENDED), 1)}
-EXITED_WITH_0 = "the command exited with 0; to run it as a job, use --mode replicated-job"
 STATE_WIDTH = max(map(len, STATES))
 MAX_BARS = 20
 """If a service has more tasks than this, the tasks are not shown one by one."""
 MAX_IDLE_POLLS = 25
-"""After this number of consecutive polls without a new task, commands assume that a failed task is not restarted.
-Managers may take some seconds to replace a failed task. Polls are counted, not seconds, because a slow machine also
-polls more slowly."""
+"""After this number of consecutive polls, commands assume that an obstacle stays. Polls are counted, not seconds,
+because a slow machine also polls more slowly."""
 OVERALL, JOB = "overall progress", "job progress"
 """The labels of the lines that count a service's tasks."""
 VERIFY = "verify"
@@ -50,6 +51,28 @@ class Report:
         count = [line.text.strip() for line in self.lines if line.label in (OVERALL, JOB)]
         errors = [line.text for line in self.lines if line.is_error]
         return ": ".join([*count[:1], *errors[:1]])
+
+
+@dataclass
+class Rejections:
+    """Ends a wait if all nodes reject the tasks. Rejections before the wait do not, since the cause may be gone."""
+
+    _earlier: int | None = None
+
+    def error(self, status: Json) -> str:
+        count = status.get("Rejections", 0)
+        self._earlier = count if self._earlier is None else self._earlier
+        if count <= self._earlier:
+            return ""
+        return "no node can run its tasks: " + next((slot["Error"] for slot in status["Slots"] if "Error" in slot), "")
+
+
+def slot_line(slot: Json, total: int, is_global: bool) -> Line:
+    """Return the line for one of the `Slots` of a status."""
+    label = short_id(slot.get("NodeID", "")) if is_global else f"{slot['Number']}/{total}"
+    if error := slot.get("Error"):
+        return Line(label, one_line(error), is_error=True)
+    return Line(label, slot["State"].ljust(STATE_WIDTH), RANK.get(slot["State"], 0))
 
 
 def one_line(error: str) -> str:

@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from pyswarm.client.connection import Json
-from pyswarm.client.formatting import seconds_of
 from pyswarm.client.progress.convergence import Convergence
 from pyswarm.client.progress.job import JobProgress
 from pyswarm.client.progress.report import MAX_IDLE_POLLS, Line, Report
@@ -51,17 +50,21 @@ class ServiceProgress:
         """Whether all tasks run, or the job is complete."""
         return self._wait is not None and self._wait.converged and not self.error and not self._is_open
 
-    def line(self, service: Json, tasks: Sequence[Json], nodes: Sequence[Json], now: float) -> Line:
+    def line(self, service: Json, status: Json, now: float) -> Line:
         """Update the progress, and return the line to show. `now` is in seconds of a monotonic clock."""
         if runs_later := _runs_later(service):
             self.done, self.text = True, runs_later
             return Line(self.name, self.text)
         if self._wait is None:
             self._wait = JobProgress() if "JobStatus" in service else Convergence(self.name, self.before)
-        report = self._wait.report(service, tasks, nodes, now)
-        is_open = self.is_one_shot and "JobStatus" not in service and not _has_completed(tasks)
+        report = self._wait.report(service, status, now)
+        is_open = (
+            self.is_one_shot
+            and "JobStatus" not in service
+            and bool(status["Active"] or status["Done"] < status["Total"])
+        )
         if is_open:
-            report = Report(report.lines, error=report.error or _repeated_failure(tasks))
+            report = Report(report.lines, error=report.error or _repeated_failure(status))
         report = self.verification.checked(report, now)
         self._is_open = is_open
         self.canary_seen_at = now if "Canary" in service else self.canary_seen_at
@@ -70,7 +73,7 @@ class ServiceProgress:
         is_final = self._blocked_polls >= MAX_IDLE_POLLS
         self.error = report.error or self._rolled_back(service) or (obstacle if is_final else "")
         self.done = report.done and not self.error and not obstacle
-        self.text = self._text(report, obstacle, _waits_for_health_check(service, tasks))
+        self.text = self._text(report, obstacle, _waits_for_health_check(service, status))
         return Line(self.name, self.text)
 
     def _text(self, report: Report, obstacle: str, waits_for_health_check: bool) -> str:
@@ -105,17 +108,12 @@ class ServiceProgress:
         return "the update was rolled back" if is_new and not self.is_rollback else ""
 
 
-def _has_completed(tasks: Sequence[Json]) -> bool:
-    """Return whether the newest task of each slot or node has ended with exit code 0."""
-    by_age = sorted(tasks, key=lambda task: seconds_of(task["CreatedAt"]))
-    newest = {task.get("Slot") or task.get("NodeID"): task["Status"]["State"] for task in by_age}
-    return set(newest.values()) <= {"complete"}
-
-
-def _repeated_failure(tasks: Sequence[Json]) -> str:
+def _repeated_failure(status: Json) -> str:
     """Return an error if the tasks of a one-shot have failed too often; else an empty string."""
-    errors = [task["Status"].get("Err", "") for task in tasks if task["Status"]["State"] == "failed"]
-    return f"failed {len(errors)} times: {errors[-1]}" if len(errors) >= _ONE_SHOT_TRIES else ""
+    slots = (
+        slot for slot in status.get("Slots", ()) if slot.get("Failures", 0) >= _ONE_SHOT_TRIES and slot.get("Error")
+    )
+    return next((f"failed {slot['Failures']} times: {slot['Error']}" for slot in slots), "")
 
 
 def _runs_later(service: Json) -> str:
@@ -126,31 +124,19 @@ def _runs_later(service: Json) -> str:
     return f"runs with {main}" if main and "JobStatus" in service else ""
 
 
-def _waits_for_health_check(service: Json, tasks: Sequence[Json]) -> bool:
+def _waits_for_health_check(service: Json, status: Json) -> bool:
     """Return whether the service has a health check, and one of its tasks is starting or not healthy yet."""
     check = service["Spec"].get("TaskTemplate", {}).get("ContainerSpec", {}).get("Healthcheck")
     is_checked = bool(check) and check.get("Test") != ["NONE"]
-    return is_checked and any(task["Status"]["State"] == "starting" for task in tasks)
+    return is_checked and any(slot["State"] == "starting" for slot in status.get("Slots", ()))
 
 
-def report_of(
-    services: Sequence[ServiceProgress],
-    found: Mapping[str, Json],
-    tasks: Sequence[Json],
-    nodes: Sequence[Json],
-    now: float,
-) -> Report:
-    """Update the progress of all `services`, and return a report.
-
-    `found` maps names to the API's service objects. `tasks` are the tasks with the services' current specs.
-    """
-    by_service: dict[str, list[Json]] = {}
-    for task in tasks:
-        by_service.setdefault(task["ServiceID"], []).append(task)
+def report_of(services: Sequence[ServiceProgress], found: Mapping[str, tuple[Json, Json]], now: float) -> Report:
+    """Update the progress of all `services`, and return a report. `found` maps names to services and their statuses."""
     lines = []
     for progress in services:
-        if service := found.get(progress.name):
-            lines.append(progress.line(service, by_service.get(service["ID"], ()), nodes, now))
+        if progress.name in found:
+            lines.append(progress.line(*found[progress.name], now))
         else:
             progress.error = "the service was removed"
             lines.append(Line(progress.name, progress.error))

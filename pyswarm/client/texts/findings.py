@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Iterator, Sequence
 
 from pyswarm.client.connection import Json
-from pyswarm.client.texts.volumes import without_repeats
 
 ERROR, WARNING, PROGRESS, NOTE = "error", "warning", "progress", "note"
 VOLUME = "volume"
@@ -11,13 +10,8 @@ _INDENT = "    "
 
 
 def findings_of(explanation: Json) -> list[Json]:
-    """Return the findings in a response of the API, with one finding for all tasks that wait for the same data."""
-    found = explanation.get("Findings") or ()
-    others = [item for item in found if item["Kind"] != VOLUME]
-    shown = "\n".join(item["Message"] for item in others)
-    volumes = without_repeats((item["Message"] for item in found if item["Kind"] == VOLUME), shown)
-    merged = [*others, *({"Kind": VOLUME, "Severity": WARNING, "Message": text} for text in volumes)]
-    return sorted(merged, key=lambda item: (ERROR, WARNING, PROGRESS, NOTE).index(item["Severity"]))
+    """Return the findings in a response of the API, the most severe first."""
+    return list(explanation.get("Findings") or ())
 
 
 def problems_in(findings: Iterable[Json]) -> list[Json]:

@@ -1,7 +1,6 @@
 """Short texts about the state of a volume. This module does no I/O."""
 
-import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from core.volumes import BackupState
 from core.words import shortened
@@ -10,9 +9,6 @@ from pyswarm.client.formatting import ago
 
 UNCHECKED = "not checked"
 _NODE_STATES = {"down": "node down", "drain": "node drained", "removed": "node removed", "": "no node"}
-_WAITS = re.compile(r"(\S+) waits for its data: (.+)", re.DOTALL)
-_LONGEST_TASK_LIST = 60
-"""The maximum length of a list of tasks, in bytes."""
 _LONGEST_NODE_LIST = 200
 """The maximum length of a list of nodes, in bytes."""
 
@@ -66,25 +62,6 @@ def readability_of(check: Json) -> str:
     if check["State"] == BackupState.UNREADABLE:
         return f"only by {check['Writer']}"
     return f"by {check['Reader']}" if check["Reader"] else f"without {check['Writer']}"
-
-
-def without_repeats(problems: Iterable[str], shown: str = "") -> list[str]:
-    """Return each problem once, with one text for all tasks that wait for the same reason.
-
-    Leave out what the text `shown` says already.
-    """
-    tasks: dict[str, list[str]] = {}
-    for problem in problems:
-        match = _WAITS.fullmatch(problem)
-        tasks.setdefault(match[2] if match else problem, []).extend([match[1]] if match else [])
-    return [_subject(names) + reason for reason, names in tasks.items() if reason not in shown]
-
-
-def _subject(tasks: list[str]) -> str:
-    if not tasks:
-        return ""
-    verb = "waits for its" if len(tasks) == 1 else "wait for their"
-    return f"{shortened(', '.join(tasks), _LONGEST_TASK_LIST)} {verb} data: "
 
 
 def set_aside(volume: Json) -> str:

@@ -105,13 +105,13 @@ async def show_errors(request: web.Request, handler: Handler) -> web.StreamRespo
     """Return every error as `{"message": ...}`. The text of an unexpected exception is only logged."""
     try:
         return await handler(request)
-    except ApiError as error:
-        return json_response({"message": error.message}, error.status)
     except UnsupportedCall as error:
         return json_response({"message": str(error)}, 400)
-    except PyswarmError as error:
-        refusal = api_error(error)
-        return json_response({"message": refusal.message}, refusal.status)
+    except (ApiError, PyswarmError) as error:
+        refusal = error if isinstance(error, ApiError) else api_error(error)
+        response = json_response({"message": refusal.message}, refusal.status)
+        response.headers.update(refusal.headers)
+        return response
     except web.HTTPException as error:
         return json_response({"message": _http_message(request, error)}, error.status)
     except Exception:

@@ -4,7 +4,7 @@ Output can contain secrets. So it goes only into the response, as logs do.
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace
 
@@ -18,24 +18,33 @@ from manager.tasks import is_dead
 from proto.streams_pb2 import ContainerFacts, FactsRequest, StreamRequest
 
 _TIMEOUT = 3.0
-"""Seconds in which a node must answer."""
+"""Seconds in which a node must answer, including the wait for a turn."""
+_AT_ONCE = 32
+"""The number of requests to nodes that one call has open."""
 
 
 async def with_diagnostics(findings: Sequence[Finding], control: ControlApi, streams: Streams) -> list[Finding]:
-    """Return the completed findings. If a node does not answer, its findings stay as they are."""
-    tasks = {task.id: task for finding in findings if (task := finding.task) and task.id and task.node_id}
-    facts = dict(zip(tasks, await asyncio.gather(*(_facts(streams, task) for task in tasks.values())), strict=True))
-    parts = await asyncio.gather(*(_completed(finding, control, facts) for finding in findings))
+    """Return the completed findings. If a node does not answer in time, its findings stay as they are."""
+    turns, facts = asyncio.Semaphore(_AT_ONCE), dict[str, asyncio.Task[ContainerFacts | str]]()
+
+    async def complete(finding: Finding) -> list[Finding]:
+        task = finding.task
+        if task is None or not (task.id and task.node_id):
+            return [finding]
+        if task.id not in facts:
+            facts[task.id] = asyncio.create_task(_facts(streams, task, turns))
+        if is_dead(task) and task.status.container is not None:
+            output = await _output(control, task, turns)
+            finding = replace(finding, details=quoted("last output of the task", output))
+        parts = _completed(finding, await facts[task.id])
+        return [replace(part, subject=finding.subject, services=finding.services) for part in parts]
+
+    parts = await asyncio.gather(*map(complete, in_order(findings)))  # problems get their turns first
     return in_order(finding for part in parts for finding in part)
 
 
-async def _completed(finding: Finding, control: ControlApi, facts: Mapping[str, ContainerFacts | str]) -> list[Finding]:
-    task = finding.task
-    if task is None or task.id not in facts:
-        return [finding]
-    if is_dead(task) and task.status.container is not None:
-        finding = replace(finding, details=quoted("last output of the task", await _output(control, task)))
-    if isinstance(found := facts[task.id], ContainerFacts):
+def _completed(finding: Finding, found: ContainerFacts | str) -> list[Finding]:
+    if isinstance(found, ContainerFacts):
         return with_facts(finding, found)
     if finding.code is not Code.RUNNING:
         return [finding]
@@ -43,21 +52,25 @@ async def _completed(finding: Finding, control: ControlApi, facts: Mapping[str, 
     return [finding, Finding(Code.NOT_INSPECTED, Severity.NOTE, message)]
 
 
-async def _output(control: ControlApi, task: Task) -> str:
+async def _output(control: ControlApi, task: Task, turns: asyncio.Semaphore) -> str:
     """Return the last lines that the task has written, as far as they can be read."""
     data = b""
     with suppress(PyswarmError, TimeoutError):
-        async with asyncio.timeout(_TIMEOUT), aclosing(control.logs((), (task.id,), LogOptions(tail=MAX_LINES))) as log:
+        async with (
+            asyncio.timeout(_TIMEOUT),
+            turns,
+            aclosing(control.logs((), (task.id,), LogOptions(tail=MAX_LINES))) as log,
+        ):
             async for lines in log:
                 data += b"".join(line.data for line in lines)
     return data.decode(errors="replace")
 
 
-async def _facts(streams: Streams, task: Task) -> ContainerFacts | str:
+async def _facts(streams: Streams, task: Task, turns: asyncio.Semaphore) -> ContainerFacts | str:
     """Return the facts about the task's container, or the reason why they cannot be read."""
     request = StreamRequest(facts=FactsRequest(task_id=task.id))
     try:
-        async with asyncio.timeout(_TIMEOUT), streams.open(task.node_id, request) as stream:
+        async with asyncio.timeout(_TIMEOUT), turns, streams.open(task.node_id, request) as stream:
             return (await stream.receive()).facts
     except TimeoutError:
         return f"the task's node has not answered within {_TIMEOUT:g} s"

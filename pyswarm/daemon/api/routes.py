@@ -86,6 +86,8 @@ ROUTES: tuple[Route, ...] = (
     ("GET", "/services/{ref}", services.inspect),
     ("POST", "/services/{ref}/update", services.update),
     ("DELETE", "/services/{ref}", services.remove),
+    ("GET", "/pyswarm/findings", explanations.list_findings),
+    ("GET", "/pyswarm/status", explanations.list_statuses),
     ("GET", "/pyswarm/services/{ref}/explain", explanations.explain_service),
     ("GET", "/pyswarm/services/{ref}/findings", explanations.service_findings),
     ("POST", "/pyswarm/services/check", services.check),

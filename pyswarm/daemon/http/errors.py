@@ -7,6 +7,7 @@ no prefix.
 
 from collections.abc import Awaitable
 from typing import TypeVar
+from urllib.parse import quote
 
 from core import errors
 
@@ -33,15 +34,23 @@ _RPC_CODES: dict[str, str] = {
 
 
 class ApiError(Exception):
-    def __init__(self, status: int, message: str) -> None:
+    def __init__(self, status: int, message: str, origin: errors.PyswarmError | None = None) -> None:
         super().__init__(message)
+        self.origin = origin
         self.status = status
         self.message = message
+
+    @property
+    def headers(self) -> dict[str, str]:
+        if self.origin is None:
+            return {}
+        found = {errors.KIND_HEADER: self.origin.kind, errors.SERVICE_HEADER: quote(self.origin.service)}
+        return {key: value for key, value in found.items() if value}
 
 
 def api_error(error: errors.PyswarmError) -> ApiError:
     """Return the HTTP error for an error of this node. An outdated object version gets status 500, as in Docker."""
-    return ApiError(_STATUS.get(error.code, 500), error.message)
+    return ApiError(_STATUS.get(error.code, 500), error.message, error)
 
 
 async def rpc(call: Awaitable[T]) -> T:
@@ -56,4 +65,4 @@ def cluster_error(error: errors.PyswarmError) -> ApiError:
     """Return the HTTP error for an error of the cluster. The errors in `_RPC_CODES` get a prefix."""
     plain = api_error(error)
     code = _RPC_CODES.get(error.code)
-    return plain if code is None else ApiError(plain.status, f"rpc error: code = {code} desc = {plain.message}")
+    return plain if code is None else ApiError(plain.status, f"rpc error: code = {code} desc = {plain.message}", error)

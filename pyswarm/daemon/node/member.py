@@ -214,7 +214,8 @@ class Member:
         outage = self._role.join_progress or ("" if self.error else self._agent.outage)
         connection = (outage,) if outage else ()
         unserved = (error.message for error in self._ports.unserved)
-        networks = (*self._networks.problems, *self._networks.errors, *self.attachments.warnings)
+        problems = (report.message for report in self._networks.problems)
+        networks = (*problems, *self._networks.errors, *self.attachments.warnings)
         host = (*self._ports.kernel.warnings, *self.repairs.warnings, *self._execution.sockets.warnings)
         return (*connection, *self._faults.messages, *unserved, *networks, *host)
 

@@ -1,10 +1,14 @@
-"""Explanations of the scheduler's decisions, and findings about services. Docker's API does not have them."""
+"""Explanations of the scheduler's decisions, findings, and the status of services. Docker's API does not have them."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
-from core.model import Explanation, NodeVerdict
+from core.model import Explanation, NodeVerdict, Service, ServiceMode
 from manager.diagnosis import Finding
+from manager.diagnosis.status import ServiceStatus, Slot
+from manager.tasks import is_dead
 from pyswarm.daemon.wire.json_types import Json, omit_zero
+
+_MOST_SLOTS = 20
 
 
 def show_explanation(explanation: Explanation) -> Json:
@@ -23,16 +27,19 @@ def show_explanation(explanation: Explanation) -> Json:
 
 
 def show_findings(findings: Iterable[Finding]) -> Json:
-    return {"Findings": [_show_finding(finding) for finding in findings]}
+    return {"Findings": [show_finding(finding) for finding in findings]}
 
 
-def _show_finding(finding: Finding) -> Json:
+def show_finding(finding: Finding) -> Json:
+    subject = finding.subject
     return {
         "Code": finding.code.value,
         "Kind": finding.code.value,  # the name of this field in 0.3.0
         "Severity": finding.severity.name.lower(),
         "Message": finding.message,
         **omit_zero(
+            Subject=subject and {"Type": subject.kind.value, **omit_zero(Name=subject.name, ID=subject.id)},
+            Services=list(finding.services),
             Remedy=finding.advice,
             Command=finding.command,
             TaskID=finding.task.id if finding.task is not None else "",
@@ -42,6 +49,46 @@ def _show_finding(finding: Finding) -> Json:
             Details=list(finding.details),
         ),
     }
+
+
+def show_status(service: Service, status: ServiceStatus, with_slots: bool) -> Json:
+    return {
+        "ServiceID": service.id,
+        "ServiceName": service.spec.name,
+        "Phase": status.phase.value,
+        "Running": status.counts.running,
+        "Desired": status.counts.desired,
+        "Completed": status.counts.completed,
+        "Done": status.done,
+        "Total": status.total,
+        "Active": sum(not is_dead(slot.task) for slot in status.slots),
+        **omit_zero(
+            Cause=status.cause and show_finding(status.cause),
+            Abandoned=sum(slot.is_abandoned for slot in status.slots),
+            UpdateFailure=status.update_failure,
+            Awaits=status.awaits,
+            Rejections=status.rejections,
+            Slots=_show_slots(service, status.slots) if with_slots else [],
+        ),
+    }
+
+
+def _show_slots(service: Service, slots: Sequence[Slot]) -> list[Json]:
+    """Return the first slots, and of the others the first with an error and the first that is abandoned."""
+    numbered = list(enumerate(slots, 1))
+    failing = next((number for number, slot in numbered if slot.error), 0)
+    abandoned = next((number for number, slot in numbered if slot.is_abandoned), 0)
+    return [
+        {
+            "Number": slot.task.slot if service.spec.mode is ServiceMode.REPLICATED_JOB else number,
+            "State": slot.task.status.state.name.lower(),
+            **omit_zero(
+                NodeID=slot.task.node_id, Error=slot.error, Failures=slot.failures, Abandoned=slot.is_abandoned
+            ),
+        }
+        for number, slot in numbered
+        if number <= _MOST_SLOTS or number in (failing, abandoned)
+    ]
 
 
 def _show_verdict(verdict: NodeVerdict) -> Json:

@@ -88,18 +88,17 @@ function problems({ items, more }) {
   );
 }
 
-function problem({ key, title, text, spans, tone, at, reasons, details, logs }) {
-  const since = at ? time(at) : null;
+function problem({ key, title, text, spans, tone, reasons, details, logs }) {
   // On the page of the object itself, the title is left out.
   return h(
     "li",
     { key },
     title &&
-      h("div", {}, h("strong", {}, cell(title)), h("div", { class: "aside" }, since, logs && h("a", { href: logs }, "Logs"))),
+      h("div", {}, h("strong", {}, cell(title)), h("div", { class: "aside" }, logs && h("a", { href: logs }, "Logs"))),
     h(
       "div",
       { class: "reasons" },
-      h("p", {}, title ? cell({ text, spans }) : [cell({ text, spans, tone }), " ", since]),
+      h("p", {}, cell(title ? { text, spans } : { text, spans, tone })),
       reasons.length > 0 && h("ul", {}, reasons.map((reason) => h("li", {}, cell(reason)))),
       details ? h("pre", {}, details) : null,
     ),

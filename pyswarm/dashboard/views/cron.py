@@ -1,9 +1,6 @@
 """The schedule and the runs of a cron job."""
 
-from typing import NamedTuple
-
 from core.clock import SECOND
-from core.cron import OVERDUE
 from core.units import format_duration
 from pyswarm.client.formatting import seconds_of
 from pyswarm.client.texts.workloads import zoned_time
@@ -13,26 +10,6 @@ from pyswarm.dashboard.views.tasks import FAILED, node_name
 
 _TONES: dict[str, Tone] = {"running": "busy", "succeeded": "good", "replaced": "idle", "skipped": "idle"}
 """All other results are bad."""
-
-
-class Trouble(NamedTuple):
-    text: str
-    since: float
-    """In seconds since 1970."""
-
-
-def cron_trouble(service: Json, now: float) -> Trouble | None:
-    """Return why a cron job needs attention, as far as its status shows it. Its findings tell more."""
-    if not (cron := service.get("Cron")):
-        return None
-    run, failure, missed = cron.get("Run", {}), cron.get("LastFailure"), cron.get("Missed")
-    if cron["NextTimes"] and (due := seconds_of(cron["NextTimes"][0])) < now - OVERDUE / SECOND:
-        return Trouble("its next run is overdue", due)
-    if failure and failure["Iteration"] > cron.get("LastSuccess", {}).get("Iteration", 0):
-        return Trouble(f"its last run has {_result(failure)}: {failure.get('Message', '')}", _ended(failure))
-    if missed and seconds_of(missed["Last"]) >= seconds_of(run.get("ScheduledAt", "")):
-        return Trouble(f"its last time was missed, because {missed['Reason']}", seconds_of(missed["Last"]))
-    return Trouble("its runs do not end before the next time", 0) if cron["Overlaps"] else None
 
 
 def cron_state(cron: Json) -> Json:

@@ -7,6 +7,7 @@ from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.buttons import node_buttons
 from pyswarm.dashboard.views.figures import plots, show_size, usage_columns
 from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, facts, link, missing, table
+from pyswarm.dashboard.views.problems import problem_parts
 from pyswarm.dashboard.views.task_table import tasks_table
 from pyswarm.dashboard.views.tasks import Slot, is_running, is_wanted, node_name
 from pyswarm.dashboard.views.volume_table import folders_tables, volumes_on, volumes_tables
@@ -49,8 +50,6 @@ def node_page(context: Context) -> Json:
     if node is None:
         return {**missing("node", name), "area": "nodes"}
     tasks = [Slot(task) for task in cluster.tasks.values() if task.get("NodeID") == node["ID"] and is_wanted(task)]
-    problems = (node.get("Description") or {}).get("NetworkProblems", ())
-    messages = filter(None, (node["Status"].get("Message", ""), *problems))
     volumes = volumes_on(cluster, node["ID"])
     buttons = node_buttons(node, has_volumes=bool(volumes))
     return {
@@ -58,7 +57,7 @@ def node_page(context: Context) -> Json:
         "area": "nodes",
         "heading": {"facts": _facts(node), "actions": None if context.is_read_only else buttons},
         "parts": [
-            *({"kind": "text", "text": message, "tone": "bad"} for message in messages),
+            *problem_parts(context),
             *plots(context.usage.nodes.get(node["ID"]), node["ID"]),
             tasks_table(context, tasks, empty="No task runs on this node."),
             *volumes_tables(context, volumes),

@@ -5,7 +5,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 from pyswarm.dashboard.cluster import Cluster, Json
 from pyswarm.dashboard.views.find import find_page
-from pyswarm.dashboard.views.home import home, home_reads
+from pyswarm.dashboard.views.home import home
 from pyswarm.dashboard.views.images import images_page
 from pyswarm.dashboard.views.networks import network_page, networks_page
 from pyswarm.dashboard.views.nodes import node_page, nodes_page
@@ -14,9 +14,9 @@ from pyswarm.dashboard.views.problems import problem_reads
 from pyswarm.dashboard.views.routes import route_reads, routes_page
 from pyswarm.dashboard.views.service import find_service, service_page, service_reads
 from pyswarm.dashboard.views.services import pinned_image
-from pyswarm.dashboard.views.stacks import stack_page, stack_reads, stacks_page
+from pyswarm.dashboard.views.stacks import stack_page, stacks_page
 from pyswarm.dashboard.views.task import task_page, task_reads
-from pyswarm.dashboard.views.tasks import counts_of, node_name
+from pyswarm.dashboard.views.tasks import node_name
 from pyswarm.dashboard.views.volumes import volume_page, volumes_page
 
 _LISTS: Mapping[str, Callable[[Context], Json]] = {
@@ -37,7 +37,7 @@ _OBJECTS: Mapping[str, Callable[[Context], Json]] = {
     "volume": volume_page,
 }
 """The pages of single objects. The second part of their path is the object's name or ID."""
-_READS = {"service": service_reads, "task": task_reads, "stack": stack_reads}
+_READS = {"service": service_reads, "task": task_reads}
 _WITH_ROUTES = {"": False, "find": False, "routes": True, "service": True, "stack": True}
 """The pages that show routes, and whether they also show the traffic."""
 
@@ -57,12 +57,12 @@ def read_page(address: str) -> Page:
     return Page(tuple(unquote(part) for part in parts.path.split("/") if part), dict(parse_qsl(parts.query)))
 
 
-def reads_for(page: Page, cluster: Cluster, now: float) -> list[str]:
+def reads_for(page: Page, cluster: Cluster) -> list[str]:
     """Return the paths of API calls whose responses the page needs, besides the state that all pages share."""
-    own = _READS.get(page.path[0]) if page.path else home_reads
     kind = page.path[0] if page.path else ""
+    own = _READS.get(kind)
     routes = route_reads(cluster.services.values(), _WITH_ROUTES[kind]) if kind in _WITH_ROUTES else []
-    return [*(own(cluster, page) if own else []), *routes, *problem_reads(cluster, page, now)]
+    return [*(own(cluster, page) if own else []), *routes, *problem_reads(cluster, page)]
 
 
 def image_to_look_up(page: Page, cluster: Cluster) -> str:
@@ -117,13 +117,13 @@ def _summary(cluster: Cluster) -> list[Json]:
     managers = [node["ManagerStatus"] for node in cluster.nodes.values() if node.get("ManagerStatus")]
     reachable = sum(manager["Reachability"] == "reachable" for manager in managers)
     ready = sum(node["Status"]["State"] == "ready" for node in cluster.nodes.values())
-    counts = [counts_of(cluster, service) for service in cluster.services.values()]
+    counts = [cluster.status_of(service) for service in cluster.services.values()]
     node = node_name(cluster.nodes, cluster.own_id)
     return [
         *([cell(node, to=link("node", cluster.own_id))] if node else []),
         _share("managers", reachable, len(managers)),
         _share("nodes", ready, len(cluster.nodes)),
-        _share("tasks", sum(item.running for item in counts), sum(item.desired for item in counts)),
+        _share("tasks", sum(item["Running"] for item in counts), sum(item["Desired"] for item in counts)),
     ]
 
 

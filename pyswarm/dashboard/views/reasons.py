@@ -11,8 +11,13 @@ _QUOTED = re.compile(r"`((?:pyswarm|docker) [^`]+)`")
 
 def split_reason(reason: str) -> Json:
     """Split the reason into its text and the command that helps, so that the user can copy the command."""
-    text, found, command = reason.rpartition(_COMMAND)
-    return {**with_commands(text), "command": f"pyswarm {command}"} if found else with_commands(reason)
+    _, found, command = reason.rpartition(_COMMAND)
+    return with_command(reason, f"pyswarm {command}" if found else "")
+
+
+def with_command(text: str, command: str) -> Json:
+    """Return a cell for a text that ends with `command`, which the user can copy. `command` may be empty."""
+    return {**with_commands(text.removesuffix(f": {command}")), "command": command} if command else with_commands(text)
 
 
 def with_commands(text: str) -> Json:

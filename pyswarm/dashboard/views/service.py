@@ -11,11 +11,10 @@ from pyswarm.dashboard.views.canary import canary_parts
 from pyswarm.dashboard.views.cron import cron_facts, runs_tables
 from pyswarm.dashboard.views.figures import plots
 from pyswarm.dashboard.views.history import events_table, history_of
-from pyswarm.dashboard.views.home import show_problems
 from pyswarm.dashboard.views.parts import Context, Page, age, cell, facts, link, missing, tabs
 from pyswarm.dashboard.views.placement import placement_table
 from pyswarm.dashboard.views.ports import service_ports
-from pyswarm.dashboard.views.problems import explanation_of, problems_of_services
+from pyswarm.dashboard.views.problems import explanation_of, problem_parts
 from pyswarm.dashboard.views.reasons import with_commands
 from pyswarm.dashboard.views.routes import route_links, routes_by_service, routes_tables
 from pyswarm.dashboard.views.services import image_of, pinned_image, row_of, show_count
@@ -23,7 +22,6 @@ from pyswarm.dashboard.views.settings import settings_table
 from pyswarm.dashboard.views.sidecars import sidecar_facts
 from pyswarm.dashboard.views.task_table import tasks_table
 from pyswarm.dashboard.views.tasks import Slot, is_between_runs, is_wanted, log_part, slots
-from pyswarm.dashboard.views.volume_problems import volume_reads
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_tables
 
 TABS = {"": "Tasks", "logs": "Logs", "history": "History", "settings": "Settings", "placement": "Placement"}
@@ -42,7 +40,7 @@ def service_reads(cluster: Cluster, page: Page) -> list[str]:
     if service is None:
         return []
     reads = {"history": [history_of(service["ID"])], "placement": [explanation_of(service["ID"])]}
-    return reads.get(_tab(page), [*volume_reads([service]), *autoscale_reads(service)])
+    return reads.get(_tab(page), autoscale_reads(service))
 
 
 def service_page(context: Context) -> Json:
@@ -88,7 +86,7 @@ def _tasks(context: Context, service: Json) -> list[Json]:
     if any("ScheduledAt" in task for task in tasks):  # each run of a cron job has its own result and log
         shown = [Slot(task) for task in tasks]
     return [
-        *show_problems(context, problems_of_services(context.cluster, [service], context.now)),
+        *problem_parts(context),
         *_newer_image(context.cluster, service),
         *canary_parts(service),
         *plots(context.usage.services.get(service["ID"]), service["ID"], load_plots(context.cluster, service)),

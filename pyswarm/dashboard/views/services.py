@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from pyswarm.client.formatting import natural_sort_key, seconds_of, short_image_name
+from pyswarm.client.formatting import natural_sort_key, short_image_name
 from pyswarm.client.texts.services import mode_and_replicas
 from pyswarm.client.workloads import main_of
 from pyswarm.dashboard.cluster import Cluster, Json
@@ -14,7 +14,7 @@ from pyswarm.dashboard.views.figures import usage_columns
 from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, link, table
 from pyswarm.dashboard.views.ports import service_ports
 from pyswarm.dashboard.views.routes import route_links, routes_by_service
-from pyswarm.dashboard.views.tasks import Counts, counts_of, is_between_runs, is_running
+from pyswarm.dashboard.views.tasks import is_between_runs
 
 _UPDATES: dict[str, tuple[str, Tone]] = {
     "updating": ("updating", "busy"),
@@ -24,13 +24,13 @@ _UPDATES: dict[str, tuple[str, Tone]] = {
     "rollback_completed": ("rolled back", "busy"),
 }
 """Words and tones for the states of an update. Other states need no attention."""
-_IN_PROGRESS = ("updating", "rollback_started")
+_IN_PROGRESS = ("updating", "rolling-back")
 
 
 @dataclass(frozen=True)
 class Row:
     service: Json
-    counts: Counts
+    status: Json
     update: Json
     """The cell with the state of the last update."""
 
@@ -44,7 +44,7 @@ class Row:
 
     @property
     def missing(self) -> int:
-        return max(0, self.counts.desired - self.counts.running)
+        return max(0, int(self.status["Desired"] - self.status["Running"]))
 
 
 def services_table(context: Context, services: Iterable[Json], title: str = "Services", empty: str = "") -> Json:
@@ -60,7 +60,7 @@ def services_table(context: Context, services: Iterable[Json], title: str = "Ser
 
     columns: list[Column[Row]] = [
         Column("Service", lambda row: cell(row.name, to=link("service", row.name)), lambda r: natural_sort_key(r.name)),
-        Column("Running", show_count, lambda row: row.counts.running - row.counts.desired),
+        Column("Running", show_count, lambda row: row.status["Running"] - row.status["Desired"]),
         Column("Kind", lambda row: _kind(row.service), is_minor=True),
         *usage_columns(context.usage.services, lambda row: row.id),
         Column("Image", lambda row: image_of(row.service), lambda r: image_of(r.service), is_minor=True, is_long=True),
@@ -80,31 +80,26 @@ def _kind(service: Json) -> Json:
 
 
 def row_of(cluster: Cluster, service: Json) -> Row:
-    tasks = cluster.tasks_of.get(service["ID"], {}).values()
-    status = service.get("UpdateStatus") or {}
-    text, tone = _UPDATES.get(status.get("State", ""), ("", ""))
-    counts = counts_of(cluster, service)
+    state, status = (service.get("UpdateStatus") or {}).get("State", ""), cluster.status_of(service)
+    text, tone = _UPDATES.get(state, ("", ""))
     if service.get("Canary"):
         text = step_text(service["Canary"])
-    elif status.get("State") in _IN_PROGRESS:
-        begin = seconds_of(status.get("StartedAt", ""))
-        new = sum(is_running(cluster, task) and seconds_of(task["CreatedAt"]) >= begin for task in tasks)
-        text = f"{text}, {new}/{counts.desired} new"
-    return Row(service, counts, cell(text, tone=tone))
+    elif status["Phase"] in _IN_PROGRESS:
+        text = f"{text}, {status['Done']}/{status['Total']} new" if text else ""
+    return Row(service, status, cell(text, tone=tone))
 
 
 def show_count(row: Row) -> Json:
     """Return the cell with the number of running tasks, such as `2/3`; for an idle cron job, its last result."""
     if is_between_runs(row.service):
         return cron_state(row.service["Cron"])
-    status = {"RunningTasks": row.counts.running, "DesiredTasks": row.counts.desired}
-    status["CompletedTasks"] = row.counts.completed
-    _, text = mode_and_replicas({**row.service, "ServiceStatus": status})
-    if not (row.counts.desired or row.counts.completed):
-        return cell(text, tone="idle")
+    counts = {f"{key}Tasks": row.status[key] for key in ("Running", "Desired", "Completed")}
+    _, text = mode_and_replicas({**row.service, "ServiceStatus": counts})
+    if row.status["Phase"] == "complete":
+        return cell(text if "JobStatus" in row.service else "complete", tone="good")
     if row.missing:
-        return cell(text, tone="busy" if row.counts.running else "bad")
-    return cell(text, tone="good")
+        return cell(text, tone="busy" if row.status["Running"] else "bad")
+    return cell(text, tone="good" if any(counts.values()) else "idle")
 
 
 def image_of(service: Json) -> str:

@@ -7,13 +7,11 @@ from urllib.parse import urlencode
 from core.labels import STACK
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
-from pyswarm.dashboard.views.home import show_problems
-from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, cell, facts, link, missing, table, tabs
-from pyswarm.dashboard.views.problems import problems_of_services
+from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, facts, link, missing, table, tabs
+from pyswarm.dashboard.views.problems import problem_parts
 from pyswarm.dashboard.views.routes import routes_tables
-from pyswarm.dashboard.views.services import row_of, services_table
+from pyswarm.dashboard.views.services import services_table
 from pyswarm.dashboard.views.tasks import log_part
-from pyswarm.dashboard.views.volume_problems import volume_reads
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_tables
 
 TABS = {"": "Services", "logs": "Logs"}
@@ -42,11 +40,6 @@ def stacks_page(context: Context) -> Json:
     return {"title": "Stacks", "area": "stacks", "parts": [part]}
 
 
-def stack_reads(cluster: Cluster, page: Page) -> list[str]:
-    """Return the paths of further API calls that the page needs."""
-    return volume_reads(_stacks(cluster).get(page.path[1], ())) if len(page.path) > 1 else []
-
-
 def stack_page(context: Context) -> Json:
     name = context.page.path[1]
     services = _stacks(context.cluster).get(name)
@@ -63,7 +56,7 @@ def stack_page(context: Context) -> Json:
 
 def _services(context: Context, services: list[Json]) -> list[Json]:
     return [
-        *show_problems(context, problems_of_services(context.cluster, services, context.now)),
+        *problem_parts(context),
         services_table(context, services, title=""),
         *routes_tables(context, services),
         *volumes_tables(context, volumes_of(context.cluster, services)),
@@ -86,8 +79,8 @@ def _stacks(cluster: Cluster) -> dict[str, list[Json]]:
 
 
 def _count(cluster: Cluster, name: str, services: list[Json]) -> _Stack:
-    counts = [row_of(cluster, service).counts for service in services]
-    return _Stack(name, len(services), sum(c.running for c in counts), sum(c.desired for c in counts))
+    counts = [cluster.status_of(service) for service in services]
+    return _Stack(name, len(services), sum(c["Running"] for c in counts), sum(c["Desired"] for c in counts))
 
 
 def _show_count(stack: _Stack) -> Json:

@@ -1,7 +1,7 @@
-"""Groups, counts and names the tasks of a service."""
+"""Groups and names the tasks of a service."""
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from pyswarm.client.formatting import seconds_of, short_id
 from pyswarm.client.progress.report import STATES
@@ -15,15 +15,6 @@ LIVE = frozenset(STATES)
 """States of a task that has not ended. A task with one of these desired states should run."""
 FAILED = frozenset({"failed", "rejected"})
 _ENDED = frozenset({"complete", "shutdown", "remove"})
-
-
-@dataclass(frozen=True)
-class Counts:
-    running: int
-    desired: int
-    """The number of tasks that should run."""
-    completed: int = 0
-    """The number of completed tasks in the present run of a job."""
 
 
 @dataclass(frozen=True)
@@ -45,15 +36,7 @@ def is_wanted(task: Json) -> bool:
 
 
 def is_running(cluster: Cluster, task: Json) -> bool:
-    return is_wanted(task) and task["Status"]["State"] == "running" and not is_unreachable(cluster, task)
-
-
-def is_unreachable(cluster: Cluster, task: Json) -> bool:
-    """Return whether the task should run on a node that is down.
-
-    Such a task keeps its last state. It is not replaced if it must stay with a volume.
-    """
-    return is_wanted(task) and is_on_down_node(cluster, task)
+    return is_wanted(task) and task["Status"]["State"] == "running" and not is_on_down_node(cluster, task)
 
 
 def is_on_down_node(cluster: Cluster, task: Json) -> bool:
@@ -68,47 +51,8 @@ def state_since(cluster: Cluster, task: Json) -> float:
     return seconds_of(cluster.nodes[task["NodeID"]]["UpdatedAt"] if is_lost else task["Status"]["Timestamp"])
 
 
-def counts_of(cluster: Cluster, service: Json) -> Counts:
-    """Count the service's tasks. For a sidecar, only the number of running tasks is its own."""
-    if not (name := main_of(service["Spec"])):
-        return _own_counts(cluster, service)
-    main, tasks = cluster.service_named(name), cluster.tasks_of.get(service["ID"], {}).values()
-    wanted = _own_counts(cluster, main) if main else Counts(0, 0)
-    return replace(wanted, running=sum(is_running(cluster, task) for task in tasks))
-
-
 def is_between_runs(service: Json) -> bool:
     return "Cron" in service and service["Cron"].get("Run", {}).get("Result") != "running"
-
-
-def _own_counts(cluster: Cluster, service: Json) -> Counts:
-    service_id = service["ID"]
-    if service_id not in cluster.counts:
-        cluster.counts[service_id] = _count(cluster, service)
-    counts: Counts = cluster.counts[service_id]
-    return counts
-
-
-def _count(cluster: Cluster, service: Json) -> Counts:
-    mode, tasks = service["Spec"]["Mode"], cluster.tasks_of.get(service["ID"], {}).values()
-    if "ReplicatedJob" in mode or "GlobalJob" in mode:
-        return _count_job(cluster, service, mode.get("ReplicatedJob"), tasks)
-    wanted = [task for task in tasks if is_wanted(task)]
-    desired = len(wanted) if "Global" in mode else int((mode.get("Replicated") or {}).get("Replicas", 1))
-    return Counts(sum(is_running(cluster, task) for task in wanted), desired)
-
-
-def _count_job(cluster: Cluster, service: Json, replicated: Json, tasks: Iterable[Json]) -> Counts:
-    """Count the tasks of the present run. `replicated` is None for a global job. `desired` is 0 for a finished job."""
-    run = ((service.get("JobStatus") or {}).get("JobIteration") or {}).get("Index", 0)
-    own = [task for task in tasks if (task.get("JobIteration") or {}).get("Index", 0) == run]
-    completed = sum(task["Status"]["State"] == "complete" for task in own)
-    unfinished = [task for task in own if is_wanted(task) and task["Status"]["State"] != "complete"]
-    desired = len(unfinished)
-    if replicated is not None:
-        desired = min(replicated["MaxConcurrent"], max(0, replicated["TotalCompletions"] - completed))
-    running = sum(is_running(cluster, task) for task in unfinished)
-    return Counts(running, 0 if is_between_runs(service) else desired, completed)
 
 
 def place_of(service: Json, task: Json) -> tuple[int, str]:

@@ -7,9 +7,8 @@ from pyswarm.client.formatting import seconds_of
 from pyswarm.client.texts.volumes import readability_of
 from pyswarm.client.texts.workloads import zoned_time
 from pyswarm.dashboard.cluster import Cluster, Json
-from pyswarm.dashboard.views.home import show_problems
 from pyswarm.dashboard.views.parts import Column, Context, age, cell, facts, missing, table
-from pyswarm.dashboard.views.problems import problems_of_volumes
+from pyswarm.dashboard.views.problems import problem_parts
 from pyswarm.dashboard.views.services import services_table
 from pyswarm.dashboard.views.volume_table import (
     folders_tables,
@@ -36,7 +35,7 @@ _SHORT_ID = 8
 def volumes_page(context: Context) -> Json:
     volumes = context.cluster.volumes.values()
     parts = [
-        *show_problems(context, problems_of_volumes(volumes)),
+        *problem_parts(context),
         *volumes_tables(context, volumes),
         *folders_tables(context),
     ]
@@ -55,7 +54,7 @@ def volume_page(context: Context) -> Json:
         "area": "volumes",
         "heading": {"facts": _facts(cluster, volume)},
         "parts": [
-            *show_problems(context, problems_of_volumes([volume])),
+            *problem_parts(context),
             services_table(context, users, title="Used by", empty="No service uses this volume."),
             _copies(context, volume),
             _backups(context, volume),

@@ -69,6 +69,7 @@ def test_damaged_image_of_a_users_container_is_reported_until_the_container_is_r
     cluster.start_daemons("m1")
     cluster.wait_ready(2)
     check_image(cluster, m1, reference, "held")
+    wait_for("explain names the image", lambda: "held:1 was damaged" in cluster.pyswarm("m1", "explain"))
 
 
 def _has_files(host: Host, volume: str) -> bool:

@@ -3,9 +3,11 @@
 from dataclasses import replace
 
 from core.model import Image, NodeState, NodeStatus
+from manager.diagnosis.images import of_images
 from manager.images.usage import users_by_image
+from pyswarm.daemon.wire.explanation import show_finding
 from pyswarm.daemon.wire.images import show_image
-from tests.support.dashboard_data import cluster
+from tests.support.dashboard_data import cluster, with_findings
 from tests.unit.dashboard.test_views import rows, view
 from tests.unit.dashboard.test_volume_views import problems
 from tests.unit.manager.images.test_image_keeper import Cluster
@@ -21,6 +23,7 @@ def test_images_are_listed_and_missing_copies_are_one_problem():
     def read() -> None:
         images = reversed(stored.store.all(Image))
         shown.images = {image.id: show_image(stored.store, image, users_by_image(stored.store)) for image in images}
+        with_findings(shown, "/", *map(show_finding, of_images(stored.store)))
 
     read()
     assert problems(view(shown, "/")) == {}
@@ -30,5 +33,5 @@ def test_images_are_listed_and_missing_copies_are_one_problem():
     assert (row["Size"], row["Copies"]) == ("201 MiB", {"text": "1/2", "tone": "busy"})
     assert (row["Nodes"], row["Used by"]["to"]) == ("host-m1, host-w1 (down)", "/service/web")
     (problem,) = problems(view(shown, "/")).values()
-    assert problem["text"] == f"{name} has 1 of 2 copies: host-w1 is down"
+    assert problem["text"].endswith(" has 1 of 2 copies: host-w1 is down")
     assert "1 more lacks copies" in str(problem["reasons"])

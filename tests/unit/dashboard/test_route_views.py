@@ -3,9 +3,8 @@
 from core.labels import STACK
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.pages import read_page, reads_for
-from tests.support.dashboard_data import NOW, cluster, node, service, task
+from tests.support.dashboard_data import cluster, node, service, task
 from tests.unit.dashboard.test_views import rows, view
-from tests.unit.dashboard.test_volume_views import problems
 
 OWNER = {"ServiceID": "id-web", "ServiceName": "web"}
 FINE = {
@@ -41,11 +40,6 @@ def test_pages_list_broken_routes_first_with_figures_and_certificates():
         assert shown["http://z.test:8080"]["Status"] == {"text": "wrong port", "tone": "bad"}
 
 
-def test_broken_route_needs_attention_although_the_findings_of_its_service_were_not_read():
-    (problem,) = problems(view(routed(), "/")).values()
-    assert problem["text"] == "wrong port"
-
-
 def test_host_name_finds_its_service():
     assert list(rows(view(routed(), "/find?q=z.test"), "Services")) == ["web"]
 
@@ -53,6 +47,5 @@ def test_host_name_finds_its_service():
 def test_routes_are_neither_read_nor_shown_after_the_last_one_is_removed():
     found = routed()
     found.services["id-web"]["Spec"]["Labels"] = {}
-    assert reads_for(read_page("/routes"), found, NOW) == []
+    assert reads_for(read_page("/routes"), found) == []
     assert view(found, "/routes")["parts"][0]["kind"] == "empty"
-    assert problems(view(found, "/")) == {}

@@ -11,7 +11,8 @@ from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.usage import Usage
 from pyswarm.dashboard.views.pages import read_page, usage_query, view_of
 from pyswarm.dashboard.views.parts import Context
-from tests.support.dashboard_data import JUST_NOW, NOW, cluster, node, service, task
+from tests.support.dashboard_data import JUST_NOW, NOW, cluster, finding, node, service, task, with_findings
+from tests.support.statuses import managers_status
 
 Json = Any
 WEB = service("web", 2, Endpoint={"Ports": [{"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080}]})
@@ -58,33 +59,28 @@ def test_home_shows_services_with_missing_tasks_first():
     }
 
 
-def test_tasks_that_are_only_starting_are_no_problem():
-    starting = task("web", 2, "preparing", Status={"State": "preparing", "Timestamp": JUST_NOW})
-    found = cluster([WEB], [node("w1")], [task("web", 1), starting])
-    assert "problems" not in [part["kind"] for part in view(found, "/")["parts"]]
+def test_findings_are_grouped_by_their_objects_and_commands_can_be_copied():
+    remedy = {"Remedy": "read the output: pyswarm service logs web", "Command": "pyswarm service logs web"}
+    found = with_findings(
+        cluster([WEB], [node("w1")], []),
+        "/",
+        finding("node", "w1", "slow", "warning"),
+        finding("service", "web", "a name is ambiguous", "warning"),
+        finding("route", "shop.test/", "wrong port", Services=["web"], Details=["| boom"], **remedy),
+    )
+    of_node, of_service = view(found, "/")["parts"][0]["items"]
+    assert of_node["title"] == {"text": "w1", "to": "/node/id-w1", "tone": "busy"}
+    assert (of_service["text"], of_service["tone"], of_service["details"]) == ("wrong port", "bad", "| boom")
+    assert of_service["reasons"] == [
+        {"text": "read the output", "command": "pyswarm service logs web"},
+        {"text": "a name is ambiguous"},
+    ]
 
 
-PENDING = task("web", 2, "pending", Status={"State": "pending", "Timestamp": "2026-12-20T04:00:00Z"})
-PAUSED = {"UpdateStatus": {"State": "paused", "Message": "update paused due to failure"}}
-BOTH = [task("web", 1), task("web", 2)]
-
-
-@pytest.mark.parametrize(
-    ("fields", "tasks", "text"),
-    [
-        ({}, [task("web", 1), PENDING], "1 of 2 tasks run"),
-        ({}, [*BOTH, failed("web", 1), failed("web", 2)], "its tasks keep failing"),
-        ({}, [task("web", 1), failed("web", 2, "2026-12-20T03:00:00Z")], "1 of 2 tasks run"),
-        ({"Error": "port 80 is in use"}, BOTH, "port 80 is in use"),
-        (PAUSED, BOTH, "the update is paused: update paused due to failure"),
-    ],
-    ids=["waits-long", "fails-again-and-again", "is-not-restarted", "has-an-error", "update-is-paused"],
-)
-def test_service_needs_attention(fields: Json, tasks: list[Json], text: str):
-    found = cluster([{**WEB, **fields}], [node("w1")], tasks)
-    (problem,) = view(found, "/")["parts"][0]["items"]
-    assert problem["title"]["text"] == "web"
-    assert problem["text"] == text
+def test_page_says_that_an_earlier_manager_lists_no_problems():
+    found = cluster([WEB], [], [])
+    found.has_findings = False
+    assert "no problems are listed" in texts(view(found, "/"))
 
 
 @pytest.mark.parametrize(
@@ -96,6 +92,10 @@ def test_finished_job_is_no_problem(mode: Json):
     job = service("report")
     job["Spec"]["Mode"] = mode
     found = cluster([job], [node("w1")], [task("report", 1, "complete"), task("report", 2, "complete")])
+    job["JobStatus"] = {"JobIteration": {}}
+    ended = [task("report", 0, "complete", name, JobIteration={}) for name in ("w1", "w2")]
+    ended[1]["Slot"] = int("ReplicatedJob" in mode)
+    found.statuses[job["ID"]] = managers_status(job, ended, [])
     shown = view(found, "/")
     assert [part["kind"] for part in shown["parts"]] == ["table"]
     assert rows(shown, "Services")["report"]["Running"] == {"text": "0/0 (2/2 completed)", "tone": "good"}
@@ -118,13 +118,10 @@ def test_slot_0_of_a_replicated_job_is_one_slot_with_the_name_that_service_ps_sh
     assert (task_name(retry, "report") in names) == ("ReplicatedJob" in mode)
 
 
-def test_unreachable_manager_and_lost_node_need_attention():
+def test_summary_counts_unreachable_managers_and_lost_nodes():
     states = ("reachable", "reachable", "unreachable")
     managers = [node(f"m{number}", ManagerStatus={"Reachability": state}) for number, state in enumerate(states)]
     shown = view(cluster([], [*managers, node("w1", "down")], []), "/")
-    first, second = shown["parts"][0]["items"]
-    assert first["text"] == "manager cannot be reached; 2 of 3 answer: one more failure stops all changes"
-    assert second["text"].startswith("node is down")
     assert [item["text"] for item in shown["summary"]] == ["2/3 managers", "3/4 nodes", "0/0 tasks"]
 
 

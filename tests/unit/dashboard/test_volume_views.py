@@ -7,7 +7,18 @@ import pytest
 from core.labels import STACK
 from pyswarm.dashboard.cluster import Cluster
 from pyswarm.dashboard.views.pages import read_page, reads_for
-from tests.support.dashboard_data import JUST_NOW, LONG_AGO, NOW, cluster, node, service, task, volume
+from tests.support.dashboard_data import (
+    JUST_NOW,
+    LONG_AGO,
+    NOW,
+    cluster,
+    finding,
+    node,
+    service,
+    task,
+    volume,
+    with_findings,
+)
 from tests.unit.dashboard.test_views import rows, view
 
 Json = Any
@@ -76,26 +87,17 @@ def test_page_shows_the_cron_schedule_of_backups_and_their_next_time():
 
 def test_task_on_a_node_that_is_down_does_not_count_as_running():
     found = shop("down", NodeState="down", Problems=[DOWN])
-    (path,) = [path for path in reads_for(read_page("/"), found, NOW) if path.endswith("/volumes")]
-    found.responses[path] = {"Problems": [f"db.1 waits for its data: {DOWN}"]}
+    with_findings(found, "/", finding("volume", "data", DOWN, Services=["db"]), finding("service", "db", "waits"))
+    with_findings(found, "/service/db", *found.responses[reads_for(read_page("/"), found)[0]])
     home = view(found, "/")
     assert rows(home, "Services")["db"]["Running"] == {"text": "0/1", "tone": "bad"}
     assert rows(view(found, "/service/db"))["db.1"]["State"] == {"text": "node is down", "tone": "bad"}
     assert list(rows(view(found, "/volumes"), "Volumes")) == ["data", "attic"]
-    of_node, of_volume, of_service = problems(home).values()
-    assert of_node["text"].endswith("except those that stay with its volumes")
-    assert of_volume["spans"][1:] == [{"command": "pyswarm volume forget data"}, ", or wait"]
-    assert (of_service["at"], of_service["reasons"]) == (NOW - 5, [{"text": "db.1 waits for its data"}])
-    assert list(problems(view(found, "/service/db"))) == ["", "data"]
-
-
-@pytest.mark.parametrize(("address", "name"), [("/", "db"), ("/stack/shop", "db"), ("/service/db", "")])
-def test_running_service_with_other_driver_options_needs_attention(address: str, name: str):
-    found = shop()
-    assert problems(view(found, address)) == {}
-    (path,) = (path for path in reads_for(read_page(address), found, NOW) if path.endswith("/volumes"))
-    found.responses[path] = {"Problems": ["volume data has other driver_opts"]}
-    assert problems(view(found, address))[name]["text"] == "volume data has other driver_opts"
+    assert problems(home)["data"]["spans"][1:] == [{"command": "pyswarm volume forget data"}, ", or wait"]
+    assert list(problems(view(found, "/service/db"))) == ["data", ""]
+    assert list(problems(view(found, "/volumes"))) == ["data"]
+    assert list(problems(view(found, "/volume/data"))) == [""]
+    assert problems(view(found, "/volume/attic")) == {}
 
 
 def test_page_of_a_volume_shows_its_copies_and_the_newest_backup_first():
@@ -129,4 +131,3 @@ def test_folders_with_a_home_are_listed(address: str):
         }
     }
     assert "Folders" not in str(view(shown, "/node/w2"))
-    assert problems(view(shown, "/"))["w1"]["text"].endswith("stay with its volumes and folders")

@@ -19,6 +19,7 @@ from core.model import (
     NetworkUpdate,
     TaskState,
 )
+from core.model.status import NodeReport, ReportCode
 from tests.support.tasks import make_task
 from worker.network.state import merged
 from worker.network_updates import joined
@@ -186,6 +187,6 @@ async def test_new_network_problem_is_sent_to_the_managers(cluster, session_of):
     networks = SlowNetworks()
     _, session = await session_of(networks)
     assert list(session.received[0].register.description.network_features) == ["overlay"]
-    networks.problems = ("the kernel has no VXLAN",)
+    networks.problems = (NodeReport(ReportCode.HOST, "the kernel has no VXLAN"),)
     again = await cluster.managers["m1:2377"].session()
     assert list(again.received[0].register.description.network_problems) == ["the kernel has no VXLAN"]

@@ -21,6 +21,7 @@ from worker import programs
 from worker.engine.calls import Engine, EngineError, Object, ignoring
 from worker.executor.labels import TASK_LABEL
 from worker.images.synced_layers import has_lost_links
+from worker.notices import record_damaged_image
 from worker.task_errors import TaskError
 
 _LAYER = re.compile(r"sha256:\w{64}|\w{25}")
@@ -81,6 +82,8 @@ class _ClassicStore:
             chain = list(accumulate(diffs, lambda parent, diff: digest_of(f"{parent} {diff}".encode())))
             if not unsynced.isdisjoint(chain) and not await self._is_intact(image["Id"], chain):
                 log.warning("removing a damaged image", image=image["Id"], names=image.get("RepoTags"))
+                if names := image.get("RepoTags") or image.get("RepoDigests"):
+                    record_damaged_image(names[0])
                 damaged[image["Id"]] = len(chain), image["Created"], bool(image.get("RepoTags"))
         in_use = []
         for image_id in sorted(damaged, key=damaged.__getitem__, reverse=True):  # children first

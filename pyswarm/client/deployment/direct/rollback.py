@@ -19,7 +19,6 @@ from pyswarm.client.deployment.routes import check_routes
 from pyswarm.client.deployment.stack_images import Headers, image_of, registry_headers
 from pyswarm.client.errors import OperationFailed, fail_if, unless_not_found
 from pyswarm.client.lookups import network_names, services_by_name, services_of, specs_of
-from pyswarm.client.progress.convergence import PAUSED
 from pyswarm.client.progress.stack import ServiceProgress
 from pyswarm.client.workloads import group_of, with_kept_count
 from pyswarm.common.spec_changes import changes, other_versions
@@ -133,7 +132,7 @@ def _needs_update(service: Json | None, spec: Json) -> bool:
 
     A paused update continues when the spec is sent again.
     """
-    if service is None or (service.get("UpdateStatus") or {}).get("State") in PAUSED:
+    if service is None or (service.get("UpdateStatus") or {}).get("State") in ("paused", "rollback_paused"):
         return True
     return not is_same_spec(spec, service["Spec"])
 

@@ -7,12 +7,13 @@ from functools import partial
 
 from core.clock import SECOND
 from core.units import format_duration
-from pyswarm.client.connection import Client, Json
+from pyswarm.client.connection import Client
 from pyswarm.client.deployment.explanations import failure_reasons
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_waiting import read_findings
+from pyswarm.client.deployment.statuses import with_statuses
 from pyswarm.client.errors import OperationFailed
-from pyswarm.client.lookups import filters_for, objects_of
+from pyswarm.client.lookups import objects_of
 from pyswarm.client.progress.report import Report
 from pyswarm.client.progress.stack import ServiceProgress, report_of, warnings_of
 from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification, url_lines
@@ -42,7 +43,9 @@ def wait_for_services(
         service.verification = Verification(partial(read_findings, client, service.name), failure_timeout)
 
     def poll() -> Report:
-        return report_of(services, *_read_state(client, stack), time.monotonic())
+        return report_of(
+            services, with_statuses(client, objects_of(client, "services", stack), stack), time.monotonic()
+        )
 
     def time_left() -> float:
         starts = (service.canary_seen_at or begin for service in services if timeout is None and not service.done)
@@ -84,10 +87,3 @@ def _conclude(stack: str, services: Sequence[ServiceProgress], reporter: Reporte
         reporter.status(f"Stack {stack} is up to date, {attention(problems)}")
     for line in url_lines(sorted(url for service in services for url in service.verification.urls)):
         reporter.status(line)
-
-
-def _read_state(client: Client, stack: str) -> tuple[dict[str, Json], Sequence[Json], Sequence[Json]]:
-    """Return the stack's services by name, its tasks that have their service's current spec, and all nodes."""
-    services = {service["Spec"]["Name"]: service for service in objects_of(client, "services", stack)}
-    tasks = client.get("/tasks", {"filters": {**filters_for(stack), "_up-to-date": {"true": True}}})
-    return services, tasks, client.get("/nodes")

@@ -1,22 +1,81 @@
-"""pyswarm's own calls that say what is wrong with a service or task."""
+"""pyswarm's own calls that say what is wrong with the cluster, a service or a task."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import replace
 
 from aiohttp import web
 
-from manager.diagnosis import Finding
+from core.model import Service
+from manager.control import ControlApi
+from manager.control.filters import finding_filter
+from manager.diagnosis import Code, Finding, RouteCheck, ServiceStatus
+from manager.diagnosis.cluster import completed, merged, of_managers
 from pyswarm.common.http import json_response
 from pyswarm.daemon.api.autoscale_status import autoscaling_of
 from pyswarm.daemon.api.node_diagnostics import with_diagnostics
 from pyswarm.daemon.api.route_status import routing_of
 from pyswarm.daemon.http.errors import rpc
-from pyswarm.daemon.http.request import NODE, control
-from pyswarm.daemon.wire.explanation import show_explanation, show_findings
+from pyswarm.daemon.http.request import NODE, control, filters, flag
+from pyswarm.daemon.http.response import list_response
+from pyswarm.daemon.wire.explanation import show_explanation, show_finding, show_findings, show_status
 from pyswarm.daemon.wire.json_types import Json
+
+_SERVICES_PER_STEP = 100
+_OF_NODES = (Code.HOST, Code.DAEMON)
+
+
+async def list_findings(request: web.Request) -> web.StreamResponse:
+    """Return the findings about the whole cluster. The filters are `stack`, `service`, `subject`, `code`, `severity`.
+
+    Each has a `Code`, a `Severity`, a `Message`, a `Subject` with its `Type`, `Name` and `ID`, and the names of the
+    `Services` that it concerns. A `Remedy` ends with its `Command`, if it has one. [Findings](findings.md) lists the
+    codes.
+    """
+    cluster, wanted = control(request), filters(request)
+    matches = finding_filter(wanted)
+    of_services = {key: values for key in ("service", "stack") if (values := wanted.get(key))}
+    statuses = await cluster.service_statuses(of_services)
+    names, found = {service.spec.name for service, _ in statuses}, await cluster.object_findings()
+    if of_services:
+        found = [item for item in found if not names.isdisjoint(item.services)]
+    else:
+        found = [*found, *of_managers(await cluster.list_nodes({"role": ["manager"]}))]
+    # In the whole list, the nodes have these findings themselves.
+    own = [item for item in await _of_services(cluster, statuses) if of_services or item.code not in _OF_NODES]
+    inspected = await with_diagnostics(own, cluster, request.app[NODE].streams())
+    return await list_response(request, list(filter(matches, merged([*found, *inspected]))), show_finding)
+
+
+async def _of_services(cluster: ControlApi, statuses: Sequence[tuple[Service, ServiceStatus]]) -> list[Finding]:
+    services, found = [service for service, _ in statuses], list[Finding]()
+    routing, autoscaling = await routing_of(cluster, services), await autoscaling_of(cluster, services)
+    view, now = await cluster.read_state()
+    for start in range(0, len(statuses), _SERVICES_PER_STEP):
+        await asyncio.sleep(0)
+        routes = RouteCheck(view, routing, now)
+        for service, status in statuses[start : start + _SERVICES_PER_STEP]:
+            own = completed(service, status.findings, routes, autoscaling, now)
+            found += (replace(item, services=(service.spec.name,)) for item in own)
+    return found
+
+
+async def list_statuses(request: web.Request) -> web.StreamResponse:
+    """Return the status of each service. The filters are `stack` and `service`.
+
+    Each has a [`Phase`](findings.md#phases), the counts `Running`, `Desired` and `Completed`, and possibly a finding
+    as `Cause`. `Done` of `Total` slots run the present spec or have completed, and `Active` ones have a task that has
+    not ended. `UpdateFailure` says why the last update was paused or rolled back. With `slots`, the first `Slots` are
+    listed with their `State` and `Error`.
+    """
+    statuses, with_slots = await control(request).service_statuses(filters(request)), flag(request, "slots")
+    return await list_response(request, statuses, lambda item: show_status(*item, with_slots))
 
 
 async def service_findings(request: web.Request) -> web.Response:
     """Return what is wrong with a service. This takes less work than an explanation, which checks every node.
 
-    Each of the `Findings` has a `Kind`, a `Severity`, a `Message` and possibly a `Remedy`. Those about a route
+    The `Findings` have the fields of `GET /pyswarm/findings`; `Kind` is an older name of `Code`. Those about a route
     also have its host and path as `Route`, and its `URL`.
     """
     return json_response(await _shown(request, await _of_service(request, request.match_info["ref"])))

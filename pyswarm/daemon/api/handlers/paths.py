@@ -4,9 +4,8 @@ from aiohttp import web
 
 from core.model import HostPath, HostPathSpec
 from manager.path_access import admits, users_of
-from manager.paths.advice import access_of
+from manager.paths.advice import problem_of
 from manager.store import View
-from manager.tasks import example_task
 from manager.volumes.homes import hostname_of
 from pyswarm.common.http import read_body
 from pyswarm.daemon.http.request import control, flag, new_request_id
@@ -53,7 +52,6 @@ def _show(view: View, path: HostPath, with_nodes: bool) -> Json:
         "Targets": sorted_by_key(path.targets),
     }
     if with_nodes:
-        found = (access_of(view, example_task(use.service)) for use in uses)
         shown["Nodes"] = sorted(hostname_of(node) for node in view.nodes() if any(admits(use, node) for use in uses))
-        shown["Problem"] = next((access.reason for access in found if access and path.spec.name in access.reason), "")
+        shown["Problem"] = access.reason if (access := problem_of(view, path)) is not None else ""
     return shown

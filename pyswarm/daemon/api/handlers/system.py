@@ -78,7 +78,7 @@ async def _show_local_swarm(node: NodeApi) -> Json:
         "RemoteManagers": peers or None,
     }
     if (probed := status.data_path) is not None:  # Docker has no such field
-        local["DataPath"] = {"State": probed.state.value, "Problems": list(probed.problems)}
+        local["DataPath"] = {"State": probed.state.value, "Problems": [item.message for item in probed.problems]}
     if not status.is_manager:
         return local
     try:

@@ -8,9 +8,11 @@ from core.errors import NotFound
 from core.model import LocalState, Node, Service, Volume, VolumeAction, VolumeCommand, VolumeSpec
 from manager.control.filters import filter_volumes
 from manager.control.validation import validate_service_spec
+from manager.diagnosis.volumes import of_tasks
 from manager.paths import advice
 from manager.store import View, lookup
 from manager.store.level import level_for, level_of
+from manager.tasks import is_live
 from manager.volumes import binding, homes, problems
 from pyswarm.common.http import json_response, read_body
 from pyswarm.daemon.http.request import control, filters, flag
@@ -87,7 +89,9 @@ async def remove(request: web.Request) -> web.Response:
 async def of_service(request: web.Request) -> web.Response:
     """Return the `Problems` with a service's volumes. This is much cheaper than an explanation."""
     view, now = await control(request).read_state()
-    return json_response({"Problems": problems.of_service(view, lookup(view, Service, request.match_info["ref"]), now)})
+    service = lookup(view, Service, request.match_info["ref"])
+    found = of_tasks(view, service, list(filter(is_live, view.tasks_of_service(service.id))), now)
+    return json_response({"Problems": [finding.message for finding in found]})
 
 
 async def of_spec(request: web.Request) -> web.Response:

@@ -6,6 +6,7 @@ import pytest
 
 from pyswarm.client.progress.report import MAX_IDLE_POLLS
 from pyswarm.client.progress.stack import ServiceProgress, report_of
+from tests.support.statuses import managers_status
 
 NODES = [{"ID": "n1", "Status": {"State": "ready"}}]
 
@@ -29,7 +30,7 @@ def task(state: str, desired: str = "running", error: str = "") -> dict[str, Any
 def last_line(progress: ServiceProgress, found: dict[str, Any], tasks: list[dict[str, Any]], polls: int = 2) -> str:
     """Report the same state in several polls, and return the last text."""
     for now in range(polls):
-        text = progress.line(found, tasks, NODES, now).text
+        text = progress.line(found, managers_status(found, tasks, NODES), now).text
     return text
 
 
@@ -64,12 +65,12 @@ def test_line_names_a_failure_instead_of_the_health_check():
 
 def test_update_fails_if_the_managers_roll_it_back():
     progress = ServiceProgress("web", service(UpdateStatus={"State": "completed", "StartedAt": "1"}))
-    last_line(progress, service(), [task("failed", "shutdown", "exit (1)")])
-    status = {"State": "rollback_started", "StartedAt": "2", "Message": "update rolled back due to failure of task x"}
+    message = "update rolled back due to failure or early termination of task x: exit (1)"
+    status = {"State": "rollback_started", "StartedAt": "2", "Message": message}
     assert last_line(progress, service(UpdateStatus=status), [task("running")]).startswith("rolling back update")
     ended = {"State": "rollback_completed", "StartedAt": "2", "Message": "rollback completed"}
     assert last_line(progress, service(UpdateStatus=ended), [task("running")]) == "failed"
-    assert progress.error == f"{status['Message']}: exit (1)"
+    assert progress.error == message
 
     for progress in (ServiceProgress("web", service(UpdateStatus=ended)), ServiceProgress("web", is_rollback=True)):
         assert last_line(progress, service(UpdateStatus=ended), [task("running")]) == "converged"
@@ -99,7 +100,9 @@ def test_service_fails_if_its_tasks_are_not_restarted():
     progress = ServiceProgress("web")
     failed = [task("failed", "shutdown", "task: non-zero exit (1)")]
     assert last_line(progress, service(), failed) == "0 out of 1 tasks: task: non-zero exit (1)"
-    assert last_line(progress, service(), failed, MAX_IDLE_POLLS) == "failed"
+    never = service()
+    never["Spec"]["TaskTemplate"] = {"RestartPolicy": {"Condition": "none"}}
+    assert last_line(progress, never, failed) == "failed"
     assert progress.error == (
         "1 of 1 task ended and will not be restarted, because of the restart policy. Result: task: non-zero exit (1)"
     )
@@ -107,7 +110,7 @@ def test_service_fails_if_its_tasks_are_not_restarted():
 
 def test_report_fails_if_a_service_was_removed():
     services = [ServiceProgress("web"), ServiceProgress("db")]
-    report = report_of(services, {"web": service()}, [task("running")], NODES, 0)
+    report = report_of(services, {"web": (service(), managers_status(service(), [task("running")], NODES))}, 0)
     assert (report.done, report.error) == (False, "db: the service was removed")
 
 
@@ -127,7 +130,7 @@ def test_one_shot_is_done_only_when_it_has_completed():
 
 def test_one_shot_fails_at_its_third_failure():
     progress, failed = ServiceProgress("web", is_one_shot=True), task("failed", "shutdown", "exit (1)")
-    last_line(progress, one_shot(), [failed, failed, task("running")])
+    last_line(progress, one_shot(), [failed, failed, task("ready", "ready")])
     assert not progress.error
-    last_line(progress, one_shot(), [failed, failed, failed, task("running")])
+    last_line(progress, one_shot(), [failed, failed, failed, task("ready", "ready")])
     assert progress.error == "failed 3 times: exit (1)"

@@ -1,11 +1,4 @@
-from pyswarm.client.texts.volumes import kept_volumes, set_aside, without_repeats
-
-
-def test_long_list_of_waiting_tasks_is_shortened():
-    problems = [f"database.{slot} waits for its data: w1 is down" for slot in range(1, 10)]
-    assert without_repeats(problems) == [
-        "database.1, database.2, database.3, database.4, database.5 and 4 more wait for their data: w1 is down"
-    ]
+from pyswarm.client.texts.volumes import kept_volumes, set_aside
 
 
 def test_kept_volume_is_listed_once_with_its_nodes():

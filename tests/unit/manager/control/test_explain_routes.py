@@ -213,7 +213,7 @@ async def test_router_that_starts_is_awaited_and_one_that_fails_is_an_error(worl
 async def test_remedies_for_the_router_do_not_change_its_service(world: RouteWorld) -> None:
     await set_state(world, TaskState.REJECTED, "r1", err="image haproxy cannot be pulled")
     await world.edit(Node, "id-w2", port_errors=(PortError(443, "port 443 is in use"),))
-    remedies = [item.remedy for item in await world.control.service_findings("router") if item.remedy]
+    remedies = [item.advice for item in await world.control.service_findings("router") if item.remedy]
     assert len(remedies) > 1
     assert [text for text in remedies if "pyswarm router update" not in text] == []
 

@@ -23,7 +23,7 @@ def findings(spec):
 def test_stopped_service_gets_only_a_note_with_the_command_that_starts_it(mode, command):
     (finding,) = findings(stopped(service("web", Mode={mode: {}})["Spec"]))
     assert (finding.severity, finding.message) == (Severity.NOTE, "web is stopped by a migration from Docker Swarm")
-    assert f"pyswarm service {command} " in finding.remedy
+    assert f"pyswarm service {command} " in finding.advice
 
 
 def test_label_alone_gives_no_such_note():

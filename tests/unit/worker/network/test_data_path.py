@@ -27,7 +27,7 @@ def test_silence_is_reported_until_a_probe_arrives(start: Link, timeout: float) 
     assert result(waiting).problems == ()
     closed = waiting.after(1, None)
     (problem,) = result(closed).problems
-    assert problem.startswith("packets from m1 (10.0.0.1) do not reach UDP port 4799 of w1, so ")
+    assert problem.message.startswith("packets from m1 (10.0.0.1) do not reach UDP port 4799 of w1, so ")
     assert (result(closed).state, result(closed).blocked) == (DataPathState.CHECKED, 1)
     assert result(closed.after(1, Direction.OPEN)) == DataPath(DataPathState.CHECKED)
 
@@ -36,7 +36,7 @@ def test_complaint_of_a_partner_counts_only_after_this_node_has_sent_for_a_while
     new = Link().after(1, Direction.CLOSED)
     assert result(new) == DataPath(DataPathState.CHECKING)
     (problem,) = result(new.after(FIRST_TIMEOUT, Direction.CLOSED)).problems
-    assert problem.startswith("packets from w1 do not reach UDP port 4799 of m1 (10.0.0.1), so ")
+    assert problem.message.startswith("packets from w1 do not reach UDP port 4799 of m1 (10.0.0.1), so ")
 
 
 def test_client_waits_for_the_result_and_says_if_there_is_none() -> None:

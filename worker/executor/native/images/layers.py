@@ -16,6 +16,7 @@ from core.logs import logger
 from worker.executor.native.images import tools
 from worker.executor.native.images.podman import Podman
 from worker.images.synced_layers import has_lost_links
+from worker.notices import record_damaged_image
 from worker.task_errors import TaskError
 
 log = logger("worker.images")
@@ -46,6 +47,7 @@ class PodmanLayers:
                 layers -= chain
             else:
                 log.warning("removing a damaged image", image=image["id"], names=image.get("names"))
+                record_damaged_image((image.get("names") or [image["id"]])[0])
                 images.add(image["id"])
         await asyncio.to_thread(_remove, self._images, images, self._images.parent)
         await asyncio.to_thread(_remove, self._layers, layers, self._podman.root / "overlay")

@@ -1,0 +1,65 @@
+"""Findings about the cluster as a whole, and the list of the findings about all of its objects."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+
+from core.model import Node, Reachability, Service
+from core.model.autoscale import AutoscaleStatus
+from manager.diagnosis.autoscaling import of_autoscaler
+from manager.diagnosis.finding import Code, Finding, Severity, Subject, SubjectKind, about, subject_of
+from manager.diagnosis.images import of_images
+from manager.diagnosis.nodes import of_nodes, subject_of_node
+from manager.diagnosis.paths import of_paths
+from manager.diagnosis.routes import RouteCheck
+from manager.diagnosis.volumes import of_volumes
+from manager.store import View
+
+_CLUSTER = Subject(SubjectKind.CLUSTER)
+_ORDER = {kind: number for number, kind in enumerate(SubjectKind)}
+
+
+def of_objects(view: View, now: int) -> list[Finding]:
+    """Return the findings about nodes, volumes, paths and images."""
+    return [*of_nodes(view), *of_volumes(view, now), *of_paths(view), *of_images(view)]
+
+
+def of_managers(nodes: Iterable[Node]) -> Iterator[Finding]:
+    """Yield the findings about the quorum. `nodes` have the reachability that the leader sees."""
+    managers = [(node, node.manager.reachability) for node in nodes if node.manager is not None]
+    lost = [node for node, reachability in managers if reachability is not Reachability.REACHABLE]
+    reachable = len(managers) - len(lost)
+    spare = reachable - (len(managers) // 2 + 1)
+    effect = f"the cluster can lose {spare} more" if spare > 0 else "one more failure stops all changes"
+    for node in lost:
+        yield Finding(
+            Code.QUORUM,
+            Severity.ERROR,
+            f"manager cannot be reached; {reachable} of {len(managers)} answer: {effect}",
+            "restart it, or remove it with `pyswarm node demote` and `pyswarm node rm` and add a new one",
+            subject=subject_of_node(node),
+        )
+    if len(managers) == 2 and not lost:
+        message = "two managers tolerate no failure: if either fails, the cluster cannot be changed"
+        yield Finding(Code.QUORUM, Severity.WARNING, message, "add a third, or demote one", subject=_CLUSTER)
+
+
+def completed(
+    service: Service, own: Iterable[Finding], routes: RouteCheck, autoscaling: Sequence[AutoscaleStatus], now: int
+) -> list[Finding]:
+    """Return the findings of a service's status, and those that need what only the leader knows."""
+    return about(subject_of(service), [*own, *routes.of_service(service), *of_autoscaler(service, autoscaling, now)])
+
+
+def merged(findings: Iterable[Finding]) -> Sequence[Finding]:
+    """Return the findings ordered by subject and severity. Equal findings about one subject become one."""
+    unique: dict[tuple[Subject | None, str], Finding] = {}
+    for finding in sorted(findings, key=_order):
+        key = finding.subject, finding.message
+        if (first := unique.setdefault(key, finding)) is not finding:
+            unique[key] = replace(first, services=tuple(sorted({*first.services, *finding.services})))
+    return list(unique.values())
+
+
+def _order(finding: Finding) -> tuple[int, str, str, int]:
+    subject = finding.subject or _CLUSTER
+    return _ORDER[subject.kind], subject.name, subject.id, finding.severity

@@ -1,0 +1,117 @@
+"""`pyswarm explain`, the list of all findings, the statuses of services, and the codes of errors."""
+
+import asyncio
+import json
+from dataclasses import replace
+
+import pytest
+
+from core.model import ContainerSpec, NodeState, NodeStatus, ServiceSpec, TaskSpec, TaskState
+from core.model.status import NodeReport, ReportCode
+from pyswarm.cli.output.progress import Console
+from pyswarm.client.connection import Client
+from pyswarm.client.deployment.direct.waiting import wait_for_services
+from pyswarm.client.errors import OperationFailed
+from pyswarm.client.progress.stack import ServiceProgress
+from tests.api.test_broken_services import EXIT, PUBLISHED, dashboard, get, listening, on_node, world  # noqa: F401
+from tests.support.breakage import NAME
+from tests.support.memory_cluster import DESCRIPTION
+
+# ruff: noqa: F811
+
+
+async def test_explain_lists_the_problems_of_nodes_and_services_with_their_commands(world):
+    assert (await world.pyswarm("explain")).stdout == "nothing needs attention\n"
+    await world.cluster.add_node("w1")
+    await world.change_node("w1", status=NodeStatus(NodeState.DOWN))
+    await world.create()
+    await world.fail(f"{EXIT} (3)", times=2, after=1)
+    text, shown = (await world.pyswarm("explain")).stdout, (await world.pyswarm("explain", "--format=json")).stdout
+    assert text.startswith("ERROR: node w1: node is down")
+    assert f"ERROR: service {NAME}: 2 tasks failed" in text
+    of_node, of_service = json.loads(shown)
+    assert (of_node["Subject"]["Type"], of_node["Code"]) == ("node", "node")
+    assert of_service["Subject"] == {"Type": "service", "Name": NAME, "ID": world.service.id}
+    assert (of_service["Code"], of_service["Command"]) == ("failures", f"pyswarm service logs {NAME}")
+    assert of_service["Remedy"] == f"read the tasks' output: {of_service['Command']}"
+    assert "| cannot reach db" in of_service["Details"]
+
+
+async def test_filters_select_findings_and_refuse_unknown_values(world, session):
+    await world.create("--replicas", "0")
+    await world.cluster.add_node("w1")
+    await world.change_node("w1", status=NodeStatus(NodeState.DOWN))
+
+    async def codes(**filters: list[str]) -> list[str]:
+        return [item["Code"] for item in await get(session, "/pyswarm/findings", filters=json.dumps(filters))]
+
+    assert await codes() == ["node", "replicas"]
+    assert await codes(stack=["shop"]) == await codes(service=[NAME]) == await codes(severity=["note"]) == ["replicas"]
+    assert await codes(subject=["node"]) == await codes(code=["node"]) == ["node"]
+    assert await codes(stack=["other"]) == []
+    for wrong, text in (("code=nope", "valid values: placement"), ("service=nope", "service nope not found")):
+        assert text in (await world.pyswarm.run("explain", "--filter", wrong)).stderr
+
+
+async def test_dashboard_shows_the_problem_of_the_last_of_many_services(world, session):
+    for number in range(40):
+        spec = ServiceSpec(f"a{number}", task=TaskSpec(ContainerSpec(image="app")), replicas=0)
+        await world.cluster.control.create_service(spec, str(number).encode())
+    await listening(("127.0.0.1", 80))(world)
+    assert "listens only at 127.0.0.1" in await dashboard(session, world)
+
+
+async def test_closed_udp_port_does_not_go_with_converged(world):
+    report = NodeReport(ReportCode.DATA_PATH, "packets from vm do not reach UDP port 4789 of w1")
+    description = replace(DESCRIPTION, hostname="vm", network_problems=(report.message,), reports=(report,))
+    await on_node(*PUBLISHED, description=description)(world)
+    scaled = await world.pyswarm("service", "scale", f"{NAME}=1")
+    assert scaled.lines[-1] == f"verify: Service {NAME} is up to date, but it needs attention"
+    assert "converged" not in scaled.stdout
+    assert report.message in scaled.stderr
+
+
+async def test_status_has_counts_phase_and_cause(world, session):
+    await world.create("--replicas", "2", "--constraint", "node.labels.zone==a")
+    (status,) = await get(session, "/pyswarm/status", filters=json.dumps({"stack": ["shop"]}))
+    assert (status["Phase"], status["Running"], status["Desired"]) == ("starting", 0, 2)
+    assert status["Cause"]["Code"] == "placement"
+
+
+async def test_failed_deployment_does_not_list_earlier_crashes_of_a_service_that_runs(world, socket_path):
+    await world.create()
+    await world.fail(f"{EXIT} (1)", times=2, after=100)
+    await world.create("--restart-condition", "none", name="shop_other")
+    (task,) = (task for task in world.cluster.tasks.values() if task.service_name == "shop_other")
+    await world.cluster.write(lambda tx: world._end(tx, task, TaskState.FAILED, f"{EXIT} (9)"))
+    client, services = Client(f"unix://{socket_path}"), [ServiceProgress(NAME), ServiceProgress("shop_other")]
+    with pytest.raises(OperationFailed, match="did not come up") as failure:
+        await asyncio.to_thread(wait_for_services, client, "shop", services, Console())
+    assert f"{EXIT} (9)" in failure.value.message
+    assert NAME not in failure.value.message
+
+
+@pytest.mark.parametrize("command", ["ps", "inspect", "logs", "explain"])
+async def test_key_with_a_dot_suggests_the_name_of_its_service(world, command: str):
+    await world.create(name="shop_shop-db")
+    assert "did you mean shop_shop-db?" in (await world.pyswarm.run("service", command, "shop_shop.db")).stderr
+
+
+async def test_errors_have_a_code_beside_dockers_message(world, session):
+    await world.create()
+    spec = (await get(session, f"/services/{NAME}"))["Spec"]
+    async with session.post(f"http://socket/services/{NAME}/update?version=1", json=spec) as stale:
+        assert stale.headers["Pyswarm-Error-Code"] == "out-of-sequence"
+        assert await stale.json() == {"message": "rpc error: code = Unknown desc = update out of sequence"}
+    async with session.get("http://socket/services/nope") as missing:
+        assert missing.headers["Pyswarm-Error-Code"] == "not-found"
+    job = {
+        **spec,
+        "Mode": {"GlobalJob": {}},
+        "UpdateConfig": None,
+        "Labels": {"pyswarm.route.1.host": "a.test", "pyswarm.route.1.port": "80"},
+    }
+    async with session.post(
+        "http://socket/pyswarm/routes/check", json={"Services": [{**job, "RollbackConfig": None}]}
+    ) as refused:
+        assert refused.headers.get("Pyswarm-Error-Service") == NAME, await refused.text()

@@ -21,6 +21,7 @@ from core.model import (
     TaskState,
 )
 from core.model.tunnels import Tunnel
+from core.one_offs import OF_STACK
 from core.routes import is_router
 from core.task_template import hostname_of
 from manager.encryption import can_encrypt
@@ -50,13 +51,14 @@ def entries_of(service: Service, ingress: set[str]) -> dict[str, NetworkService]
     for item in service.endpoint.virtual_ips:
         virtual_ips[item.network_id] = (*virtual_ips.get(item.network_id, ()), _without_prefix(item.address))
     aliases = {reference.network_id: reference.aliases for reference in service.spec.task.networks}
+    labels = service.spec.labels
     is_dnsrr = (service.spec.endpoint or EndpointSpec()).mode is EndpointMode.DNSRR
     return {
         network_id: NetworkService(
             service.id,
             () if network_id in ingress else (service.spec.name, *aliases.get(network_id, ())),
             virtual_ips.get(network_id, ()),
-            "" if network_id in ingress else service.spec.labels.get(STACK, ""),
+            "" if network_id in ingress else labels.get(STACK) or labels.get(OF_STACK, ""),
         )
         for network_id in (virtual_ips.keys() | aliases.keys() if is_dnsrr else virtual_ips)
     }

@@ -8,6 +8,7 @@ import pytest
 from core.levels import LEVEL
 from core.model import RestartCondition, Service, ServiceSpec
 from manager.control.one_offs import one_off_spec
+from manager.distribution.network_entries import entries_of
 from manager.store import EventKind
 from tests.support.memory_cluster import MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli
@@ -58,7 +59,7 @@ def names(cluster: MemoryCluster) -> list[str]:
 
 @pytest.mark.parametrize("service", ["web", "shop_web"])
 async def test_job_has_the_container_but_gets_no_requests(pyswarm: PyswarmCli, cluster: MemoryCluster, jobs, service):
-    await pyswarm("stack", "run", "--rm", "-e", "B=3", "-u", "app", "-w", "/srv", service, "ls", "-l")
+    await pyswarm("stack", "run", "--rm", "-it", "-e", "B=3", "-u", "app", "-w", "/srv", service, "ls", "-l")
     (job,) = jobs
     container = job.task.container
     assert (container.args, container.env, container.user, container.dir) == (
@@ -72,6 +73,12 @@ async def test_job_has_the_container_but_gets_no_requests(pyswarm: PyswarmCli, c
     assert job.task.restart.condition is RestartCondition.NONE
     assert all(label.startswith("pyswarm.one-off") for label in job.labels)
     assert names(cluster) == ["shop_web"]
+
+
+async def test_job_resolves_the_names_of_its_own_stack_first(pyswarm: PyswarmCli, jobs):
+    await pyswarm("stack", "run", "web", "ls")
+    (entry,) = entries_of(Service(spec=jobs[0]), set()).values()
+    assert (entry.stack, entry.names) == ("shop", (jobs[0].name,))
 
 
 async def test_entrypoint_drops_the_command_of_the_service(pyswarm: PyswarmCli, jobs):

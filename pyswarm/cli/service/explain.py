@@ -8,7 +8,7 @@ from pyswarm.cli.output.printing import aligned, print_text
 from pyswarm.cli.output.template import dump_json
 from pyswarm.cli.parsing.commands import Group, command
 from pyswarm.cli.parsing.options import Choice
-from pyswarm.cli.service.flags import service_argument
+from pyswarm.cli.service.arguments import service_argument
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.texts.findings import NOTE, findings_of, indented, labelled
 

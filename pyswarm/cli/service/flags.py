@@ -5,7 +5,6 @@ from typing import Any, TypeVar
 
 import click
 
-from pyswarm.cli.parsing.completion import complete_services
 from pyswarm.cli.parsing.options import (
     COMMAND,
     COUNT,
@@ -28,10 +27,6 @@ from pyswarm.client.connection import Json
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-service_argument = click.argument("service", shell_complete=complete_services)
-services_argument = click.argument(
-    "services", metavar="SERVICE [SERVICE...]", nargs=-1, required=True, shell_complete=complete_services
-)
 detach_option = click.option(
     "-d", "--detach", is_flag=True, help="Exit immediately instead of waiting for the service to converge."
 )

@@ -9,8 +9,8 @@ from pyswarm.cli.output.printing import aligned, print_text
 from pyswarm.cli.output.template import dump_json
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import parse_moment
+from pyswarm.cli.service.arguments import service_argument
 from pyswarm.cli.service.explain import explain_format_option
-from pyswarm.cli.service.flags import service_argument
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.formatting import seconds_of
 

@@ -10,7 +10,7 @@ from core.units import format_duration, format_size
 from pyswarm.cli.output.printing import inspect_each
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import inspect_format_option, pretty_option
-from pyswarm.cli.service.flags import services_argument
+from pyswarm.cli.service.arguments import services_argument
 from pyswarm.cli.service.networks import network_names
 from pyswarm.cli.service.routes import route_lines
 from pyswarm.cli.service.run_options import pretty_lines

@@ -10,7 +10,7 @@ from pyswarm.cli.output.task_list import print_tasks, task_flags
 from pyswarm.cli.output.template import Row
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import filters_of, listing_flags
-from pyswarm.cli.service.flags import services_argument
+from pyswarm.cli.service.arguments import services_argument
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.formatting import natural_sort_key, short_id, short_image_name
 from pyswarm.client.lookups import no_such_service, resolve_node

@@ -7,7 +7,8 @@ from pyswarm.cli.output.printing import remove_each
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command, for_each
 from pyswarm.cli.parsing.completion import complete_scale
-from pyswarm.cli.service.flags import detach_option, quiet_progress_option, service_argument, services_argument
+from pyswarm.cli.service.arguments import service_argument, services_argument
+from pyswarm.cli.service.flags import detach_option, quiet_progress_option
 from pyswarm.cli.service.waiting import follow_change
 from pyswarm.cli.service.workloads import check_scalable
 from pyswarm.client.connection import Client, Json, path_to

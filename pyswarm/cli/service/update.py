@@ -8,9 +8,10 @@ from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.output.progress import Console
 from pyswarm.cli.parsing.commands import command
 from pyswarm.cli.parsing.options import COMMAND, CONFIG_NAME, ENV, LABEL, MOUNT, NETWORK_NAME, PUBLISH, SECRET_NAME
+from pyswarm.cli.service.arguments import service_argument
 from pyswarm.cli.service.change import change_spec, unmatched_removals
 from pyswarm.cli.service.consent import offer_consent
-from pyswarm.cli.service.flags import service_argument, shared_flags
+from pyswarm.cli.service.flags import shared_flags
 from pyswarm.cli.service.lists import add_and_remove, update_lists
 from pyswarm.cli.service.networks import NETWORK, change_networks
 from pyswarm.cli.service.routes import ROUTE, ROUTE_KEY

@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import redirect_stdout
+from itertools import chain
 from typing import Any
 
 import click
@@ -25,16 +26,6 @@ from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.stack_images import Headers, image_of, registry_headers
 
 _READS_FILES = ("build", "no_cache", "pull", "files", "profiles", "env_files", "project_directory")
-_SOURCES = (
-    "resolve_image",
-    "project_paths",
-    "leave_data",
-    "build",
-    "no_cache",
-    "pull",
-    "builder",
-    "with_registry_auth",
-)
 
 
 @command(
@@ -50,13 +41,9 @@ _SOURCES = (
 @click.option("-u", "--user", help="User of the command, like USER or USER:GROUP (names or IDs).")
 @click.option("-w", "--workdir", help="Working directory in the container.")
 @click.option("--entrypoint", type=COMMAND, help="Overwrite the entry point, and drop the service's command.")
-@click.option(
-    "-T", "--no-tty", "--no-TTY", is_flag=True, help="Give the command no terminal, even if this one has one."
-)
+@click.option("-T", "--no-tty", "--no-TTY", is_flag=True, help="Give the command no terminal.")
 @click.option("--stack", help="The stack of SERVICE (default: the project's name).")
-@click.option(
-    "--rm", "-i", "-t", "--no-deps", is_flag=True, hidden=True, expose_value=False
-)  # the default, as in Compose
+@click.option("--rm", "-i", "-t", "--no-deps", is_flag=True, hidden=True, expose_value=False)  # Compose's, implied here
 @files_options
 @source_options
 @click.pass_obj
@@ -78,40 +65,28 @@ def run(client: Client, /, service: str, arguments: tuple[str, ...], **given: An
 
 def _find_spec(client: Client, service: str, given: Mapping[str, Any]) -> tuple[Json, Headers]:
     """Return the spec to run, and the headers with its registry credentials."""
-    specs = {
-        item["Spec"]["Name"]: item["Spec"] for item in client.get("/services", {"filters": {"label": {STACK: True}}})
-    }
-    stack = given["stack"] or (specs[service]["Labels"][STACK] if service in specs else _default_stack(service, given))
+    services = client.get("/services", {"filters": {"label": {STACK: True}}})
+    specs = {item["Spec"]["Name"]: item["Spec"] for item in services}
+    try:
+        stack = given["stack"] or (specs[service]["Labels"][STACK] if service in specs else default_stack(given))
+    except click.UsageError as error:
+        raise NotFound(f"no deployed service has the name {service}; with --stack, {error.message}") from None
     names = (service, service_name(stack, service))
+    options = DeployOptions(**{name: given[name] for name in DeployOptions._fields if name in given})
     if not any(given[flag] for flag in _READS_FILES):
         for spec in (specs[name] for name in names if name in specs and specs[name]["Labels"][STACK] == stack):
-            return spec, registry_headers(client, image_of(spec), given["with_registry_auth"], Console())
+            return spec, registry_headers(client, image_of(spec), options.with_registry_auth, Console())
         raise NotFound(f"the stack {stack} has no deployed service {service}: to run it from the files, add --build")
     source = read_stack(given, stack, wanted=names)
     for key in (key for key in source.services if service_name(stack, key) in names):
-        return spec_from_files(
-            client, source, key, DeployOptions(**{name: given[name] for name in _SOURCES}), Console()
-        )
+        return spec_from_files(client, source, key, options, Console())
     raise NotFound(f"the files of {stack} have no service {service}; they have {', '.join(source.services)}")
-
-
-def _default_stack(service: str, given: Mapping[str, Any]) -> str:
-    try:
-        return default_stack(given)
-    except click.UsageError as error:
-        raise NotFound(
-            f"no stack has a service {service}: write it like STACK_{service}, or with --stack, {error.message}"
-        ) from None
 
 
 def _override(container: Json, arguments: Sequence[str], given: Mapping[str, Any]) -> None:
     if given["entrypoint"] is not None:
         container |= {"Command": given["entrypoint"] or [""], "Args": []}
-    variables = [
-        *(container.get("Env") or ()),
-        *(text for file in given["env_from_file"] for text in file),
-        *given["env"],
-    ]
+    variables = chain(container.get("Env") or (), *given["env_from_file"], given["env"])
     container["Env"] = list({text.partition("=")[0]: text for text in variables}.values())
     values = {"Args": list(arguments), "User": given["user"], "Dir": given["workdir"]}
     container |= {key: value for key, value in values.items() if value}

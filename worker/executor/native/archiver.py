@@ -46,6 +46,8 @@ def main(root: str, method: str, path: str, *owner: str) -> None:
     except (OSError, tarfile.TarError, zlib.error, lzma.LZMAError, ValueError, OverflowError) as error:
         if has_responded:
             sys.exit(reason_of(error))
+        if isinstance(error, OSError) and method != "PUT":
+            error.filename = path
         print(json.dumps({"error": reason_of(error), "errno": getattr(error, "errno", errno.EINVAL)}))
 
 

@@ -15,6 +15,7 @@ from core.ids import new_id
 from core.logs import logger
 from core.model import Cluster
 from core.model.certificates import ACME, INTERNAL
+from core.model.traffic import RoutingStatus
 from core.ports import JOINING_OFFSET
 from core.progress import describe_log
 from identity.access import AccessInterceptor
@@ -33,6 +34,7 @@ from manager.certificates.issuer import Issuer
 from manager.certificates.issuing import IssuingLoop
 from manager.config import Bootstrap, ManagerConfig, timing_for
 from manager.control import Control, RoutedControl, add_control_to_server
+from manager.control.releases.controller import ReleaseSupervisor
 from manager.controllers import new_controllers
 from manager.dispatcher import Dispatcher, DispatcherServicer
 from manager.dispatcher.admission import SessionAdmission
@@ -92,6 +94,7 @@ class Manager:
                 unlock_key=key,
             ),
         )
+        self._clock = clock
         replicator = Replicator(self.store, self._raft, clock)
         self._replicator = replicator
         self.traffic = TrafficTable(self.store)
@@ -121,7 +124,10 @@ class Manager:
             self.store,
             replicator,
             clock,
-            lambda: new_controllers(new_id, self._dispatcher.is_suspect, self.traffic.totals, self._readings),
+            lambda: (
+                ReleaseSupervisor(new_id, self._routing_status),
+                *new_controllers(new_id, self._dispatcher.is_suspect, self.traffic.totals, self._readings),
+            ),
         )
         self._levels = LevelKeeper(self.store, replicator, self._raft)
         self._servers: list[grpc.aio.Server] = []
@@ -145,10 +151,11 @@ class Manager:
             invite=self._dispatcher.invite,
             router_images=self._router_images,
             autoscaling=self._readings.status,
-            routing=lambda service_ids: self.traffic.status(
-                service_ids, self._dispatcher.pending_routes(), clock.now()
-            ),
+            routing=self._routing_status,
         )
+
+    def _routing_status(self, service_ids: Sequence[str]) -> RoutingStatus:
+        return self.traffic.status(service_ids, self._dispatcher.pending_routes(), self._clock.now())
 
     @property
     def is_leader(self) -> bool:

@@ -891,6 +891,54 @@ class UpdateRouterRequest(_message.Message):
 Global___UpdateRouterRequest: _TypeAlias = UpdateRouterRequest  # noqa: Y015
 
 @_typing.final
+class SubmitReleaseRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REQUEST_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
+    request_id: _builtins.bytes
+    dry_run: _builtins.bool
+    @_builtins.property
+    def request(self) -> _model_pb2.ReleaseRequest: ...
+    def __init__(
+        self,
+        *,
+        request: _model_pb2.ReleaseRequest | None = ...,
+        request_id: _builtins.bytes = ...,
+        dry_run: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["request", b"request"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "request", b"request", "request_id", b"request_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SubmitReleaseRequest: _TypeAlias = SubmitReleaseRequest  # noqa: Y015
+
+@_typing.final
+class CancelReleaseRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STACK_FIELD_NUMBER: _builtins.int
+    BY_FIELD_NUMBER: _builtins.int
+    stack: _builtins.str
+    by: _builtins.str
+    def __init__(
+        self,
+        *,
+        stack: _builtins.str = ...,
+        by: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "stack", b"stack"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CancelReleaseRequest: _TypeAlias = CancelReleaseRequest  # noqa: Y015
+
+@_typing.final
 class InviteNodeRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -186,6 +186,16 @@ class ControlStub(object):
                 request_serializer=proto_dot_control__pb2.Empty.SerializeToString,
                 response_deserializer=proto_dot_control__pb2.Empty.FromString,
                 _registered_method=True)
+        self.SubmitRelease = channel.unary_unary(
+                '/pyswarm.v1.Control/SubmitRelease',
+                request_serializer=proto_dot_control__pb2.SubmitReleaseRequest.SerializeToString,
+                response_deserializer=proto_dot_model__pb2.ReleaseResult.FromString,
+                _registered_method=True)
+        self.CancelRelease = channel.unary_unary(
+                '/pyswarm.v1.Control/CancelRelease',
+                request_serializer=proto_dot_control__pb2.CancelReleaseRequest.SerializeToString,
+                response_deserializer=proto_dot_model__pb2.Release.FromString,
+                _registered_method=True)
         self.InviteNode = channel.unary_unary(
                 '/pyswarm.v1.Control/InviteNode',
                 request_serializer=proto_dot_control__pb2.InviteNodeRequest.SerializeToString,
@@ -382,6 +392,18 @@ class ControlServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SubmitRelease(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CancelRelease(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def InviteNode(self, request, context):
         """Sends an invitation to a node over its session.
         """
@@ -547,6 +569,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.CheckRouterImage,
                     request_deserializer=proto_dot_control__pb2.Empty.FromString,
                     response_serializer=proto_dot_control__pb2.Empty.SerializeToString,
+            ),
+            'SubmitRelease': grpc.unary_unary_rpc_method_handler(
+                    servicer.SubmitRelease,
+                    request_deserializer=proto_dot_control__pb2.SubmitReleaseRequest.FromString,
+                    response_serializer=proto_dot_model__pb2.ReleaseResult.SerializeToString,
+            ),
+            'CancelRelease': grpc.unary_unary_rpc_method_handler(
+                    servicer.CancelRelease,
+                    request_deserializer=proto_dot_control__pb2.CancelReleaseRequest.FromString,
+                    response_serializer=proto_dot_model__pb2.Release.SerializeToString,
             ),
             'InviteNode': grpc.unary_unary_rpc_method_handler(
                     servicer.InviteNode,
@@ -1369,6 +1401,60 @@ class Control(object):
             '/pyswarm.v1.Control/CheckRouterImage',
             proto_dot_control__pb2.Empty.SerializeToString,
             proto_dot_control__pb2.Empty.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SubmitRelease(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/SubmitRelease',
+            proto_dot_control__pb2.SubmitReleaseRequest.SerializeToString,
+            proto_dot_model__pb2.ReleaseResult.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CancelRelease(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pyswarm.v1.Control/CancelRelease',
+            proto_dot_control__pb2.CancelReleaseRequest.SerializeToString,
+            proto_dot_model__pb2.Release.FromString,
             options,
             channel_credentials,
             insecure,

@@ -67,6 +67,8 @@ class ControlStub:
     PruneImages: _grpc.UnaryUnaryMultiCallable[_control_pb2.PruneImagesRequest, _control_pb2.ImageList]
     UpdateRouter: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateRouterRequest, _control_pb2.Empty]
     CheckRouterImage: _grpc.UnaryUnaryMultiCallable[_control_pb2.Empty, _control_pb2.Empty]
+    SubmitRelease: _grpc.UnaryUnaryMultiCallable[_control_pb2.SubmitReleaseRequest, _model_pb2.ReleaseResult]
+    CancelRelease: _grpc.UnaryUnaryMultiCallable[_control_pb2.CancelReleaseRequest, _model_pb2.Release]
     InviteNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.InviteNodeRequest, _control_pb2.Empty]
     """Sends an invitation to a node over its session."""
     Logs: _grpc.UnaryStreamMultiCallable[_control_pb2.LogsRequest, _dispatcher_pb2.LogLine]
@@ -105,6 +107,8 @@ class ControlAsyncStub(ControlStub):
     PruneImages: _aio.UnaryUnaryMultiCallable[_control_pb2.PruneImagesRequest, _control_pb2.ImageList]  # type: ignore[assignment]
     UpdateRouter: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateRouterRequest, _control_pb2.Empty]  # type: ignore[assignment]
     CheckRouterImage: _aio.UnaryUnaryMultiCallable[_control_pb2.Empty, _control_pb2.Empty]  # type: ignore[assignment]
+    SubmitRelease: _aio.UnaryUnaryMultiCallable[_control_pb2.SubmitReleaseRequest, _model_pb2.ReleaseResult]  # type: ignore[assignment]
+    CancelRelease: _aio.UnaryUnaryMultiCallable[_control_pb2.CancelReleaseRequest, _model_pb2.Release]  # type: ignore[assignment]
     InviteNode: _aio.UnaryUnaryMultiCallable[_control_pb2.InviteNodeRequest, _control_pb2.Empty]  # type: ignore[assignment]
     """Sends an invitation to a node over its session."""
     Logs: _aio.UnaryStreamMultiCallable[_control_pb2.LogsRequest, _dispatcher_pb2.LogLine]  # type: ignore[assignment]
@@ -320,6 +324,20 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.Empty,
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.Empty, _abc.Awaitable[_control_pb2.Empty]]: ...
+
+    @_abc_1.abstractmethod
+    def SubmitRelease(
+        self,
+        request: _control_pb2.SubmitReleaseRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_model_pb2.ReleaseResult, _abc.Awaitable[_model_pb2.ReleaseResult]]: ...
+
+    @_abc_1.abstractmethod
+    def CancelRelease(
+        self,
+        request: _control_pb2.CancelReleaseRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_model_pb2.Release, _abc.Awaitable[_model_pb2.Release]]: ...
 
     @_abc_1.abstractmethod
     def InviteNode(

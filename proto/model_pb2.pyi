@@ -5714,6 +5714,26 @@ Global___WantedService: _TypeAlias = WantedService  # noqa: Y015
 class ReleaseRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class CredentialsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     STACK_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     SERVICES_FIELD_NUMBER: _builtins.int
@@ -5724,6 +5744,7 @@ class ReleaseRequest(_message.Message):
     IS_ROLLBACK_FIELD_NUMBER: _builtins.int
     ROLLBACK_TO_FIELD_NUMBER: _builtins.int
     RUN_JOBS_FIELD_NUMBER: _builtins.int
+    CREDENTIALS_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     prune: _builtins.bool
     is_rollback: _builtins.bool
@@ -5739,6 +5760,8 @@ class ReleaseRequest(_message.Message):
     def secrets(self) -> _containers.RepeatedCompositeFieldContainer[Global___SecretSpec]: ...
     @_builtins.property
     def configs(self) -> _containers.RepeatedCompositeFieldContainer[Global___ConfigSpec]: ...
+    @_builtins.property
+    def credentials(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
         self,
         *,
@@ -5752,10 +5775,11 @@ class ReleaseRequest(_message.Message):
         is_rollback: _builtins.bool = ...,
         rollback_to: _builtins.int = ...,
         run_jobs: _builtins.bool = ...,
+        credentials: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "is_rollback", b"is_rollback", "networks", b"networks", "options", b"options", "prune", b"prune", "rollback_to", b"rollback_to", "run_jobs", b"run_jobs", "secrets", b"secrets", "services", b"services", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "credentials", b"credentials", "is_rollback", b"is_rollback", "networks", b"networks", "options", b"options", "prune", b"prune", "rollback_to", b"rollback_to", "run_jobs", b"run_jobs", "secrets", b"secrets", "services", b"services", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -507,6 +507,7 @@ class Release:
     revert_cause: ReleaseCause | None = None
     """Why the revert has failed."""
     ended_at: int = 0
+    """Set when the specs are dropped. Until then, the last change of an ended release is its end."""
 
     @property
     def name(self) -> str:

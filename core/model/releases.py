@@ -1,5 +1,6 @@
 """The parts of a release, and the requests that make one. core.releases has the values of their codes."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from core.model.network import NetworkSpec
@@ -103,3 +104,5 @@ class ReleaseRequest:
     """A release's number; 0 for the state before the last change."""
     run_jobs: bool = False
     """Whether a rollback includes one-shot services."""
+    credentials: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The registries' credentials for a rollback, by the names of the services."""

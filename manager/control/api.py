@@ -16,6 +16,9 @@ from core.model import (
     NetworkSpec,
     Node,
     NodeSpec,
+    Release,
+    ReleaseRequest,
+    ReleaseResult,
     RouterSpec,
     SecretOrConfigKind,
     SecretOrConfigSpec,
@@ -215,6 +218,17 @@ class LeaderApi(Protocol):
 
         `restart` replaces the router's tasks. `renew_image` makes the default image again from the leader's HAProxy.
         """
+        ...
+
+    async def submit_release(self, request: ReleaseRequest, request_id: bytes, dry_run: bool = False) -> ReleaseResult:
+        """Check a whole deployment or rollback, and store it. Repeated calls with one `request_id` make one release.
+
+        Return after the services that wait for nothing have their specs. Raises ResourceExhausted for a large stack.
+        """
+        ...
+
+    async def cancel_release(self, stack: str, by: str = "") -> Release:
+        """Revert the stack's active release. Raises FailedPrecondition if there is none."""
         ...
 
     async def check_router_image(self) -> None:

@@ -63,6 +63,8 @@ class LeaderCalls:
     remove_image = LeaderCall(Api.remove_image, WRITE, pb.GetRequest, pb.Empty)
     prune_images = LeaderCall(Api.prune_images, WRITE, pb.PruneImagesRequest, pb.ImageList)
     update_router = LeaderCall(Api.update_router, WRITE, pb.UpdateRouterRequest, pb.Empty)
+    submit_release = LeaderCall(Api.submit_release, REPEATABLE, pb.SubmitReleaseRequest, model.ReleaseResult)
+    cancel_release = LeaderCall(Api.cancel_release, WRITE, pb.CancelReleaseRequest, model.Release)
     check_router_image = LeaderCall(Api.check_router_image, READ, pb.Empty, pb.Empty)
     invite_node = LeaderCall(Api.invite_node, READ, pb.InviteNodeRequest, pb.Empty)
 

@@ -4,12 +4,13 @@ import asyncio
 import hashlib
 import os
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import replace
+from functools import partial
 from typing import TypeVar
 
 from core.clock import Clock
-from core.errors import InvalidArgument, NotFound
+from core.errors import InvalidArgument, NotFound, PyswarmError
 from core.ids import ID_LENGTH, base36, new_id
 from core.images import KEY_BYTES
 from core.model import (
@@ -24,6 +25,9 @@ from core.model import (
     NetworkSpec,
     Node,
     NodeSpec,
+    Release,
+    ReleaseRequest,
+    ReleaseResult,
     Router,
     RouterSpec,
     Secret,
@@ -54,6 +58,7 @@ from manager.control.lookup import find_newest_task, find_node, find_service
 from manager.control.names import name_for
 from manager.control.port_errors import PortErrors
 from manager.control.references import versions_of
+from manager.control.releases import steps, submission
 from manager.control.routes import check_stack_routes
 from manager.control.validation import (
     validate_cluster_spec,
@@ -238,6 +243,36 @@ class Control:
 
     async def remove_service(self, ref: str, by: str = "") -> None:
         await self._replicator.update(lambda tx: services.remove_service(tx, ref, by))
+
+    async def submit_release(self, request: ReleaseRequest, request_id: bytes, dry_run: bool = False) -> ReleaseResult:
+        release_id, stack = _id_for(request_id), request.stack
+        await self.check_kind(Release)
+        if any(route_fields(item.spec.labels) for item in request.services):
+            await self.check_router_image()
+
+        def check(copy: Scratch) -> ReleaseResult:
+            if dry_run:
+                submission.assume_images(copy.tx, request, new_id)
+            return submission.check_release(copy.tx, release_id, request, new_id, copy.now)
+
+        result = await self._explain(check)
+        if dry_run:
+            return result
+        update, now = self._replicator.update, self._clock.now
+        stored = [
+            await update(partial(submission.store_file, spec=spec, ids=new_id, now=now()))
+            for spec in (submission.large_files(request) if self._store.get(Release, release_id) is None else ())
+        ]
+        result = await update(lambda tx: submission.submit_release(tx, release_id, request, new_id, now(), stored))
+        with suppress(PyswarmError):  # the release is stored, so the next leader continues it
+            while await update(lambda tx: steps.advance(tx, stack, new_id, self._routing, now(), may_expire=False)):
+                pass
+        return replace(
+            result, release=result.release and (self._store.get(Release, result.release.id) or result.release)
+        )
+
+    async def cancel_release(self, stack: str, by: str = "") -> Release:
+        return self._written(Release, await self._replicator.update(lambda tx: steps.cancel_release(tx, stack, by)))
 
     async def dry_run_service(self, spec: ServiceSpec) -> Explanation:
         service_id = new_id()

@@ -24,6 +24,7 @@ from core.words import pluralize
 from manager.certificates.secret_checks import uses_of
 from manager.control import objects
 from manager.control.references import refers, users_of, versions_of
+from manager.control.releases.superseding import note_change
 from manager.control.services import with_spec
 from manager.orchestrator.canary_status import store_update
 from manager.orchestrator.update_status import is_under_way
@@ -99,6 +100,7 @@ def add_version(
             return newest.id, True
         used += size
         store_update(tx, service, with_spec(service, _with_newest_version(service.spec, older, newest), None, by))
+        note_change(tx, service, tx.service(service.id), by)
     return newest.id, False
 
 

@@ -30,6 +30,7 @@ from manager.control.lookup import find_service
 from manager.control.networks import with_network_ids
 from manager.control.proxied_ports import check_proxied_ports
 from manager.control.references import check_references
+from manager.control.releases.superseding import note_change
 from manager.control.router import refuse_router, refuse_router_name
 from manager.control.routes import SpecChange, check_routes, with_route_ports
 from manager.control.sidecars import check_group, check_sidecar
@@ -37,7 +38,7 @@ from manager.orchestrator.canary_status import stop_canaries, store_update
 from manager.orchestrator.start_conditions import wait_reason
 from manager.orchestrator.update_status import HALTED, REQUESTED_ROLLBACK, is_unfinished, state_of
 from manager.paths.commands import check_limit
-from manager.routing.ports import own_ports
+from manager.routing.ports import own_ports, ports_of
 from manager.sidecars import changes_group, is_sidecar
 from manager.store import Transaction, View
 from manager.tasks import want
@@ -59,6 +60,12 @@ def create_service(
                 f"this request id was already used to create service {existing.spec.name}: use a new id"
             )
         return
+    add_service(tx, service_id, spec, now, by, with_stack)
+    note_change(tx, None, tx.service(service_id), by)
+
+
+def add_service(tx: Transaction, service_id: str, spec: ServiceSpec, now: int, by: str, with_stack: bool) -> None:
+    """Do the work of `create_service`. Releases call this function, because they do not supersede themselves."""
     refuse_router_name(spec.name)
     spec = with_kept_replicas(with_route_ports(with_network_ids(tx, spec)), None)
     _check_ports(tx, service_id, spec)
@@ -84,12 +91,15 @@ def update_service(
     if `spec` changes the name or the mode, or contains a port in use, an unknown secret or an unknown config.
     """
     service = _at_version(tx, service_id, version)
-    if spec.name != service.spec.name:
-        raise InvalidArgument("renaming services is not supported: create a new service, then remove this one")
-    if spec.mode is not service.spec.mode:
-        raise InvalidArgument("service mode change is not allowed: create a new service, then remove this one")
+    store_spec(tx, service, spec, now, by, with_stack)
+    note_change(tx, service, tx.service(service_id), by)
+
+
+def store_spec(tx: Transaction, service: Service, spec: ServiceSpec, now: int, by: str, with_stack: bool) -> None:
+    """Do the work of `update_service`."""
+    _check_identity(service, spec)
     spec = with_kept_replicas(with_route_ports(with_network_ids(tx, spec), service.spec), service.spec)
-    _check_ports(tx, service_id, spec)
+    _check_ports(tx, service.id, spec)
     check_fixed_addresses(tx, spec)
     check_proxied_ports(tx, spec, service)
     check_references(tx, spec)
@@ -100,8 +110,8 @@ def update_service(
         tx.update(updated_job(tx, service, with_spec(service, _with_labels_for_tasks(spec), None, by), now))
     elif spec != service.spec:
         store_update(tx, service, with_spec(service, _with_labels_for_tasks(spec), None, by))
-    elif state_of(service) in HALTED:
-        tx.update(replace(service, spec_version=service.spec_version + 1, update_status=None))
+    elif state_of(service) in HALTED or service.halted:
+        tx.update(replace(service, spec_version=service.spec_version + 1, update_status=None, halted=False))
     else:
         tx.update(service)
     check_routes(tx, [SpecChange(spec, service.spec)], now, with_stack)
@@ -117,10 +127,18 @@ def rollback_service(
     or route in use, an unknown secret or an unknown config.
     """
     service = _at_version(tx, service_id, version)
-    if (previous := service.previous_spec) is None:
+    if service.previous_spec is None:
         raise FailedPrecondition(f"service {service_id} does not have a previous spec")
+    restore_spec(tx, service, service.previous_spec, now, by, with_stack)
+    note_change(tx, service, tx.service(service_id), by)
+
+
+def restore_spec(tx: Transaction, service: Service, previous: ServiceSpec, now: int, by: str, with_stack: bool) -> None:
+    """Return to a spec that has run before, with the settings for rollbacks and without a canary."""
+    _check_identity(service, previous)
+    previous = _with_labels_for_tasks(previous)
     with_network_ids(tx, previous)  # raises NotFound if a network has been removed
-    _check_ports(tx, service_id, previous)
+    _check_ports(tx, service.id, previous)
     check_fixed_addresses(tx, previous)
     check_references(tx, previous)
     check_group(tx, previous)
@@ -163,6 +181,11 @@ def remove_service(tx: Transaction, ref: str, by: str = "") -> None:
     """Remove the service. The orchestrators remove its tasks."""
     service = find_service(tx, ref)
     refuse_router(service)
+    delete_service(tx, service, by)
+    note_change(tx, service, None, by)
+
+
+def delete_service(tx: Transaction, service: Service, by: str) -> None:
     tx.update(replace(service, changed_by=by))  # the Raft log entry of the deletion contains `changed_by`
     tx.delete(Service, service.id)
 
@@ -186,6 +209,13 @@ def _at_version(tx: Transaction, service_id: str, version: int) -> Service:
     return service
 
 
+def _check_identity(service: Service, spec: ServiceSpec) -> None:
+    if spec.name != service.spec.name:
+        raise InvalidArgument("renaming services is not supported: create a new service, then remove this one")
+    if spec.mode is not service.spec.mode:
+        raise InvalidArgument("service mode change is not allowed: create a new service, then remove this one")
+
+
 def _for_group_of(tx: Transaction, service: Service, spec: ServiceSpec) -> Service:
     """Remove the service's tasks if `spec` changes its group, because a task cannot do that. Return the service."""
     if not changes_group(service.spec, spec):
@@ -203,6 +233,7 @@ def with_spec(service: Service, spec: ServiceSpec, status: UpdateStatus | None, 
         previous_spec=service.spec,
         update_status=status,
         changed_by=by,
+        halted=False,
     )
 
 
@@ -212,29 +243,39 @@ def _with_labels_for_tasks(spec: ServiceSpec) -> ServiceSpec:
 
 
 def _check_ports(view: View, service_id: str, spec: ServiceSpec) -> None:
-    """Raise InvalidArgument for a published port that is in use.
+    """Raise InvalidArgument for a published port that is in use."""
+    wanted = _published(spec)
+    for number in own_ports(view) if ports_of(spec) else ():
+        if not wanted.is_free(Binding(Protocol.TCP, number)):
+            raise InvalidArgument(f"port '{number}' is used by pyswarm itself: publish another port")
+    for other, held in port_holders(view, spec, service_id):
+        kind = "an ingress port" if held.publish_mode is PublishMode.INGRESS else "a host-published port"
+        raise InvalidArgument(
+            f"port '{with_address(held.host_ip, held.published_port)}' is already in use by service "
+            f"'{other.spec.name}' ({other.id}) as {kind}"
+        )
+
+
+def port_holders(view: View, spec: ServiceSpec, service_id: str = "") -> Iterator[tuple[Service, PortConfig]]:
+    """Yield the other services that have a published port of `spec`, each with this port.
 
     Several services may publish the same port in host mode: the scheduler places their tasks on different nodes.
     """
-    ports = [port for port in (spec.endpoint.ports if spec.endpoint else ()) if port.published_port]
-    if not ports:
-        return
-    wanted = PortHolders[PublishMode]()
-    for port in ports:
-        wanted.add(port.binding, port.publish_mode)
-    for number in own_ports(view):
-        if not wanted.is_free(Binding(Protocol.TCP, number)):
-            raise InvalidArgument(f"port '{number}' is used by pyswarm itself: publish another port")
-    for other in view.services():
-        if other.id == service_id or is_router(other.spec.task):  # `check_routes` explains the router's ports
-            continue
-        for held in _ports_of(other):
-            if any(PublishMode.INGRESS in (mode, held.publish_mode) for mode in wanted.of(held.binding)):
-                kind = "an ingress port" if held.publish_mode is PublishMode.INGRESS else "a host-published port"
-                raise InvalidArgument(
-                    f"port '{with_address(held.host_ip, held.published_port)}' is already in use by service "
-                    f"'{other.spec.name}' ({other.id}) as {kind}"
-                )
+    wanted = _published(spec)
+    for other in view.services() if any(port.published_port for port in ports_of(spec)) else ():
+        is_same = other.id == service_id if service_id else other.spec.name == spec.name
+        if not is_same and not is_router(other.spec.task):  # `check_routes` explains the router's ports
+            for held in _ports_of(other):
+                if any(PublishMode.INGRESS in (mode, held.publish_mode) for mode in wanted.of(held.binding)):
+                    yield other, held
+
+
+def _published(spec: ServiceSpec) -> PortHolders[PublishMode]:
+    found = PortHolders[PublishMode]()
+    for port in ports_of(spec):
+        if port.published_port:
+            found.add(port.binding, port.publish_mode)
+    return found
 
 
 def _ports_of(service: Service) -> Iterator[PortConfig]:

@@ -20,6 +20,7 @@ from core.labels import STACK, STACK_RECORD
 from core.model import Image, Router, TaskSpec
 from manager.images.cache import cached_for
 from manager.images.holders import has_last_copy
+from manager.releases import pins
 from manager.store import View
 from manager.tasks import is_dead
 
@@ -82,6 +83,7 @@ def _uses(view: View) -> Iterator[tuple[str, str]]:
     for router in view.all(Router):
         if is_cluster_image(router.spec.image):
             yield without_tag(router.spec.image), "the router's settings"
+    yield from ((pin, f"release {release.number} of stack {release.stack}") for pin, release in pins(view))
     for config in view.configs():
         if config.spec.name.endswith(STACK_RECORD) and STACK in config.spec.labels:
             user = f"the rollback of stack {config.spec.labels[STACK]}"

@@ -134,7 +134,7 @@ class GlobalOrchestrator:
         elif not any(is_dirty(tx, task, service) for task in live):
             for task in live[1:]:
                 want(tx, task, TaskState.SHUTDOWN)
-            if not wanted and may_have(tx, node, service):
+            if not wanted and not service.halted and may_have(tx, node, service):
                 self._fill(tx, service, node_id, tasks, now)
 
     def _lacks_paths(self, tx: Transaction, service: Service, node: Node, live: Sequence[Task]) -> bool:

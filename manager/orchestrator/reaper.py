@@ -6,6 +6,7 @@ from dataclasses import replace
 from core.model import Cluster, Node, Service, Task, TaskState
 from manager.orchestrator.restart import policy_of
 from manager.orchestrator.update_status import is_unfinished
+from manager.releases import failed_task_id
 from manager.store import Event, EventKind, Transaction, slot_of
 from manager.tasks import in_order, is_dead, is_wanted, want
 from manager.worklist import Worklist
@@ -81,7 +82,8 @@ class Reaper:
         """Delete the slot's oldest ended tasks beyond the history limit.
 
         Keep the newest ended task until its replacement starts, because the restart delay is computed from both
-        tasks. Always keep it during an update, because it can show that the slot is already updated.
+        tasks. Always keep it during an update, because it can show that the slot is already updated. Also keep the
+        task that has made a release fail, for its log.
         """
         cluster, service = tx.cluster, tx.service(task.service_id)
         if cluster is None or service is None or cluster.spec.task_history_limit < 0:
@@ -100,7 +102,8 @@ class Reaper:
         # more of them would displace ended tasks that show the number of restarts.
         kept = max(limit - (min(others, 1) if attempts else others), needed)
         for other in ended[: max(0, len(ended) - kept)]:
-            tx.delete(Task, other.id)
+            if other.id != failed_task_id(tx, service):
+                tx.delete(Task, other.id)
 
 
 def _slot(tx: Transaction, task: Task) -> Sequence[Task]:

@@ -93,7 +93,7 @@ def replace_task(tx: Transaction, service: Service, task: Task, ids: IdSource, n
     The policy does not apply to a task with an outdated spec.
     """
     service = service_for(service, task)
-    allowed = is_dirty(tx, task, service) or may_replace(tx, service, task, now)
+    allowed = not service.halted and (is_dirty(tx, task, service) or may_replace(tx, service, task, now))
     want(tx, task, TaskState.SHUTDOWN)
     if allowed and not any(is_live(other) for other in neighbours(tx, task)):
         tx.create(successor(service, task, ids, now))
@@ -108,7 +108,7 @@ def move_if_needed(tx: Transaction, task: Task, ids: IdSource, now: int) -> None
 
 
 def is_filled(view: View, service: Service, tasks: Sequence[Task], now: int) -> bool:
-    if any(is_wanted(task) for task in tasks):
+    if service.halted or any(is_wanted(task) for task in tasks):
         return True
     last = newest(task for task in tasks if task.desired_state < TaskState.REMOVE)
     return last is not None and not is_dirty(view, last, service) and not may_replace(view, service, last, now)

@@ -55,7 +55,7 @@ def is_blocked(reason: str) -> bool:
 
 def _is_fulfilled(view: View, service: Service, condition: DependencyCondition) -> bool:
     if condition is DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY:
-        return _has_completed(view, service)
+        return has_completed(view, service)
     may_be_unhealthy = condition is DependencyCondition.SERVICE_STARTED
     return any(_runs(view, task, may_be_unhealthy) for task in view.tasks_of_service(service.id))
 
@@ -76,7 +76,7 @@ def _runs(view: View, task: Task, may_be_unhealthy: bool) -> bool:
     )
 
 
-def _has_completed(view: View, service: Service) -> bool:
+def has_completed(view: View, service: Service) -> bool:
     """Return whether a task of the service has ended with exit code 0. For a job, each slot needs such a task."""
     if not service.spec.mode.is_job:
         tasks = view.tasks_of_service(service.id)

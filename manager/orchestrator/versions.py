@@ -2,8 +2,9 @@
 
 from collections.abc import Iterable, Sequence
 
-from core.model import Config, ContainerSpec, Secret, SecretOrConfig, SecretOrConfigKey, Service, Task
+from core.model import Config, ContainerSpec, Release, Secret, SecretOrConfig, SecretOrConfigKey, Service, Task
 from core.model.secrets_and_configs import key_of, references_of
+from manager.releases import pins
 from manager.store import Event, EventKind, Transaction, View
 from manager.tasks import is_dead
 from manager.worklist import Worklist
@@ -54,6 +55,8 @@ class VersionReaper:
                 self._versions.add(key)
         elif not self._old:
             return
+        elif isinstance(item, Release):
+            self._versions.extend(sorted(self._old, key=lambda key: key[1]))
         elif isinstance(item, Service) and isinstance(event.old, Service):
             self._check_references(_containers(event.old))
         elif isinstance(item, Task) and (deleted or is_dead(item)):
@@ -65,10 +68,10 @@ class VersionReaper:
 
 
 def is_used(view: View, key: SecretOrConfigKey) -> bool:
-    """Return whether a service, its previous spec or an unfinished task refers to the secret or config."""
+    """Return whether a service, its previous spec, a release or an unfinished task refers to the secret or config."""
     if any(_refers_to(container, key) for service in view.services() for container in _containers(service)):
         return True
-    return any(
+    return any(pin == key[1] for pin, _ in pins(view)) or any(
         task.spec_version == version and not is_dead(task)
         for (service_id, version), spec in view.specs().items()
         if _refers_to(spec.container, key)

@@ -44,6 +44,7 @@ _LATE_MODULES = (
     "pyswarm.daemon.node.bootstrap",
     "pyswarm.daemon.node.recovery",
     "pyswarm.daemon.metrics.images",
+    "pyswarm.daemon.metrics.releases",
     "pyswarm.daemon.metrics.routes",
     "pyswarm.daemon.metrics.volumes",
     "pyswarm.daemon.metrics.workloads",

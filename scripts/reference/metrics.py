@@ -14,6 +14,7 @@ from pyswarm.daemon.metrics.certificates import certificate_metrics
 from pyswarm.daemon.metrics.cluster import LeaderCollector
 from pyswarm.daemon.metrics.containers import SampleCollector
 from pyswarm.daemon.metrics.images import image_metrics
+from pyswarm.daemon.metrics.releases import release_metric
 from pyswarm.daemon.metrics.routes import RouteCollector, TrafficCollector
 from pyswarm.daemon.metrics.server import NodeCollector
 from pyswarm.daemon.metrics.workloads import WorkloadCollector
@@ -51,6 +52,9 @@ def blocks() -> Iterator[str]:
     yield "## Volumes"
     yield "Every manager serves these metrics. Those of backups and standby copies need a schedule."
     yield _table([*map(volumes.family, volumes.HELP), volumes.path_metric(Store())])
+    yield "## Releases"
+    yield "Every manager serves this metric."
+    yield _table([release_metric(Store())])
     yield "## Images"
     yield "Every manager serves these metrics of the images that the cluster stores."
     yield _table(image_metrics(Store()))

@@ -13,6 +13,7 @@ from core.model import NodeState, ServiceSpec, TaskState, UpdateOrder, UpdateSta
 from core.volumes import Policy
 from manager.allocator.ports import PortTable
 from manager.control import secrets_and_configs, services
+from manager.control.releases import planning, progress, steps
 from manager.dispatcher.assignments import NodeSecretsAndConfigs
 from manager.dispatcher.reports import record_statuses
 from manager.orchestrator import (
@@ -37,6 +38,7 @@ from manager.tasks import successor, want
 from manager.volumes import homes, orders, placement, transfers
 from tests.support import small_cluster
 from tests.support.cluster_sim.disk import Disk
+from tests.support.cluster_sim.release_run import ReleaseSimulation
 from tests.support.cluster_sim.run import FAILURE_SECONDS, Simulation, run_seed
 from tests.support.cluster_sim.volume_run import VolumeSimulation
 from worker.volumes import rules
@@ -380,6 +382,42 @@ def test_simulation_with_volumes_detects_broken_rule(
 ) -> None:
     break_rule(monkeypatch)
     check_detection(VolumeSimulation, seed, caught)
+
+
+def updates_without_waiting(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(progress.Judge, "_waits_by_itself", lambda self, spec: True)
+
+
+def migrations_at_each_deployment(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(planning, "has_completed", lambda view, service: False)
+    patch.setattr(steps, "_must_run_again", lambda view, service, spec: not spec.mode.is_job)
+
+
+def endless_releases(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(steps, "_finish", lambda tx, release: None)
+    patch.setattr(steps, "_expired", lambda release, verdicts, now: None)
+
+
+def incomplete_reverts(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(progress, "needs_revert", lambda release, member, service: False)
+
+
+RELEASE_RULES = [
+    (updates_without_waiting, "starts before migration"),
+    (migrations_at_each_deployment, "runs again after it has succeeded"),
+    (endless_releases, "a release does not end"),
+    (incomplete_reverts, "is reverted, but .* has another spec"),
+]
+
+
+@pytest.mark.parametrize(("break_rule", "caught"), RELEASE_RULES)
+def test_simulation_with_releases_detects_broken_rule(
+    break_rule: Patch, caught: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    break_rule(monkeypatch)
+    with pytest.raises(AssertionError, match=caught):  # noqa: PT012
+        for seed in range(MOST_SEEDS):
+            ReleaseSimulation(seed).run()
 
 
 def check_detection(kind: type[Simulation], seed: int, caught: str) -> None:

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import replace
 from time import time_ns
 
-from core.clock import SECOND
+from core.clock import MILLISECOND, SECOND
 from core.ids import new_id
 from core.model import (
     Cluster,
@@ -25,6 +25,7 @@ from core.model import (
     NodeStatus,
     Platform,
     Plugin,
+    Release,
     Resources,
     Role,
     Service,
@@ -34,11 +35,13 @@ from core.model import (
     TaskState,
     TaskStatus,
 )
+from core.model.traffic import NO_REPORTS
 from core.volumes import SHORTEST_INTERVAL
 from identity.certificates import root_fingerprint
 from manager.autoscaler.controller import Autoscaler
 from manager.ca import signing
 from manager.control import Control
+from manager.control.releases.controller import LEADER_GRACE, ReleaseSupervisor
 from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
 from manager.images.holders import copying
@@ -204,6 +207,20 @@ class _VolumesWithShortTimer(VolumeKeeper):
         return wake_up if wake_up is not None and wake_up <= now + SHORTEST_INTERVAL else None
 
 
+class _ReleasesWithShortTimer(ReleaseSupervisor):
+    """Advances the clock only for half a minute after a change of a release or service. A release can wait for ever."""
+
+    def start(self, tx: Transaction, now: int) -> int | None:
+        self._until = now
+        return super().start(tx, now - LEADER_GRACE)
+
+    def step(self, tx: Transaction, events: Sequence[Event], now: int) -> int | None:
+        if any(isinstance(event.object, Release | Service) for event in events):
+            self._until = now + 30 * SECOND
+        wake_up = super().step(tx, events, now)
+        return wake_up if wake_up is not None and wake_up <= max(self._until, now + MILLISECOND) else None
+
+
 class _Settling(LoneConsensus):
     """Commits a change, then runs the controllers until no work is left. Advances the clock to each wake-up time."""
 
@@ -217,7 +234,8 @@ class _Settling(LoneConsensus):
         controllers = (canaries if isinstance(item, CanarySupervisor) else item for item in usual)
         controllers = (_CronWithoutTimer(lambda _: False) if isinstance(c, CronScheduler) else c for c in controllers)
         controllers = (_VolumesWithShortTimer(new_id) if isinstance(c, VolumeKeeper) else c for c in controllers)
-        self._runner = ControllerRunner([*controllers, _ImageKeeperWithoutTimer(), agents])
+        releases = _ReleasesWithShortTimer(new_id, lambda _: NO_REPORTS)
+        self._runner = ControllerRunner([releases, *controllers, _ImageKeeperWithoutTimer(), agents])
         self._wake_up: int | None = None
         self._events: list[Event] = []
         store.watch(self._take)

@@ -27,8 +27,10 @@ from core.model import (
     TaskStatus,
     UpdateOrder,
 )
+from core.model.traffic import NO_REPORTS
 from manager.autoscaler.readings import Readings
 from manager.control import services
+from manager.control.releases.controller import ReleaseSupervisor
 from manager.controller_runner import ControllerRunner
 from manager.controllers import new_controllers
 from manager.dispatcher.reports import record_statuses
@@ -67,9 +69,9 @@ class SmallCluster:
         self.traffic: dict[str, ServiceTraffic] = defaultdict(ServiceTraffic)
         """The sums of each service's requests, which the routers have reported to this leader."""
         self.readings = Readings()
-        self._runner = ControllerRunner(
-            new_controllers(self.new_id, self.suspects.__contains__, self.traffic.__getitem__, self.readings)
-        )
+        self.routing = NO_REPORTS
+        controllers = new_controllers(self.new_id, self.suspects.__contains__, self.traffic.__getitem__, self.readings)
+        self._runner = ControllerRunner([ReleaseSupervisor(self.new_id, lambda ids: self.routing), *controllers])
         self._events: list[Event] = []
         self._wake_up: int | None = self.now
 

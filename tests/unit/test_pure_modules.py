@@ -17,7 +17,7 @@ PURE_MODULES = {
     "ingress/kernel": "ages rules",
     "ingress/relay": "balance proxy_protocol",
     "ingress/dns": "table wire",
-    "manager": "controller_runner encryption ingress_network path_access version_skew",
+    "manager": "controller_runner encryption ingress_network path_access releases version_skew",
     "manager/allocator": "*",
     "manager/autoscaler": "controller decision readings",
     "manager/attachments": "changes",
@@ -25,6 +25,7 @@ PURE_MODULES = {
     "manager/control": "address_warnings canaries explain filters fixed_addresses"
     " autoscaling engine_checks jobs kinds lookup networks nodes objects port_errors proxied_ports"
     " references router secrets_and_configs services",
+    "manager/control/releases": "*",
     "manager/control/validation": "*",
     "manager/diagnosis": "*",
     "manager/dispatcher": "assignments images inbox info nodes reports volumes",

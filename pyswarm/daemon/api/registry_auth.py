@@ -1,7 +1,5 @@
 """X-Registry-Auth: the credentials with which nodes pull a service's image. API responses must not contain them."""
 
-import base64
-import json
 from dataclasses import replace
 
 from aiohttp import web
@@ -9,8 +7,7 @@ from aiohttp import web
 from core.errors import FailedPrecondition, InvalidArgument
 from core.images import registry_of
 from core.model import Service, ServiceSpec
-
-_HEADER = "X-Registry-Auth"
+from pyswarm.daemon.wire.registry_auth import HEADER, checked_credentials
 
 
 def with_credentials(spec: ServiceSpec, request: web.Request, current: Service | None = None) -> ServiceSpec:
@@ -25,7 +22,7 @@ def with_credentials(spec: ServiceSpec, request: web.Request, current: Service |
     source = request.query.get("registryAuthFrom", "")
     if source not in ("", "spec", "previous-spec"):
         raise InvalidArgument(f"invalid registryAuthFrom {source!r}: use spec or previous-spec")
-    credentials = _checked(request.headers.get(_HEADER, ""))
+    credentials = checked_credentials(request.headers.get(HEADER, ""))
     if not credentials and current is not None:
         former = current.previous_spec if source == "previous-spec" else current.spec
         if former is None:
@@ -36,14 +33,3 @@ def with_credentials(spec: ServiceSpec, request: web.Request, current: Service |
         return spec
     container = replace(spec.task.container, registry_auth=credentials)
     return replace(spec, task=replace(spec.task, container=container))
-
-
-def _checked(header: str) -> str:
-    """Return the header if it is valid. The error must not contain the header's content."""
-    try:
-        credentials = json.loads(base64.b64decode(header, altchars=b"-_", validate=True)) if header else {}
-    except (ValueError, RecursionError):
-        credentials = None
-    if not isinstance(credentials, dict):
-        raise InvalidArgument(f"{_HEADER} is not base64 of a JSON object")
-    return header

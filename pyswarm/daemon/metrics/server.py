@@ -183,10 +183,12 @@ class NodeCollector(Collector):
         from pyswarm.daemon.metrics.certificates import certificate_metrics
         from pyswarm.daemon.metrics.cluster import total_metrics
         from pyswarm.daemon.metrics.images import image_metrics
+        from pyswarm.daemon.metrics.releases import release_metric
         from pyswarm.daemon.metrics.volumes import path_metric, volume_metrics
 
         yield from total_metrics(manager.store)
         yield from volume_metrics(manager.store, time.time_ns())
         yield path_metric(manager.store)
         yield from image_metrics(manager.store)
+        yield release_metric(manager.store)
         yield from certificate_metrics(manager.store, time.time_ns())

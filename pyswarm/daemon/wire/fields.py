@@ -133,6 +133,9 @@ class Fields:
             if key.lower() not in allowed and (value is not None if even_zero else not is_zero(value)):
                 raise InvalidArgument(f"{self.name(key)} is not a key of this request: check its spelling")
 
+    def value(self, key: str) -> object:
+        return self._take(key)
+
     def items(self, key: str) -> list[object]:
         return _list(self._take(key), self.name(key))
 

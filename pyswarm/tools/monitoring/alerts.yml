@@ -210,6 +210,14 @@ groups:
         annotations:
           summary: "the certificate {{ $labels.certificate }} is not issued or renewed; `pyswarm cert ls` shows why"
 
+      - alert: SwarmReleaseFailed
+        # `min` ignores a manager that is cut off and has not seen the next release.
+        expr: min by (stack, state) (swarm_stack_release_state{state=~"failed|reverted"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the last release of {{ $labels.stack }} has the state {{ $labels.state }}; `pyswarm stack releases {{ $labels.stack }}` shows why"
+
       - alert: SwarmCronJobFailed
         expr: min by (service_name, stack) (min_over_time(swarm_cron_last_run_failed[2m])) == 1
         labels: {severity: warning}

@@ -67,7 +67,7 @@ async def create(request: web.Request) -> web.Response:
     spec = with_credentials(read_service_spec(await read_body(request)), request)
     service = await rpc(cluster.create_service(spec, new_request_id(), author(request), _is_with_stack(request)))
     log_change(request, service.spec.name, "create")
-    warnings = [*_warnings(request, spec, None, service), *_socket_notes(spec)]
+    warnings = warnings_about(request, spec, None, service)
     return json_response({"ID": service.id, **omit_zero(Warnings=warnings)}, status=201)
 
 
@@ -100,9 +100,7 @@ async def update(request: web.Request) -> web.Response:
         spec = with_credentials(spec, request, current)
         service = await rpc(cluster.update_service(current.id, wanted, spec, author(request), _is_with_stack(request)))
         log_change(request, current.spec.name, "update")
-        known = _socket_notes(current.spec)
-        warnings = _warnings(request, spec, current, service)
-        warnings += [note for note in _socket_notes(spec) if note not in known]
+        warnings = warnings_about(request, spec, current, service)
     return json_response({"Warnings": warnings or None})
 
 
@@ -133,7 +131,7 @@ def _with_omitted_fields(request: web.Request, spec: ServiceSpec, body: object, 
     return with_own_fields(spec, current, {network.id: network.spec.name for network in networks if network})
 
 
-def _warnings(request: web.Request, spec: ServiceSpec, before: Service | None, after: Service) -> list[str]:
+def warnings_about(request: web.Request, spec: ServiceSpec, before: Service | None, after: Service) -> list[str]:
     """Return the warnings about a stored spec. There is no read barrier, whose failure would hide the success."""
     view = request.app[NODE].view()
     of_cluster = (
@@ -147,7 +145,9 @@ def _warnings(request: web.Request, spec: ServiceSpec, before: Service | None, a
         else ()
     )
     texts = (*of_cluster, *bypass_warnings(spec), *unlikely_values(spec), *autoscale_warnings(spec, before, after))
-    return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in texts)]
+    known = _socket_notes(before.spec) if before is not None else ()
+    notes = (note for note in _socket_notes(spec) if note not in known)
+    return [*warnings_on(spec.task), *(f"WARNING: {text}" for text in texts), *notes]
 
 
 def _socket_notes(spec: ServiceSpec) -> list[str]:

@@ -72,6 +72,14 @@ def of_autoscaled(name, least, replicas, load):
 
 
 SERIES = {
+    **{
+        f'swarm_stack_release_state{{stack="{stack}",state="{state}",instance="m2"}}': values
+        for stack, state, values in (
+            ("blog", "reverted", "0x10 1x60"),
+            ("blog", "failed", "0x70"),
+            ("shop", "succeeded", "1x70"),
+        )
+    },
     **of_workload("blog_dump", cron_last_run_failed=(0, 1), cron_overdue=(0, 1), cron_overlaps=(0, 3)),
     **of_workload("blog_slow_once", cron_last_run_failed=(0, 0), cron_overdue=(0, 0), cron_overlaps=(0, 1)),
     **of_workload("blog_paused", cron_paused=(0, 1), cron_overlaps=(0, 3)),
@@ -141,6 +149,12 @@ WEB, EXPLAIN = {"service_name": "blog_web", "stack": "blog"}, "`pyswarm service 
 DISCONNECTED = "has no connection to a manager; see `pyswarm info` there"
 DUMP, WHY = WEB | {"service_name": "blog_dump"}, "`pyswarm service explain blog_dump`"
 LASTING = {
+    "SwarmReleaseFailed": {
+        "the last release of blog has the state reverted; `pyswarm stack releases blog` shows why": {
+            "stack": "blog",
+            "state": "reverted",
+        }
+    },
     "SwarmCronJobFailed": {f"the last run of blog_dump has failed; {WHY} shows why": DUMP},
     "SwarmCronJobOverdue": {f"blog_dump has not run at its scheduled time; {WHY} shows why": DUMP},
     "SwarmCronJobNeverEnds": {f"no run of blog_dump has ended during 3 scheduled times; see {WHY}": DUMP},

@@ -1,0 +1,223 @@
+"""Turns a request into a release: compares the wanted specs with the stack's services. Changes nothing."""
+
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import NamedTuple
+
+from core.autoscale import with_kept_replicas
+from core.cron import valid_cron
+from core.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, ServiceRefused
+from core.images import images_of, registry_of
+from core.labels import STACK
+from core.model import DependencyCondition, Release, ReleasedService, ReleaseRequest, Service, ServiceSpec
+from core.model.secrets_and_configs import R, key_of, name_of, noun_of, references_of, referring_to
+from core.releases import Action, State
+from core.sidecars import valid_sidecar
+from manager.control.networks import with_network_ids
+from manager.control.releases.one_shots import ran_to_completion
+from manager.control.releases.order import in_order
+from manager.control.routes import with_route_ports
+from manager.control.validation import validate_service_spec
+from manager.images.catalog import with_pinned_image
+from manager.orchestrator.start_conditions import has_completed
+from manager.orchestrator.update_status import HALTED, state_of
+from manager.releases import (
+    Specs,
+    changed_services,
+    count_of,
+    is_same_spec,
+    last_change,
+    packed,
+    releases_of,
+    restorable,
+    services_of,
+    unpacked,
+)
+from manager.store import View
+
+
+class _Goal(NamedTuple):
+    specs: Mapping[str, ServiceSpec]
+    """The services that the request names."""
+    removed: Collection[str]
+
+
+def plan_release(view: View, request: ReleaseRequest) -> Release:
+    """Return the release for a request, without an id. The request's networks, secrets and configs must exist."""
+    releases, services = releases_of(view, request.stack), services_of(view, request.stack)
+    goal = _goal_of_rollback(view, request, services) if request.is_rollback else _goal(view, request, services)
+    current = {name: service.spec for name, service in services.items()}
+    wanted = {name: spec for name, spec in (current | dict(goal.specs)).items() if name not in goal.removed}
+    inherited = _inherited(releases[0], services) if releases else {}
+    one_shots = _one_shots(wanted.values()) | (_one_shots(current.values()) - wanted.keys())
+    after = {item.spec.name: item.after for item in request.services}
+    changed, kept, earlier = [], [], {}
+    for name in sorted({*wanted, *current, *inherited}):
+        service, is_one_shot = services.get(name), name in one_shots
+        had_completed = service is not None and ran_to_completion(view, service)
+        action = _action(view, wanted.get(name), service, is_one_shot, name in goal.specs)
+        if request.is_rollback and not request.run_jobs and (is_one_shot or had_completed):
+            action = {Action.CREATE: Action.SKIP, Action.UPDATE: Action.SKIP, Action.RUN: Action.KEEP}.get(
+                action, action
+            )
+        former = current.get(name) if is_one_shot or had_completed else inherited.get(name, current.get(name))
+        if action in (Action.KEEP, Action.SKIP) and service is not None:
+            wanted[name] = service.spec
+        elif action == Action.SKIP:
+            del wanted[name]
+        if action == Action.KEEP and not is_same_spec(former, wanted.get(name)):
+            action = Action.REMOVE if service is None else Action.RUN
+        member = ReleasedService(
+            name, action, is_one_shot, had_completed, replicas=count_of(current[name]) if service else None
+        )
+        if action not in (Action.KEEP, Action.SKIP):
+            changed.append(replace(member, after=after.get(name, ())))
+            earlier.update({name: former} if former is not None else {})
+        elif name in wanted or action == Action.SKIP:
+            kept.append(member)
+    return Release(
+        stack=request.stack,
+        number=releases[0].number + 1 if releases else 1,
+        options=request.options,
+        services=(*in_order(view, changed, wanted, request.options.is_ordered), *kept),
+        specs=packed(Specs(wanted, earlier)),
+        has_specs=True,
+        pins=_pins(wanted.values()),
+        earlier_pins=_pins(earlier.values()),
+        is_rollback=request.is_rollback,
+        rollback_to=request.rollback_to,
+        previous=next((item.number for item in releases if item.state == State.SUCCEEDED), 0),
+    )
+
+
+@contextmanager
+def about_service(name: str) -> Iterator[None]:
+    """Turn a refusal into ServiceRefused, which names the service."""
+    try:
+        yield
+    except ServiceRefused:
+        raise
+    except (InvalidArgument, NotFound, AlreadyExists, FailedPrecondition) as error:
+        raise ServiceRefused(name, error.message.removeprefix(f"service {name}: ")) from None
+
+
+def with_credentials(spec: ServiceSpec, credentials: str = "", current: ServiceSpec | None = None) -> ServiceSpec:
+    """Return `spec` with the given credentials, else those of `current` for the same registry, else its own."""
+    own = spec.task.container
+    if current is not None and registry_of(own.image) == registry_of(current.task.container.image):
+        credentials = credentials or current.task.container.registry_auth
+    return replace(
+        spec, task=replace(spec.task, container=replace(own, registry_auth=credentials or own.registry_auth))
+    )
+
+
+def _action(view: View, spec: ServiceSpec | None, service: Service | None, is_one_shot: bool, is_named: bool) -> Action:
+    if spec is None:
+        return Action.KEEP if service is None else Action.REMOVE
+    if service is None:
+        return Action.CREATE
+    has_new_credentials = spec.task.container.registry_auth != service.spec.task.container.registry_auth
+    if has_new_credentials or not is_same_spec(spec, service.spec):
+        return Action.UPDATE
+    is_due = spec.mode.is_job or not has_completed(view, service) if is_one_shot else state_of(service) in HALTED
+    return Action.RUN if is_named and is_due else Action.KEEP
+
+
+def _one_shots(specs: Collection[ServiceSpec]) -> set[str]:
+    """Return the names of the jobs without a schedule, and of the services whose completion another one awaits."""
+    awaited = {
+        item.service
+        for spec in specs
+        for item in spec.depends_on
+        if item.condition is DependencyCondition.SERVICE_COMPLETED_SUCCESSFULLY
+    }
+    return {
+        spec.name
+        for spec in specs
+        if (spec.mode.is_job or spec.name in awaited) and not (valid_cron(spec.labels) or valid_sidecar(spec.labels))
+    }
+
+
+def _inherited(last: Release, services: Mapping[str, Service]) -> dict[str, ServiceSpec | None]:
+    """Return the earlier specs of a release that has not reached a good state, except for what users have changed."""
+    if last.state in (State.SUCCEEDED, State.REVERTED):
+        return {}
+    return {
+        member.name: unpacked(last.specs).earlier.get(member.name)
+        for member in changed_services(last)
+        if (services[member.name].release is not None if member.name in services else member.action == Action.REMOVE)
+    }
+
+
+def _goal(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> _Goal:
+    specs: dict[str, ServiceSpec] = {}
+    for spec in (item.spec for item in request.services):
+        with about_service(spec.name):
+            if spec.name in specs:
+                raise InvalidArgument("the request has this service twice")
+            if spec.labels.get(STACK) != request.stack:
+                raise InvalidArgument(f"a service of this stack needs the label {STACK}={request.stack}")
+            specs[spec.name] = _as_stored(view, spec, services.get(spec.name))
+    return _Goal(specs, services.keys() - specs.keys() if request.prune else ())
+
+
+def _as_stored(view: View, spec: ServiceSpec, service: Service | None) -> ServiceSpec:
+    """Return `spec` with ids, digests and the values that an update keeps."""
+    own, current = spec.task.container, service.spec if service else None
+    secrets, configs = (_with_id(view, item) for item in own.secrets), (_with_id(view, item) for item in own.configs)
+    container = replace(own, secrets=tuple(secrets), configs=tuple(configs))
+    spec = replace(spec, task=replace(spec.task, container=container))
+    validate_service_spec(spec)
+    spec = with_kept_replicas(with_route_ports(with_network_ids(view, with_pinned_image(view, spec)), current), current)
+    if current is not None and spec.mode is current.mode and valid_sidecar(spec.labels):
+        # Clients see the numbers of the main service.
+        numbers = {key: getattr(current, key) for key in ("replicas", "total_completions", "max_concurrent")}
+        spec = replace(spec, **numbers)
+    return with_credentials(spec, own.registry_auth, current)
+
+
+def _with_id(view: View, reference: R) -> R:
+    kind, name = key_of(reference)[0], name_of(reference)
+    if (found := view.named(kind, name)) is None:
+        raise InvalidArgument(f"{noun_of(kind)} not found: {name}")
+    return referring_to(reference, found.id)
+
+
+def _goal_of_rollback(view: View, request: ReleaseRequest, services: Mapping[str, Service]) -> _Goal:
+    stack, number = request.stack, request.rollback_to
+    releases = releases_of(view, stack)
+    if not services:
+        raise NotFound(f"nothing found in stack: {stack}")
+    if number:
+        target = next((item for item in releases if item.number == number), None)
+        if target is None:
+            raise NotFound(f"stack {stack} has no release {number}: see `pyswarm stack releases {stack}`")
+        if target not in (kept := restorable(view, releases)):
+            reason = "its specs are no longer kept" if target.state == State.SUCCEEDED else "it has not succeeded"
+            others = f"choose {', '.join(str(item.number) for item in kept)}"
+            advice = others if kept else "to keep future releases, run `pyswarm update --release-history 5`"
+            raise FailedPrecondition(f"release {number} of {stack} cannot be restored, because {reason}: {advice}")
+        specs = unpacked(target.specs).wanted
+        removed = services.keys() - specs.keys()
+    else:
+        last = last_change(releases) or Release()
+        names, (wanted, earlier) = [member.name for member in changed_services(last)], unpacked(last.specs)
+        source = wanted if last.is_rollback and last.state != State.SUCCEEDED else earlier  # try the rollback again
+        specs = {name: source[name] for name in names if name in source}
+        removed = {name for name in names if name not in source}
+        if not names or not (specs or services.keys() - removed):
+            raise FailedPrecondition(
+                f"no earlier state of {stack} is stored: the stack has not changed since `pyswarm stack deploy` "
+                "created it"
+            )
+    current = {name: service.spec for name, service in services.items()}
+    given = request.credentials
+    return _Goal(
+        {name: with_credentials(specs[name], given.get(name, ""), current.get(name)) for name in specs}, removed
+    )
+
+
+def _pins(specs: Collection[ServiceSpec]) -> tuple[str, ...]:
+    files = (key_of(item)[1] for spec in specs for item in references_of(spec.task.container))
+    return tuple(sorted({*files, *(image for spec in specs for image in images_of(spec.task))}))

@@ -1,0 +1,42 @@
+"""Ends a release because another release, or a user, changes its services."""
+
+from dataclasses import replace
+
+from core.labels import STACK
+from core.model import Release, ReleaseCause, Service, ServiceSpec
+from core.releases import Cause, State
+from manager.orchestrator.update_status import HALTED, state_of
+from manager.releases import active_release, changed_services, has_same_settings
+from manager.store import Transaction
+
+
+def supersede(tx: Transaction, release: Release, cause: ReleaseCause) -> None:
+    """End an active release without a revert. One that has failed before keeps its cause."""
+    tx.change(release, state=State.SUPERSEDED, cause=release.cause or cause, revert_cause=release.cause and cause)
+
+
+def note_change(tx: Transaction, before: Service | None, after: Service | None, by: str) -> None:
+    """End the active release if a user has just changed one of its services in `tx`.
+
+    Scaling is no such change, and leaves the release's update as it is.
+    """
+    service = after or before
+    assert service is not None
+    release, name = active_release(tx, service.spec.labels.get(STACK, "")), service.spec.name
+    if before and after and before.job_status == after.job_status and has_same_settings(before.spec, after.spec):
+        is_released = release is not None and before.release is not None and before.release.id == release.id
+        if is_released and before.canary is None and state_of(before) not in HALTED:
+            tx.change(after, update_status=before.update_status, previous_spec=_scaled(before, after))
+        return
+    if after is not None and after.release is not None:
+        tx.change(after, release=None)
+    members = () if release is None else release.services if after is None else changed_services(release)
+    if release is not None and any(member.name == name for member in members):
+        message = f"{by or 'a user'} has {'changed' if after else 'removed'} the service"
+        supersede(tx, release, ReleaseCause(Cause.CHANGED, message, name))
+
+
+def _scaled(before: Service, after: Service) -> ServiceSpec | None:
+    """Return the previous spec of `before`, with the count of `after` if that has changed."""
+    previous, replicas = before.previous_spec, after.spec.replicas
+    return replace(previous, replicas=replicas) if previous and replicas != before.spec.replicas else previous

@@ -1,0 +1,136 @@
+"""Releases: deployments and rollbacks of whole stacks, which the leader carries out."""
+
+import asyncio
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from aiohttp import web
+
+from core.errors import NotFound
+from core.model import Release, ReleaseRequest, Service
+from core.releases import Outcome, Progress, State
+from core.units import format_size
+from manager.control.releases.progress import Judge, Verdict
+from manager.diagnosis import Finding, in_order, of_task
+from manager.releases import changed_services, differing_services, releases_of, restorable, services_of, unpacked
+from manager.store import View
+from pyswarm.common.http import json_response, parse_json
+from pyswarm.daemon.api.author import author
+from pyswarm.daemon.api.handlers.services import warnings_about
+from pyswarm.daemon.api.node_diagnostics import with_diagnostics
+from pyswarm.daemon.api.route_status import routing_of
+from pyswarm.daemon.http.audit import log_change
+from pyswarm.daemon.http.errors import ApiError
+from pyswarm.daemon.http.request import NODE, control, flag, new_request_id
+from pyswarm.daemon.wire.explanation import show_findings
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.json_types import Json, omit_zero
+from pyswarm.daemon.wire.releases import read_deployment, read_rollback, show_object, show_release
+
+_MAX_BODY = 16 << 20
+"""In bytes. A request of this size still fits into a call to the leader."""
+
+
+async def deploy(request: web.Request) -> web.Response:
+    """Check a whole stack, and store it as a release, which the leader then carries out. `dryRun` stores nothing.
+
+    The body has the `Services`, each with its `Spec`, and the `Networks`, `Secrets` and `Configs`. The response has
+    the `Outcome` (`created`, `joined` or `unchanged`) and the `Release`. A stack that is too large gets the status 413.
+    """
+    return await _submit(request, read_deployment)
+
+
+async def roll_back(request: web.Request) -> web.Response:
+    """Make a release that restores the release with the number `To`, or the state before the stack's last change.
+
+    One-shot services run only with `RunJobs`. The response is that of a deployment.
+    """
+    return await _submit(request, read_rollback)
+
+
+async def cancel(request: web.Request) -> web.Response:
+    """Stop the one-shot services of the stack's active release, revert the release, and return it."""
+    release = await control(request).cancel_release(request.match_info["stack"], author(request))
+    log_change(request, release.name, "cancel")
+    return json_response(show_release(release, {}))
+
+
+async def list_releases(request: web.Request) -> web.Response:
+    """Return the stack's releases, the newest first. `Differs` names the services that have changed since."""
+    view, _ = await control(request).read_state()
+    releases = releases_of(view, request.match_info["stack"])
+    shown = [_shown(view, release, {}) for release in releases]
+    if releases:
+        shown[0] |= omit_zero(Differs=differing_services(view, releases[0]))
+    return json_response(shown)
+
+
+async def inspect(request: web.Request) -> web.Response:
+    """Return a release with the `Progress` and the `Findings` of its services. `specs` adds their specs."""
+    cluster, stack, number = control(request), request.match_info["stack"], request.match_info["number"]
+    view, _ = await cluster.read_state()
+    routing = await routing_of(cluster, services_of(view, stack).values())
+    view, now = await cluster.read_state()
+    releases = releases_of(view, stack)
+    if (release := next((item for item in releases if str(item.number) == number), None)) is None:
+        raise NotFound(f"stack {stack} has no release {number}: see `pyswarm stack releases {stack}`")
+    verdicts: Mapping[str, Verdict] = {}
+    if release is releases[0] and release.state != State.SUCCEEDED:
+        verdicts = Judge(view, release, routing, now).verdicts()
+    elif release.state == State.SUCCEEDED:
+        verdicts = {member.name: Verdict(Progress.DONE) for member in changed_services(release)}
+    found = {name: _findings(view, release, name, verdict, now) for name, verdict in verdicts.items()}
+    parts = await asyncio.gather(*(_progress(request, verdicts[name], found[name]) for name in verdicts))
+    return json_response(_shown(view, release, dict(zip(verdicts, parts, strict=True)), flag(request, "specs")))
+
+
+async def _submit(request: web.Request, read: Callable[[Fields, str, str], ReleaseRequest]) -> web.Response:
+    cluster, is_dry, by = control(request), flag(request, "dryRun"), author(request)
+    try:
+        fields = Fields(parse_json(await request.clone(client_max_size=_MAX_BODY).read(), "the request body"))
+    except web.HTTPRequestEntityTooLarge:
+        raise ApiError(413, f"a release's request can have {format_size(_MAX_BODY)}: split the stack") from None
+    request_id, wanted = fields.text("RequestID").encode(), read(fields, request.match_info["stack"], by)
+    fields.refuse_others()
+    view, _ = await cluster.read_state()
+    before = services_of(view, wanted.stack)
+    result = await cluster.submit_release(wanted, request_id or new_request_id(), is_dry)
+    release, is_new = result.release, result.outcome == Outcome.CREATED
+    if release is not None and is_new and not is_dry:
+        log_change(request, release.name, "release")
+    body = {
+        "Outcome": result.outcome,
+        **omit_zero(Release=release and show_release(release, {}, with_specs=is_dry), Skipped=list(result.skipped)),
+        "Objects": [show_object(item) for item in result.objects],
+        "Warnings": list(dict.fromkeys(_warnings(request, release, before))) if release and is_new else [],
+    }
+    return json_response(body, status=201 if is_new and not is_dry else 200)
+
+
+def _warnings(request: web.Request, release: Release, before: Mapping[str, Service]) -> Iterator[str]:
+    specs = unpacked(release.specs).wanted
+    for spec in (specs[member.name] for member in changed_services(release) if member.name in specs):
+        yield from warnings_about(request, spec, before.get(spec.name), Service(spec=spec))
+
+
+def _shown(view: View, release: Release, details: Mapping[str, Json], with_specs: bool = False) -> Json:
+    is_restorable = any(item.id == release.id for item in restorable(view, releases_of(view, release.stack)))
+    return show_release(release, details, with_specs) | omit_zero(Restorable=is_restorable)
+
+
+def _findings(view: View, release: Release, name: str, verdict: Verdict, now: int) -> list[Finding]:
+    """Return the findings about a service that is not done. For the cause of a failure, return those of its task."""
+    cause = next((item for item in (release.cause, release.revert_cause) if item and item.service == name), None)
+    if cause is not None and (task := view.task(cause.task_id)) and (found := of_task(view, task, now)):
+        return found
+    if verdict.status is None or verdict.progress in (Progress.DONE, Progress.REVERTED):
+        return list(verdict.routes)
+    return in_order([*verdict.status.findings, *verdict.routes])
+
+
+async def _progress(request: web.Request, verdict: Verdict, findings: Sequence[Finding]) -> Json:
+    # Clients poll, so only problems are worth a call to a node.
+    problems = [item for item in findings if item.is_problem]
+    completed = await with_diagnostics(problems, control(request), request.app[NODE].streams()) if problems else []
+    shown = show_findings([*completed, *(item for item in findings if not item.is_problem)])
+    counts = {"Running": verdict.status.done, "Desired": verdict.status.total} if verdict.status else {}
+    return {"Progress": verdict.progress, **counts, **omit_zero(WaitsFor=list(verdict.waits_for), **shown)}

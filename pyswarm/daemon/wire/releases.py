@@ -1,0 +1,125 @@
+"""Releases, and the requests that make them. Docker's API does not have them."""
+
+from collections.abc import Mapping
+
+from core.model import (
+    Release,
+    ReleaseCause,
+    ReleasedObject,
+    ReleasedService,
+    ReleaseOptions,
+    ReleaseRequest,
+    WantedService,
+)
+from core.releases import ACTIVE, NO_LIMIT, Action, Revert
+from manager.control.releases.planning import about_service, with_credentials
+from manager.releases import unpacked
+from pyswarm.daemon.wire.fields import Fields
+from pyswarm.daemon.wire.json_types import Json, omit_zero, show_meta, show_time
+from pyswarm.daemon.wire.networks import read_network_spec
+from pyswarm.daemon.wire.registry_auth import checked_credentials
+from pyswarm.daemon.wire.secrets_and_configs import read_config_spec, read_secret_spec
+from pyswarm.daemon.wire.service import read_service_spec, show_service_spec
+
+
+def read_deployment(fields: Fields, stack: str, by: str) -> ReleaseRequest:
+    return ReleaseRequest(
+        stack,
+        _read_options(fields, by),
+        tuple(map(_read_service, fields.children("Services"))),
+        tuple(map(read_network_spec, fields.items("Networks"))),
+        tuple(map(read_secret_spec, fields.items("Secrets"))),
+        tuple(map(read_config_spec, fields.items("Configs"))),
+        prune=fields.flag("Prune"),
+    )
+
+
+def read_rollback(fields: Fields, stack: str, by: str) -> ReleaseRequest:
+    return ReleaseRequest(
+        stack,
+        _read_options(fields, by),
+        is_rollback=True,
+        rollback_to=fields.integer("To"),
+        run_jobs=fields.flag("RunJobs"),
+        credentials={name: checked_credentials(text) for name, text in fields.labels("RegistryAuth").items()},
+    )
+
+
+def _read_options(fields: Fields, by: str) -> ReleaseOptions:
+    return ReleaseOptions(
+        is_ordered=fields.flag("Ordered"),
+        revert=fields.text("Revert") or Revert.NEVER,
+        keep_paused=fields.texts("KeepPaused"),
+        timeout=fields.integer("Timeout", low=NO_LIMIT),
+        message=fields.text("Message"),
+        commit=fields.text("Commit"),
+        is_dirty=fields.flag("Dirty"),
+        client_user=fields.text("ClientUser"),
+        client_host=fields.text("ClientHost"),
+        by=by,
+    )
+
+
+def _read_service(fields: Fields) -> WantedService:
+    body = fields.value("Spec")
+    with about_service(Fields(body, fields.name("Spec")).text("Name")):
+        spec = read_service_spec(body)
+        credentials = checked_credentials(fields.text("RegistryAuth"))
+    return WantedService(with_credentials(spec, credentials), fields.texts("After"))
+
+
+def show_release(release: Release, details: Mapping[str, Json], with_specs: bool = False) -> Json:
+    """`details` has further fields for some services, by their names."""
+    options = release.options
+    services = [
+        {
+            **_show_service(member),
+            **details.get(member.name, {}),
+            **(_show_specs(release, member) if with_specs else {}),
+        }
+        for member in release.services
+    ]
+    return {
+        **(show_meta(release.id, release.meta) if release.meta.version else {}),
+        "Stack": release.stack,
+        "Number": release.number,
+        "State": release.state,
+        "By": options.by,
+        "Revert": options.revert,
+        **omit_zero(
+            EndedAt=release.state not in ACTIVE and show_time(release.ended_at or release.meta.updated_at),
+            ClientUser=options.client_user,
+            ClientHost=options.client_host,
+            Commit=options.commit,
+            Dirty=options.is_dirty,
+            Message=options.message,
+            IsRollback=release.is_rollback,
+            RollbackTo=release.rollback_to,
+            Previous=release.previous,
+            Cause=release.cause and _show_cause(release.cause),
+            RevertCause=release.revert_cause and _show_cause(release.revert_cause),
+        ),
+        "Services": services,
+    }
+
+
+def show_object(item: ReleasedObject) -> Json:
+    return {"Kind": item.kind, "Name": item.name, "Action": Action.CREATE if item.is_new else Action.UPDATE}
+
+
+def _show_service(member: ReleasedService) -> Json:
+    return {
+        "Name": member.name,
+        "Action": member.action,
+        **omit_zero(OneShot=member.is_one_shot, NotReverted=member.spared),
+    }
+
+
+def _show_specs(release: Release, member: ReleasedService) -> Json:
+    spec, earlier = (specs.get(member.name) for specs in unpacked(release.specs))
+    return omit_zero(Spec=spec and show_service_spec(spec), Earlier=earlier and show_service_spec(earlier))
+
+
+def _show_cause(cause: ReleaseCause) -> Json:
+    places = omit_zero(Service=cause.service, TaskID=cause.task_id, Release=cause.release)
+    return {"Code": cause.code, "Message": cause.message, **places}

@@ -1,0 +1,29 @@
+"""Clusters with releases, in simulated time. `CLUSTER_SEEDS` selects the seeds."""
+
+import pytest
+
+from core.releases import ACTIVE, State
+from tests.sim.manager.test_cluster_sim import seeds
+from tests.support.cluster_sim.release_run import ReleaseSimulation
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize("seed", seeds("0-4"))
+def test_releases_keep_their_rules(seed: int) -> None:
+    print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__}")
+    ReleaseSimulation(seed).run()
+
+
+@pytest.mark.parametrize("seed", seeds("0-1"))
+def test_releases_keep_their_rules_with_a_new_leader_after_each_entry(seed: int) -> None:
+    print(f"to repeat: CLUSTER_SEEDS={seed} pytest {__file__}")
+    ReleaseSimulation(seed, restless=True).run(120)
+
+
+def test_the_simulation_has_all_results() -> None:
+    missing = set(State) - set(ACTIVE)
+    for seed in range(10):
+        if not (missing := missing - ReleaseSimulation(seed).run().keys()):
+            return
+    pytest.fail(f"no release ends as {missing}")

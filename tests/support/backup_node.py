@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from core.ids import new_id
-from core.model import VolumeHome, VolumeJob, VolumeJobStatus
+from core.model import VolumeHome, VolumeJob, VolumeJobKind, VolumeJobStatus
 from core.model.volumes import INCOMING, LATEST
 from tests.support.engine import PrivateEngine
 from tests.support.engine_node import docker_backend
@@ -35,6 +35,7 @@ class BackupNode:
         self.job = VolumeJob(
             volume_id=self.order.volume_id,
             name=self.order.name,
+            kind=VolumeJobKind.BACKUP,
             generation=1,
             repository=new_repository(folder / "repository"),
             credentials=CREDENTIALS,
@@ -52,6 +53,7 @@ class BackupNode:
     async def restore(self, snapshot: str = LATEST, job_id: str = "") -> tuple[Path, VolumeJobStatus]:
         """Restore the volume under another name. Return the folder with the files, and the result."""
         job = replace(self.job, id=job_id or new_id(), name="trial", snapshot=snapshot, of_volume=self.order.name)
+        job = replace(job, kind=VolumeJobKind.RESTORE)
         result = await self.backups.restore(job, self.reports.append)
         return await self.node.storage.complete_folder("trial", INCOMING) / "data", result
 

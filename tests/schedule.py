@@ -15,6 +15,8 @@ _SLOW_SECONDS = 20
 _LAB = ("tests/lab/", "tests/acceptance/")
 _SHARED = "all other files that use the shared cluster"
 FIRST = (
+    "tests/acceptance/power/test_random_cuts.py",
+    "tests/acceptance/ship/test_first_screen.py",
     "tests/lab/test_examples.py",
     "tests/lab/test_recovery.py",
     # These files share a cluster, and the first one creates it. They follow one another, because a file with hosts of

@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from tests.support.lab import CONFIG
 from tests.support.routes import compose_backend
 
 _RATE = 20
@@ -51,6 +52,19 @@ def at_fixed_rate(send: Callable[[], object], rate: float = _RATE) -> Iterator[N
 
 
 @contextmanager
+def _cpu_priority() -> Iterator[None]:
+    """Give the lab's hosts the CPU time that they ask for, also while other tests keep the machine busy."""
+    files = (Path("/sys/fs/cgroup/cpu", CONFIG.name, "cpu.shares"), Path("/sys/fs/cgroup", CONFIG.name, "cpu.weight"))
+    weight = next(file for file in files if file.exists())
+    usual = weight.read_text()
+    weight.write_text(str(20 * int(usual)))
+    try:
+        yield
+    finally:
+        weight.write_text(usual)
+
+
+@contextmanager
 def cpu_load(address: str, port: int, cpus: float) -> Iterator[None]:
     """Make the tasks behind a published port use this number of CPUs together, until the block ends."""
 
@@ -60,5 +74,5 @@ def cpu_load(address: str, port: int, cpus: float) -> Iterator[None]:
             connection.sendall(str(cpus / _RATE).encode())
             connection.recv(1)
 
-    with at_fixed_rate(send):
+    with _cpu_priority(), at_fixed_rate(send):
         yield

@@ -1,4 +1,4 @@
-"""Autoscaling with real load, through deployments and failures. The first test needs a whole free CPU."""
+"""Autoscaling with real load, through deployments and failures."""
 
 import json
 import time

@@ -45,7 +45,7 @@ class Action(StrEnum):
     UPDATE = "update"
     REMOVE = "remove"
     RUN = "run"
-    """The spec stays, but a one-shot service runs again, or a paused update resumes."""
+    """The spec stays, but a one-shot service runs again, or the update of an earlier release continues."""
     KEEP = "keep"
     SKIP = "skip"
     """A rollback leaves a one-shot service alone."""

@@ -58,6 +58,13 @@ def changes_specs(release: Release) -> bool:
     return any(member.action != Action.RUN for member in changed_services(release))
 
 
+def is_first(release: Release) -> bool:
+    """Return whether the stack has no earlier state to return to. Failed first releases leave none."""
+    earlier = unpacked(release.specs).earlier
+    lasting = [member for member in release.services if not (member.is_one_shot or member.had_completed)]
+    return not release.previous and not any(item.name in earlier or item.action == Action.KEEP for item in lasting)
+
+
 def last_change(releases: Sequence[Release]) -> Release | None:
     """Return the release that a rollback without a number undoes."""
     return next((item for item in releases if item.state != State.REVERTED and changes_specs(item)), None)

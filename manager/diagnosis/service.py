@@ -18,6 +18,7 @@ from manager.diagnosis.placement import is_waiting, lost_nodes, main_reason, unp
 from manager.diagnosis.remedies import Remedy
 from manager.diagnosis.tasks import assigned
 from manager.orchestrator.canary import awaited
+from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, ROLLING, failure_of, state_of
 from manager.sidecars import is_sidecar
 from manager.store import View
@@ -36,6 +37,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
     if not live and (stopped := _stopped_by_migration(service)):
         return about(subject_of(service), [stopped])
     stable = sidecars.in_run_of_main(view, without_canary(service))
+    ended = sidecars.of_sidecar if is_sidecar(service) else not_restarted
     found = [
         *_update(view, service, now),
         *of_cron_job(view, service, now),
@@ -44,7 +46,7 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
         *missing_copies(view, service, live),
         *_failing_dependencies(view, service, now),
         *failures(view, stable, now),
-        *(sidecars.of_sidecar if is_sidecar(service) else not_restarted)(view, stable, now),
+        *(_halted(view, service) if service.halted else ended(view, stable, now)),
         *sidecars.of_main(view, service, now),
         *assigned(view, [task for task in live if not is_dirty(view, task, service_for(service, task))], now),
         *on_nodes(view, service, live),
@@ -62,6 +64,12 @@ def of_service(view: View, service: Service, now: int) -> list[Finding]:
             replace(item, remedy=_OF_ROUTER, command="") if item.code in _ABOUT_THE_SPEC else item for item in found
         ]
     return about(subject_of(service), found)
+
+
+def _halted(view: View, service: Service) -> Iterator[Finding]:
+    if not has_completed(view, service) and not any(map(is_live, view.tasks_of_service(service.id))):
+        message = f"{service.spec.name} has not completed, and gets no further task because its release has ended"
+        yield Finding(Code.NOT_RESTARTED, Severity.ERROR, message, "to run it again, deploy the stack")
 
 
 def _stopped_by_migration(service: Service) -> Finding | None:

@@ -26,6 +26,7 @@ from manager.releases import (
     Specs,
     changed_services,
     count_of,
+    is_first,
     is_same_spec,
     last_change,
     packed,
@@ -35,6 +36,8 @@ from manager.releases import (
     unpacked,
 )
 from manager.store import View
+
+_WITHOUT_RUN = {Action.CREATE: Action.SKIP, Action.UPDATE: Action.SKIP, Action.RUN: Action.KEEP}
 
 
 class _Goal(NamedTuple):
@@ -58,15 +61,14 @@ def plan_release(view: View, request: ReleaseRequest) -> Release:
         had_completed = service is not None and ran_to_completion(view, service)
         action = _action(view, wanted.get(name), service, is_one_shot, name in goal.specs)
         if request.is_rollback and not request.run_jobs and (is_one_shot or had_completed):
-            action = {Action.CREATE: Action.SKIP, Action.UPDATE: Action.SKIP, Action.RUN: Action.KEEP}.get(
-                action, action
-            )
+            action = _WITHOUT_RUN.get(action, action)
         former = current.get(name) if is_one_shot or had_completed else inherited.get(name, current.get(name))
         if action in (Action.KEEP, Action.SKIP) and service is not None:
             wanted[name] = service.spec
         elif action == Action.SKIP:
             del wanted[name]
         if action == Action.KEEP and not is_same_spec(former, wanted.get(name)):
+            # An unfinished release has made this change. This release must watch it, and may have to revert it.
             action = Action.REMOVE if service is None else Action.RUN
         member = ReleasedService(
             name, action, is_one_shot, had_completed, replicas=count_of(current[name]) if service else None
@@ -206,7 +208,7 @@ def _goal_of_rollback(view: View, request: ReleaseRequest, services: Mapping[str
         source = wanted if last.is_rollback and last.state != State.SUCCEEDED else earlier  # try the rollback again
         specs = {name: source[name] for name in names if name in source}
         removed = {name for name in names if name not in source}
-        if not names or not (specs or services.keys() - removed):
+        if is_first(last) or not (specs or services.keys() - removed):
             raise FailedPrecondition(
                 f"no earlier state of {stack} is stored: the stack has not changed since `pyswarm stack deploy` "
                 "created it"

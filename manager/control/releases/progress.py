@@ -7,7 +7,7 @@ from core.canary import valid_canary
 from core.clock import SECOND
 from core.model import Release, ReleaseCause, ReleasedService, Service, ServiceSpec, Task, UpdateStatus
 from core.model.traffic import RoutingStatus
-from core.releases import Action, Cause, Progress, Revert, State
+from core.releases import Cause, Progress, Revert, State
 from core.sidecars import valid_sidecar
 from core.units import format_duration
 from manager.control.releases.one_shots import busy_one_shots, is_busy
@@ -17,7 +17,15 @@ from manager.diagnosis.remedies import has_failed
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import config_of, failure_of
-from manager.releases import changed_services, count_of, has_same_settings, is_same_spec, services_of, unpacked
+from manager.releases import (
+    changed_services,
+    count_of,
+    has_same_settings,
+    is_first,
+    is_same_spec,
+    services_of,
+    unpacked,
+)
 from manager.sidecars import is_sidecar
 from manager.store import PENDING, View
 from manager.tasks import host_of, is_dead, newest
@@ -38,13 +46,6 @@ class Verdict:
     cause: ReleaseCause | None = None
     active_until: int = 0
     """The time (ns) of the last progress, or the end of a planned wait."""
-
-
-def is_first(release: Release) -> bool:
-    """Return whether the stack has no earlier state to return to."""
-    earlier = unpacked(release.specs).earlier
-    lasting = [member for member in release.services if not member.is_one_shot]
-    return not release.previous and not any(item.name in earlier or item.action == Action.KEEP for item in lasting)
 
 
 def has_mark(release: Release, service: Service | None, is_revert: bool = False) -> bool:
@@ -175,13 +176,13 @@ class Judge:
     def _has_failed(self, member: ReleasedService, status: ServiceStatus, sent_at: int, is_failing: bool) -> bool:
         if any(slot.is_abandoned for slot in status.slots):
             return True
-        streaks = [(slot.task.failures, slot.task) for slot in status.slots if slot.task.failures]
         if not member.is_one_shot:
             if status.phase in (Phase.PAUSED, Phase.ROLLBACK_PAUSED):
                 return True
         elif not self._is_first:  # in a new stack, a migration may fail until its database has started
-            return any(streak.count + has_failed(task) >= MAX_ATTEMPTS for streak, task in streaks)
-        since = max(sent_at, min((streak.since for streak, _ in streaks), default=self._now))
+            return any(slot.failures >= MAX_ATTEMPTS for slot in status.slots)
+        starts = (slot.task.failures.since for slot in status.slots if slot.task.failures)
+        since = max(sent_at, min(starts, default=self._now))
         has_limit = not self._release.options.timeout or self._release.state == State.REVERTING
         return is_failing and has_limit and self._now - since >= RETRY_LIMIT
 

@@ -15,12 +15,12 @@ from core.releases import NO_LIMIT, Action, Cause, Progress, Revert, Spared, Sta
 from manager.control.kinds import writes_of
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots, is_busy
 from manager.control.releases.planning import with_credentials
-from manager.control.releases.progress import Judge, Verdict, is_first, needs_revert, stalled, target_of
+from manager.control.releases.progress import Judge, Verdict, needs_revert, stalled, target_of
 from manager.control.services import add_service, delete_service, restore_spec, store_spec
 from manager.images.catalog import with_pinned_image
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import HALTED, state_of
-from manager.releases import active_release, changed_services, is_same_spec, services_of, unpacked
+from manager.releases import active_release, changed_services, is_first, is_same_spec, services_of, unpacked
 from manager.store import KINDS, PENDING, Transaction, View
 from manager.tasks import is_live, replaces_tasks
 from manager.volumes.binding import exclusive_volumes
@@ -174,7 +174,7 @@ def _why_spared(view: View, release: Release, member: ReleasedService, service: 
     if is_first(release):
         return "" if is_forced and member.action == Action.CREATE else Spared.FIRST_RELEASE
     earlier = unpacked(release.specs).earlier.get(member.name)
-    if member.is_one_shot or (service is not None and earlier is not None and member.had_completed):
+    if member.is_one_shot or member.had_completed:
         return Spared.ONE_SHOT
     if is_forced or service is None or earlier is None:
         return ""

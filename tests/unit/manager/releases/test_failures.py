@@ -9,6 +9,7 @@ from core.labels import STACK
 from core.model import FailureAction, NetworkSpec, SecretSpec, TaskState
 from core.releases import NO_LIMIT, Cause, Revert, Spared, State
 from manager.control.releases.steps import cancel_release
+from manager.diagnosis import of_service
 from tests.support.releases import SAFE_UPDATE, Shop, migration, release_of, server
 
 
@@ -46,6 +47,8 @@ def test_failed_migration_changes_no_dependent(
         assert spared(release) == {"migrate": Spared.ONE_SHOT}
         assert shop.started[2:] == [("migrate", "fails:2")] * attempts * number
         assert shop.serving("web") == old
+    messages = [finding.message for finding in of_service(shop.store, shop.named("migrate"), shop.now)]
+    assert "migrate has not completed, and gets no further task because its release has ended" in messages
 
 
 def test_task_that_never_starts_is_reverted_after_ten_minutes_and_the_old_task_stays() -> None:

@@ -69,9 +69,11 @@ def test_rollback_of_a_failed_release_leads_to_the_last_good_state() -> None:
     assert shop.images() == {"web": "web:1"}
 
 
-def test_first_release_has_no_earlier_state() -> None:
+@pytest.mark.parametrize("images", [["m:1"], ["fails:1", "m:1"]])
+def test_first_good_release_has_no_earlier_state(images: list[str]) -> None:
     shop = Shop()
-    shop.deploy(server("web", "web:1"))
+    for image in images:
+        shop.deploy(migration(image), server("web", "web:1", after="migrate"))
     with pytest.raises(FailedPrecondition, match="no earlier state of shop"):
         shop.send(is_rollback=True)
 

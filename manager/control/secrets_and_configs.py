@@ -24,8 +24,8 @@ from core.words import pluralize
 from manager.certificates.secret_checks import uses_of
 from manager.control import objects
 from manager.control.references import refers, users_of, versions_of
-from manager.control.releases.superseding import note_change
 from manager.control.services import with_spec
+from manager.control.superseding import note_change
 from manager.orchestrator.canary_status import store_update
 from manager.orchestrator.update_status import is_under_way
 from manager.store import Transaction, View, lookup

@@ -30,10 +30,10 @@ from manager.control.lookup import find_service
 from manager.control.networks import with_network_ids
 from manager.control.proxied_ports import check_proxied_ports
 from manager.control.references import check_references
-from manager.control.releases.superseding import note_change
 from manager.control.router import refuse_router, refuse_router_name
 from manager.control.routes import SpecChange, check_routes, with_route_ports
 from manager.control.sidecars import check_group, check_sidecar
+from manager.control.superseding import note_change
 from manager.orchestrator.canary_status import stop_canaries, store_update
 from manager.orchestrator.start_conditions import wait_reason
 from manager.orchestrator.update_status import HALTED, REQUESTED_ROLLBACK, is_unfinished, state_of

@@ -24,7 +24,7 @@ PURE_MODULES = {
     "manager/certificates/acme": "addresses failure",
     "manager/control": "address_warnings canaries explain filters fixed_addresses"
     " autoscaling engine_checks jobs kinds lookup networks nodes objects port_errors proxied_ports"
-    " references router secrets_and_configs services",
+    " references router secrets_and_configs services superseding",
     "manager/control/releases": "*",
     "manager/control/validation": "*",
     "manager/diagnosis": "*",

@@ -32,8 +32,8 @@ from manager.control.networks import create_network
 from manager.control.releases.one_shots import busy_one_shots, halt_one_shots
 from manager.control.releases.planning import about_service, plan_release
 from manager.control.releases.steps import send
-from manager.control.releases.superseding import supersede
 from manager.control.routes import SpecChange, check_routes
+from manager.control.superseding import supersede
 from manager.control.validation import validate_network_spec, validate_secret_or_config_spec
 from manager.images.catalog import find_image
 from manager.releases import (

@@ -81,6 +81,7 @@ class Cause(StrEnum):
     CANARY_FAILED = "canary-failed"
     ONE_SHOT_FAILED = "one-shot-failed"
     WRONG_PORT = "wrong-port"
+    NOT_READY = "not-ready"
     NO_PROGRESS = "no-progress"
     DEADLINE = "deadline"
     REFUSED = "refused"

@@ -13,7 +13,8 @@ import dataclasses
 from dataclasses import dataclass
 from enum import Enum
 
-from core.model import ContainerStatus, PortConfig, PublishMode, Task, TaskState, TaskStatus
+from core import ready
+from core.model import ContainerStatus, PortConfig, PublishMode, Readiness, Task, TaskState, TaskStatus
 
 
 class Call(Enum):
@@ -43,6 +44,7 @@ class Observed:
     reason: str = ""
     """An explanation, if a restart or power loss of the host ended the container with exit code 0, or if a
     `pre_stop` hook has failed; else empty."""
+    readiness: Readiness | None = None
 
 
 _WAIT = Step(Call.WAIT, TaskState.COMPLETE, "finished")
@@ -81,6 +83,7 @@ def succeeded(status: TaskStatus, step: Step, observed: Observed, now: int) -> T
         container=observed.container or status.container,
         ports=observed.ports or status.ports,
         started_at=now if step.reaches is TaskState.RUNNING else status.started_at,
+        readiness=observed.readiness or status.readiness,
     )
 
 
@@ -93,7 +96,14 @@ def failed(status: TaskStatus, reason: str, observed: Observed, now: int) -> Tas
         state=TaskState.REJECTED if not_started else TaskState.FAILED,
         err=reason,
         container=observed.container or status.container,
+        readiness=observed.readiness or status.readiness,
     )
+
+
+def checked(status: TaskStatus, readiness: Readiness, now: int) -> TaskStatus:
+    """Return the status with a new result of the check of its ports. A starting task also gets the reason as text."""
+    err = f"not ready: {ready.reason(readiness)}" if status.state is TaskState.STARTING else status.err
+    return dataclasses.replace(status, timestamp=now, err=err, readiness=readiness)
 
 
 def delayed(status: TaskStatus, reason: str, now: int) -> TaskStatus:

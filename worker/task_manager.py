@@ -8,7 +8,7 @@ from core.clock import SECOND, Clock
 from core.defaults import grace_period
 from core.faults import keep_running
 from core.logs import logger
-from core.model import Task, TaskState, TaskStatus
+from core.model import Readiness, Task, TaskState, TaskStatus
 from core.one_offs import is_one_off
 from worker import machine
 from worker.executor import Controller
@@ -39,6 +39,7 @@ class TaskManager:
         self.task = task
         self.status = status
         self.controller = controller
+        controller.on_readiness = self._report_readiness
         self._clock = clock
         self._on_status = on_status
         self._groups = groups or Groups()
@@ -196,6 +197,9 @@ class TaskManager:
             log.warning("temporary error; retrying", task=self.task.id, call=step.call, error=reason)
             if step.call in (machine.Call.PREPARE, machine.Call.START):
                 self._set_status(machine.delayed(self.status, reason, self._clock.now()))
+
+    def _report_readiness(self, readiness: Readiness) -> None:
+        self._set_status(machine.checked(self.status, readiness, self._clock.now()))
 
     async def _call(self, call: machine.Call) -> None:
         try:

@@ -168,6 +168,18 @@ class MainTask:
 
 
 @dataclass(frozen=True, slots=True)
+class Peers:
+    """What the other tasks of a service showed when a task got its addresses. The check of its readiness uses this."""
+
+    listen: bool = False
+    """Whether a running task had opened a port of the label `pyswarm.ready`."""
+    address: str = ""
+    """The address of a running task in the ingress network."""
+    has_run: bool = False
+    """Whether a task with the same spec has run before."""
+
+
+@dataclass(frozen=True, slots=True)
 class Task:
     """One run of a service's container, on one node.
 
@@ -205,6 +217,7 @@ class Task:
     """The scheduled time of the cron job's run to which the task belongs."""
     main: MainTask | None = None
     """Set if the task is a sidecar."""
+    peers: Peers | None = None
 
     @property
     def shown_slot(self) -> int:

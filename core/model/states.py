@@ -118,3 +118,13 @@ class MountType(IntEnum):
     BIND = 0
     VOLUME = 1
     TMPFS = 2
+
+
+class ReadyState(IntEnum):
+    """The result of the check of a task's ports (core.ready)."""
+
+    NOT_LISTENING = 0
+    WRONG_ADDRESS = 1
+    NO_RESPONSE = 2
+    SERVER_ERROR = 3
+    READY = 4

@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from core.levels import LEVEL
 from core.model.spec import Binding, Platform, PortConfig, Resources
-from core.model.states import NodeState, Protocol, Reachability, TaskState, UpdateState
+from core.model.states import NodeState, Protocol, Reachability, ReadyState, TaskState, UpdateState
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +163,21 @@ class ContainerStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class Readiness:
+    """The latest check of a task's ports (core.ready)."""
+
+    state: ReadyState = ReadyState.NOT_LISTENING
+    port: int = 0
+    """The port to which `state` refers; 0 if the service names none."""
+    address: str = ""
+    """With WRONG_ADDRESS: the address of the socket."""
+    http_status: int = 0
+    """With SERVER_ERROR."""
+    open_ports: tuple[int, ...] = ()
+    """The TCP ports that accept clients."""
+
+
+@dataclass(frozen=True, slots=True)
 class TaskStatus:
     timestamp: int = 0
     state: TaskState = TaskState.NEW
@@ -173,3 +188,5 @@ class TaskStatus:
     """Only host-mode ports."""
     started_at: int = 0
     """By the node's clock, like `timestamp`."""
+    readiness: Readiness | None = None
+    """Set if the service has the label `pyswarm.ready`. It stays after the task's end."""

@@ -25,6 +25,7 @@ from core.model import (
 from core.sidecars import NETWORK
 from manager.allocator.hosts import conflicts
 from manager.allocator.networks import NetworkTable
+from manager.allocator.peers import peers_of
 from manager.allocator.ports import PortTable
 from manager.ingress_network import needs_route_address, successor_of
 from manager.orchestrator.ordered import waits_for_slot
@@ -380,6 +381,7 @@ def _pass_on(
         task,
         status=TaskStatus(now, TaskState.PENDING, "pending task scheduling"),
         ports=ports,
+        peers=peers_of(tx, task),
         log_driver=cluster.spec.log_driver if cluster is not None and task.spec.log_driver is None else None,
         addresses=addresses,
     )

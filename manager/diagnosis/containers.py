@@ -3,10 +3,10 @@
 import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 
 from core.images import is_cluster_image
 from core.model import PortConfig, Protocol, PublishMode, Task, TaskState
+from core.ready import accepts_clients, plain_address
 from core.words import pluralize, shortened
 from manager.diagnosis.finding import START_TIME, Code, Finding, Severity
 from proto.streams_pb2 import ContainerFacts, ListeningSocket
@@ -121,7 +121,7 @@ def _why_closed(source: str, port: PortConfig, sockets: Sequence[ListeningSocket
     """Return a message and a remedy. `source` leads to the port, and `setting` is the name of the port's number."""
     leads = f"{source} leads to port {port.target_port}"
     if local := _on_port(port, sockets):
-        address = min(map(_address, local), key=lambda item: item.is_loopback)
+        address = min((plain_address(socket.address) for socket in local), key=lambda item: item.is_loopback)
         remedy = "let the program listen on 0.0.0.0"
         if address.is_loopback:
             return f"{leads}, on which the task listens only at {address}", remedy
@@ -147,17 +147,6 @@ def _on_port(port: PortConfig, sockets: Sequence[ListeningSocket]) -> list[Liste
 
 
 def _is_open(task: Task, port: PortConfig, sockets: Sequence[ListeningSocket]) -> bool:
-    """Return whether a socket accepts the clients of a published port or route.
-
-    Except in mode host, they arrive at the task's address in the ingress network, which its spec does not name.
-    """
-    named = {reference.network_id for reference in task.spec.networks}
-    others = {ip_interface(item.address).ip for item in task.addresses if item.network_id in named}
-    if port.publish_mode is PublishMode.HOST or len(others) == len(task.addresses):
-        others = set()
-    return any(not (address.is_loopback or address in others) for address in map(_address, _on_port(port, sockets)))
-
-
-def _address(socket: ListeningSocket) -> IPv4Address | IPv6Address:
-    address = ip_address(socket.address)
-    return getattr(address, "ipv4_mapped", None) or address
+    """Return whether a socket accepts the clients of a published port or route."""
+    through_ingress = port.publish_mode is not PublishMode.HOST
+    return any(accepts_clients(task, socket.address, through_ingress) for socket in _on_port(port, sockets))

@@ -44,6 +44,8 @@ class Code(StrEnum):
     """Tasks have ended, and the restart policy does not replace them."""
     STARTING = "starting"
     """Tasks have a node, but do not run yet."""
+    NOT_READY = "not-ready"
+    """A new task does not accept clients on its port, or responds with a server error."""
     RUNNING = "running"
     """Tasks run."""
     HEALTH = "health"

@@ -2,7 +2,9 @@
 
 from collections.abc import Iterator, Sequence
 
-from core.model import Task, TaskState
+from core import ready
+from core.clock import SECOND
+from core.model import Readiness, ReadyState, Task, TaskState
 from core.words import pluralize
 from manager.diagnosis import volumes
 from manager.diagnosis.finding import (
@@ -20,6 +22,17 @@ from manager.diagnosis.remedies import has_failed, reason_of, remedy
 from manager.store import View
 from manager.tasks import host_of, is_live
 
+_LASTING = 60 * SECOND
+"""After this time (ns), a wrong address or the status 500 is not taken for a part of the program's start."""
+_UNCHECKED = f"; to start it unchecked, set the service's label {ready.LABEL}={ready.OFF}"
+_TO_BECOME_READY = {
+    ReadyState.NOT_LISTENING: f"check the port's number, and that the program starts{_UNCHECKED}",
+    ReadyState.WRONG_ADDRESS: "let the program listen on 0.0.0.0; if it listens on $HOSTNAME, as Next.js does, set the "
+    "environment variable HOSTNAME=0.0.0.0",
+    ReadyState.NO_RESPONSE: f"check that the program loads, and speaks the route's protocol{_UNCHECKED}",
+    ReadyState.SERVER_ERROR: f"correct the program, so that it responds to the route's path{_UNCHECKED}",
+}
+
 
 def of_task(view: View, task: Task, now: int) -> list[Finding]:
     """Return the findings about one task. Its explanation says why it has no node."""
@@ -30,6 +43,9 @@ def of_task(view: View, task: Task, now: int) -> list[Finding]:
     elif is_live(task) and service is not None:
         shown = main_reason(filter(is_waiting, [task]))
         found = [*assigned(view, [task], now), *volumes.of_tasks(view, service, [task], now, shown)]
+    elif readiness := _lack_of(task):
+        message = f"{label_of(view, task)} was stopped before it was ready: {ready.reason(readiness)}"
+        found = [Finding(Code.NOT_READY, Severity.WARNING, message, _TO_BECOME_READY[readiness.state], task)]
     return about(Subject(SubjectKind.TASK, task.name, task.id), found)
 
 
@@ -58,9 +74,20 @@ def label_of(view: View, task: Task) -> str:
     return f"{task.service_name}{slot} on {host_of(view, task)}"
 
 
+def _lack_of(task: Task) -> Readiness | None:
+    """Return the check that has kept the task from the state RUNNING."""
+    found = task.status.readiness
+    return found if found and found.state is not ReadyState.READY and not task.status.started_at else None
+
+
 def _starting(view: View, tasks: Sequence[Task], now: int) -> Finding:
-    task = tasks[0]
+    task = next(filter(_lack_of, tasks), tasks[0])
     age = now - task.meta.updated_at
+    if readiness := _lack_of(task):
+        is_mistake = readiness.state is ReadyState.WRONG_ADDRESS or readiness.http_status == 500
+        severity = Severity.ERROR if is_mistake and age >= _LASTING else severity_of_wait(age)
+        message = f"{label_of(view, task)} is not ready after {whole_seconds(age)}: {ready.reason(readiness)}"
+        return Finding(Code.NOT_READY, severity, message, _TO_BECOME_READY[readiness.state], task)
     message = f"{label_of(view, task)} has been in the state {task.status.state.name.lower()} for {whole_seconds(age)}"
     if len(tasks) > 1:
         message = f"{len(tasks)} tasks do not run yet; {message}"

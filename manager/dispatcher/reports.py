@@ -8,6 +8,7 @@ from functools import lru_cache
 from core.codec import decode
 from core.errors import InvalidArgument, PermissionDenied
 from core.model import Task, TaskState, TaskStatus
+from core.ready import MAX_OPEN_PORTS
 from manager.store import Transaction, View
 from proto import dispatcher_pb2 as pb
 
@@ -79,6 +80,11 @@ def _checked(status: TaskStatus) -> TaskStatus:
             raise InvalidArgument("the id of a container is too long")
         if container.address:
             _check_address(container.address)
+    if (readiness := status.readiness) is not None:
+        if len(readiness.open_ports) > MAX_OPEN_PORTS:
+            raise InvalidArgument("a status has too many open ports")
+        if readiness.address:
+            _check_address(readiness.address)
     texts = (text for port in status.ports for text in (port.name, port.host_ip))
     if len(status.ports) > _MAX_PORTS or any(_bytes(text) > _MAX_NAME for text in texts):
         raise InvalidArgument("a status has too many ports, or the name of a port is too long")

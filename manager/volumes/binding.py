@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import NamedTuple
 
+from core import ready
 from core.model import (
     Availability,
     LocalState,
@@ -85,7 +86,9 @@ def _binding(view: View, service: Service, slot: int, mounted: Mounted) -> Bindi
         return None
     labels = volume.labels if volume is not None else mounted.labels
     policy, shares = policy_of(view, labels), settings_of(labels).sharing is Sharing.ALL
-    if policy is Policy.ANY or (policy is Policy.PREFER and starts_first(view, service) and not shares):
+    # The release policy `safe` chooses start-first for readers, which must still find the data.
+    overlaps = shares or (mounted.is_read_only and ready.LABEL in service.spec.labels)
+    if policy is Policy.ANY or (policy is Policy.PREFER and starts_first(view, service) and not overlaps):
         return None
     is_alone = mounted.is_per_slot or _has_one_slot(view, service)
     if not (is_alone or shares) and volume is not None and volume.service_name == service.spec.name:

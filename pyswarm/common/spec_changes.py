@@ -119,11 +119,12 @@ def other_versions(current: Json, desired: Json) -> list[tuple[str, str]]:
 
     An example is `("secret", "db_password")`.
     """
-    before, after = _versions(current), _versions(desired)
+    before, after = versions(current), versions(desired)
     return sorted(item for item in before.keys() & after.keys() if before[item] != after[item])
 
 
-def _versions(spec: Json) -> dict[tuple[str, str], str]:
+def versions(spec: Json) -> dict[tuple[str, str], str]:
+    """Return the ids of the spec's secrets and configs, by kind and name."""
     container = spec["TaskTemplate"]["ContainerSpec"]
     return {
         (kind.lower(), item[f"{kind}Name"]): item[f"{kind}ID"]

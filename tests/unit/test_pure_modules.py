@@ -10,7 +10,7 @@ ROOT = Path(__file__).parents[2]
 PURE_MODULES = {
     "core": "acme backup_credentials defaults host_addresses image_cache images newer_values port_table proxy_protocol"
     " autoscale canary cron cron_times engine_needs label_families sidecars executors oci task_template"
-    " client_addresses engine_swarm routes run_options paths socket_mounts text timing volumes",
+    " client_addresses engine_swarm ready routes run_options paths socket_mounts text timing volumes",
     "core/gotemplate": "*",
     "core/model": "secrets_and_configs",
     "ingress": "plan",

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from core import canary, proxy_protocol, routes, socket_mounts, volumes
+from core import canary, proxy_protocol, ready, routes, socket_mounts, volumes
 from manager.orchestrator.ordered import ORDERED
 from pyswarm.client.inputs.workloads import FAMILIES
 from scripts.reference import compose
@@ -47,6 +47,6 @@ def test_page_of_labels_has_exactly_the_labels_of_the_code() -> None:
     labels |= {value for value in vars(volumes).values() if isinstance(value, str) and value.startswith(volumes.PREFIX)}
     assert {ORDERED, proxy_protocol.LABEL, socket_mounts.LABEL, volumes.BACKUP} <= labels
     shown = re.findall(r"`((?:io\.pyswarm|com\.docker|pyswarm)\.[\w.-]*\w)`", (FOLDER / "labels.md").read_text())
-    labels |= {canary.PREFIX + key for key in canary.KEYS}
+    labels |= {ready.START_PERIOD, *(canary.PREFIX + key for key in canary.KEYS)}
     labels |= {label for family in FAMILIES for label in family.labels.values()}
     assert set(shown) == labels - {volumes.PREFIX} | {f"{routes.PREFIX}NAME.KEY"}

@@ -8,12 +8,15 @@ repeated call does nothing if the task is already prepared, started or removed. 
 from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from typing import Protocol
 
-from core.model import LogLine, LogOptions, NodeDescription, Task
+from core.model import LogLine, LogOptions, NodeDescription, Readiness, Task
 from worker.machine import Observed
 
 
 class Controller(Protocol):
     """Runs one task."""
+
+    on_readiness: Callable[[Readiness], None]
+    """`start` calls this with the reason why the task is not ready, and `wait` when the task has opened its port."""
 
     @property
     def observed(self) -> Observed:
@@ -25,7 +28,7 @@ class Controller(Protocol):
         ...
 
     async def start(self) -> None:
-        """Start the container and wait until it runs and is healthy.
+        """Start the container and wait until it runs and is healthy. Without a health check, wait until it is ready.
 
         Raises UnhealthyError if the health check fails, and ExitError if the container ends with an exit code other
         than 0.

@@ -104,6 +104,8 @@ class Running(NamedTuple):
     """One of the container's IPv4 addresses that the host can reach; empty in the host's network."""
     ports: tuple[PortConfig, ...] = ()
     """The task's host-mode ports, with the numbers that they have on the host."""
+    has_health_check: bool = False
+    """Whether the spec or the image has one."""
 
 
 class LogEntry(NamedTuple):

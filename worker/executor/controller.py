@@ -13,8 +13,9 @@ from core.clock import SECOND
 from core.defaults import grace_period
 from core.images import engine_name
 from core.logs import logger
-from core.model import ContainerStatus, Hook, LogLine, LogOptions, RunOptions, Task
+from core.model import ContainerStatus, Hook, LogLine, LogOptions, Readiness, RunOptions, Task
 from core.one_offs import is_one_off
+from core.ready import valid_settings
 from core.routes import is_router
 from core.sidecars import IPC
 from core.units import format_duration
@@ -25,6 +26,7 @@ from worker.executor.files import TaskFiles
 from worker.executor.hooks import HookError, Hooks
 from worker.executor.pull_policy import PullPolicy, may_pull
 from worker.executor.pulls import Pulls, ignore_error
+from worker.executor.readiness import ReadinessCheck
 from worker.executor.sharing import as_sidecar, has_volumes, with_shareable_ipc
 from worker.executor.sockets import SocketMounts, has_binds
 from worker.executor.templates import Templates
@@ -75,6 +77,8 @@ class ContainerController:
         """The latest asyncio task that creates or starts the container."""
         self._started = asyncio.Event()
         self._shared_parts: Collection[str] = ()
+        self._has_health_check = False
+        self.on_readiness: Callable[[Readiness], None] = lambda readiness: None
 
     @property
     def observed(self) -> Observed:
@@ -116,6 +120,8 @@ class ContainerController:
         if self._options.post_start:
             await self._post_start(container)
         await asyncio.wait((container.healthy, container.unhealthy, container.ended), return_when=FIRST_COMPLETED)
+        if (check := self._readiness_check()) is not None:
+            await self._wait_until_ready(container, check)
         await self._check(container)
 
     async def started(self) -> None:
@@ -127,9 +133,14 @@ class ContainerController:
     async def wait(self) -> None:
         container = await self._running()
         if self._observed.container is None and not container.ended.done():  # an earlier daemon has started it
-            self._observed = Observed(self._task.status.container, self._task.status.ports)
-        with await self._sockets_checked(container):
-            await asyncio.wait((container.unhealthy, container.ended), return_when=FIRST_COMPLETED)
+            status = self._task.status
+            self._observed = Observed(status.container, status.ports, readiness=status.readiness)
+        watching = asyncio.create_task(self._watch_ports())
+        try:
+            with await self._sockets_checked(container):
+                await asyncio.wait((container.unhealthy, container.ended), return_when=FIRST_COMPLETED)
+        finally:
+            watching.cancel()
         await self._check(container)
 
     async def shutdown(self) -> None:
@@ -190,6 +201,38 @@ class ContainerController:
             raise
         finally:
             serving.cancel()
+
+    def _readiness_check(self) -> ReadinessCheck | None:
+        ports, container = valid_settings(self._task.spec.service_labels).ports, self._observed.container
+        if ports is None or container is None or self._task.job_iteration is not None:
+            return None
+        return ReadinessCheck(self._task, container.pid, ports)
+
+    async def _wait_until_ready(self, container: Container, check: ReadinessCheck) -> None:
+        """Wait if the task must. Raise TaskError if it ends first, also with 0: it must not replace an old task."""
+        if self._has_health_check or not check.holds_task:
+            self._observed = dataclasses.replace(self._observed, readiness=await check.of_sockets())
+            return None
+        checking = asyncio.create_task(check.until_ready(self.on_readiness))
+        try:
+            await asyncio.wait((checking, container.ended), return_when=FIRST_COMPLETED)
+            if checking.done():
+                return checking.result()
+        finally:
+            checking.cancel()
+            self._observed = dataclasses.replace(self._observed, readiness=check.latest)
+        cause = f"it ended before it was ready on port {check.latest.port}"
+        await self._check(container, cause)
+        raise TaskError(self._observed.reason or f"{cause}, with exit code 0")
+
+    async def _watch_ports(self) -> None:
+        """Report when a running task opens its port, so that the next tasks of its service wait for theirs."""
+        check, known = self._readiness_check(), self._observed.readiness
+        if check is not None and known is not None and not check.is_settled(known):
+            age = (time.time_ns() - self._task.status.started_at) / SECOND if self._task.status.started_at else 0.0
+            if (found := await check.watch(age)) is not None:
+                self._observed = dataclasses.replace(self._observed, readiness=found)
+                self.on_readiness(found)
 
     async def _post_start(self, container: Container) -> None:
         """Run the hooks to their end, or until the container is unhealthy. If one fails, stop the container."""
@@ -261,7 +304,7 @@ class ContainerController:
             return self._shared.sockets.checked(self._task, await self._containers.mount_sources(container))
         return nullcontext()
 
-    async def _check(self, container: Container) -> None:
+    async def _check(self, container: Container, default_cause: str = "") -> None:
         """Raise an error if the started container was removed, has failed or is unhealthy."""
         if container.ended.done():
             await self._remove_files()
@@ -271,7 +314,7 @@ class ContainerController:
             self._record_exit(container, code)
             if code:
                 cause = _HOST_RESTARTED if container.ended_with_host else await self._containers.why_ended(container)
-                raise ExitError(code, cause)
+                raise ExitError(code, cause or default_cause)
             if container.ended_with_host and self._task.job_iteration is None:
                 self._observed = dataclasses.replace(self._observed, reason=_HOST_RESTARTED)
         elif container.unhealthy.done():
@@ -350,6 +393,7 @@ class ContainerController:
         self._started.set()
         status = ContainerStatus(container_id=container.id, pid=running.pid, address=running.address)
         self._observed = Observed(status, running.ports)
+        self._has_health_check = running.has_health_check
 
     def _record_exit(self, container: Container, code: int) -> None:
         status = self._observed.container or ContainerStatus(container_id=container.id)

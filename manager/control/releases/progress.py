@@ -153,6 +153,10 @@ class Judge:
             code = Cause.CANARY_FAILED if is_rolled_back and valid_canary(spec.labels) else Cause.TASK_FAILED
             cause = self._failure(Cause.ONE_SHOT_FAILED if member.is_one_shot else code, service, status)
             return replace(verdict, progress=Progress.FAILED, cause=cause)
+        for item in () if self._is_first else status.findings:  # in a new stack, the database may still start
+            if _is_error(item, Code.NOT_READY) and item.task is not None:
+                cause = ReleaseCause(Cause.NOT_READY, item.message, member.name, item.task.id)
+                return replace(verdict, progress=Progress.FAILED, cause=cause)
         if (
             member.is_one_shot
             or failing

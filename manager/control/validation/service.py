@@ -3,7 +3,7 @@
 import re
 from collections.abc import Sequence
 
-from core import autoscale, cron, paths, socket_mounts
+from core import autoscale, cron, paths, ready, socket_mounts
 from core.errors import InvalidArgument
 from core.limits import MAX_SERVICE_NAME
 from core.model import FailureAction, MountType, ServiceDependency, ServiceMode, ServiceSpec, UpdateConfig
@@ -54,12 +54,13 @@ def validate_service_spec(spec: ServiceSpec) -> None:
             f"only a replicated service with one replica can have the fixed address {address}: leave the address out"
         )
     _validate_dependencies(spec.name, spec.depends_on)
-    for label in (ORDERED, cron.CRON, autoscale.LABEL):
+    for label in (ORDERED, cron.CRON, autoscale.LABEL, ready.LABEL):
         if label in spec.task.container.labels:
             raise InvalidArgument(
                 f"{label} is a label of the service, not of its containers: set it with --label, or under deploy.labels"
             )
     _validate_order(spec)
+    ready.settings_of(spec.labels)
     _validate_socket_label(spec)
     paths.check_labels(spec.labels, [item.target for item in spec.task.container.mounts if item.type is MountType.BIND])
     check_size(spec)

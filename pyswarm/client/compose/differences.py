@@ -32,8 +32,8 @@ def differences(stack: Stack) -> Iterator[str]:
                 "tools on the Docker socket find no container with this name, which is only a DNS name here: let them "
                 f"filter by `label={COMPOSE_SERVICE}=SERVICE`, or remove the key",
             )
-        if "deploy" in service or stated_mode(service) or key in stack.sidecars:
-            continue  # it was written for a cluster
+        if _is_for_a_cluster(service, key, stack):
+            continue
         is_server = not service.table.keys().isdisjoint(("restart", "ports", "expose", "healthcheck", "x-routes"))
         if states_restarts and not is_server and not is_awaited(key, stack.services, COMPLETED):
             yield service.warning(
@@ -41,9 +41,19 @@ def differences(stack: Stack) -> Iterator[str]:
                 'unlike with Compose, it starts again when its command ends: write `restart: "no"` to run it once, or '
                 "`restart: always`",
             )
+
+
+def short_starts(stack: Stack) -> Iterator[str]:
+    """Yield a warning for each health check that leaves little time for the start. The policy `safe` adds time."""
+    for key, table in stack.services.items():
+        service = Section(table, f"services.{key}")
         # Compose also fails if a service for which others wait becomes unhealthy, so those times are known to suffice.
-        if not is_awaited(key, stack.services, HEALTHY):
+        if not _is_for_a_cluster(service, key, stack) and not is_awaited(key, stack.services, HEALTHY):
             yield from _short_start(service.section("healthcheck"))
+
+
+def _is_for_a_cluster(service: Section, key: str, stack: Stack) -> bool:
+    return "deploy" in service or bool(stated_mode(service)) or key in stack.sidecars
 
 
 def _mounts_socket(service: Section) -> bool:

@@ -1,6 +1,6 @@
 """The desired state of a stack: the objects that its files describe, checked against the cluster."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from typing import NamedTuple
 
@@ -9,12 +9,14 @@ from core.errors import InvalidArgument
 from core.host_addresses import PortHolders, with_address
 from core.labels import STACK
 from pyswarm.client.compose.canary import KEY as CANARY_KEY
+from pyswarm.client.compose.differences import short_starts
 from pyswarm.client.compose.document import Table
 from pyswarm.client.compose.implied_mounts import with_implied_mounts
 from pyswarm.client.compose.load import Stack
 from pyswarm.client.compose.names import is_external, object_name, service_name
 from pyswarm.client.compose.networks import is_on_host_network, network_bodies
 from pyswarm.client.compose.objects import file_bodies
+from pyswarm.client.compose.repeats import once_each
 from pyswarm.client.compose.routes import KEY as ROUTES_KEY
 from pyswarm.client.compose.section import Section
 from pyswarm.client.compose.services import service_body
@@ -28,8 +30,10 @@ from pyswarm.client.deployment.project_paths import convert_project_paths
 from pyswarm.client.deployment.refusals import refusals_with_lines
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import check_routes, removed_routes
+from pyswarm.client.deployment.safe_defaults import with_safe_defaults
 from pyswarm.client.deployment.service_calls import check_known_fields, check_services
 from pyswarm.client.errors import NOT_FOUND, ApiError
+from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.inputs.workloads import FAMILIES
 from pyswarm.client.project_files.mounts import Copied
 from pyswarm.client.workloads import with_kept_count
@@ -68,7 +72,12 @@ def desired_stack(client: Client, stack: Stack, name: str, options: DeployOption
     copied = convert_project_paths(client, stack, name, services, options)
     existing = client.get("/services")
     on_nodes = label_paths(client, stack, name, services, existing, options.leave_data)
-    for warning in (*copied.warnings, *on_nodes.warnings):
+    if options.is_safe:
+        services = with_safe_defaults(services, stack)
+    for warning in () if options.is_safe else once_each(short_starts(stack)):
+        reporter.warn(warning)
+    foreign = _foreign_volumes(stack, name, services, existing, options.is_safe)
+    for warning in (*copied.warnings, *on_nodes.warnings, *foreign):
         reporter.warn(f"WARNING: {warning}")
     desired = DesiredStack(name, networks, external, files, services, stack, copied, [*copied.notes, *on_nodes.notes])
     for service in desired.services:
@@ -116,6 +125,29 @@ def _check_names(stack: Stack, name: str) -> None:
         if (other := keys.setdefault(service_name(name, key).lower(), key)) != key:
             problem = f"in the cluster, it would have the same name as {other}, {service_name(name, other)}"
             Section(table, f"services.{key}").fail("", f"{problem}: rename one of them")
+
+
+def _foreign_volumes(
+    stack: Stack, name: str, services: Sequence[Json], existing: Sequence[Json], is_safe: bool
+) -> Iterator[str]:
+    """Yield a warning for each volume that another stack defines too. With `is_safe`, refuse a new mount of it."""
+    used = {mount["Source"] for service in services for mount in named_volumes(service)}
+    owners: dict[str, set[str]] = {}
+    for mount in (mount for service in existing for mount in named_volumes(service["Spec"])):
+        # The mount of an external volume has no labels.
+        if owner := ((mount.get("VolumeOptions") or {}).get("Labels") or {}).get(STACK):
+            owners.setdefault(mount["Source"], set()).add(owner)
+    for key, table in stack.volumes.items():
+        definition = Section(table, f"volumes.{key}")
+        volume = object_name(name, key, definition)
+        if volume in used and not is_external(definition) and (others := owners.get(volume, set()) - {name}):
+            problem = (
+                f"the stack {min(others)} mounts the volume {volume} too, so both would use the same data: choose "
+                "another name, or write `external: true` to share it"
+            )
+            if is_safe and name not in owners[volume]:
+                definition.fail("name" if "name" in definition else "", problem)
+            yield problem
 
 
 def _check_external(client: Client, stack: Stack, desired: DesiredStack) -> None:

@@ -9,6 +9,7 @@ from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.side_effects import has_data, restarted, warn_of_side_effects
 from pyswarm.client.deployment.stack_images import prepare_services
 from pyswarm.client.lookups import network_names, objects_of, services_by_name, specs_of
 from pyswarm.client.stopping import is_job, resumed
@@ -31,6 +32,7 @@ def plan_stack(
     needed_builds = builds.plan()
     known = [item for item in desired.services if item["Name"] in existing]
     prepare_services(client, known, existing, builds.services, options, reporter)
+    warn_of_side_effects(client, desired, restarted(client, desired, existing), known, reporter)
     changed = _services(client, desired, existing, options.prune, show_values)
     return [*needed_builds, *_new_objects(client, desired), *changed]
 
@@ -47,14 +49,8 @@ def _new_objects(client: Client, desired: DesiredStack) -> Iterator[str]:
         for item in desired.files[noun]:
             if item["Name"] not in known:
                 yield f"+ {noun} {item['Name']}"
-            elif not _has_data(client, noun, item):
+            elif not has_data(client, noun, item):
                 yield f"~ {noun} {item['Name']}: new data, which restarts the tasks that use it"
-
-
-def _has_data(client: Client, noun: str, body: Json) -> bool:
-    """Return whether the secret or config in the cluster has the data of `body`."""
-    path = path_to(f"/{noun}s", body["Name"])
-    return bool(client.post(f"/pyswarm{path}/compare", {"Data": body["Data"]})["Same"])
 
 
 def _services(

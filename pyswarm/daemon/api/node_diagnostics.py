@@ -33,7 +33,7 @@ async def with_diagnostics(findings: Sequence[Finding], control: ControlApi, str
             return [finding]
         if task.id not in facts:
             facts[task.id] = asyncio.create_task(_facts(streams, task, turns))
-        if is_dead(task) and task.status.container is not None:
+        if finding.code is Code.NOT_READY or (is_dead(task) and task.status.container is not None):
             output = await _output(control, task, turns)
             finding = replace(finding, details=quoted("last output of the task", output))
         parts = _completed(finding, await facts[task.id])

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from core.model import ContainerStatus, Network, Task, TaskStatus
+from core.model import ContainerStatus, Network, Readiness, Task, TaskStatus
 from pyswarm.daemon.wire.endpoint import show_ports
 from pyswarm.daemon.wire.json_types import Json, omit_none, omit_zero, show_meta, show_time
 from pyswarm.daemon.wire.networks import show_attachments
@@ -59,7 +59,14 @@ def _show_status(status: TaskStatus) -> Json:
         **omit_zero(Message=status.message, Err=status.err),
         **omit_none(ContainerStatus=status.container and _show_container(status.container)),
         "PortStatus": omit_zero(Ports=show_ports(status.ports)),
+        **omit_none(Readiness=status.readiness and _show_readiness(status.readiness)),
     }
+
+
+def _show_readiness(found: Readiness) -> Json:
+    """Docker lacks this field."""
+    data = omit_zero(Port=found.port, Address=found.address, Status=found.http_status, OpenPorts=list(found.open_ports))
+    return {"State": found.state.name.lower().replace("_", "-"), **data}
 
 
 def _show_container(container: ContainerStatus) -> Json:

@@ -12,18 +12,19 @@ import traceback
 from collections.abc import Awaitable, Sequence
 from contextlib import AbstractAsyncContextManager, closing
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
 import pytest
 
 from core.event_loop import run_on_event_loop
 from pyswarm.tools.dev.image import FULL_NAME, built_from_busybox
-from tests.support.contract import cases, sidecars, views
+from tests.support.contract import cases, readiness, sidecars, views
 from tests.support.engine import PrivateEngine, remove_cgroups
 from tests.support.engine_node import Node, running
 from worker.database import MemoryDatabase
 from worker.executor.backend import BackendSettings
+from worker.executor.containers import Container, Containers, Running
 from worker.executor.factory import open_backend
 from worker.executor.files import TaskFiles
 from worker.executor.native.images.podman import podman_command
@@ -31,6 +32,7 @@ from worker.secrets_and_configs import SecretsAndConfigs
 
 _RESTARTS = (
     cases.restarted_daemon_finds_containers_exit_codes_and_output,
+    readiness.restarted_daemon_continues_to_wait_for_a_port,
     sidecars.restarted_daemon_keeps_a_group_and_stops_sidecars_of_an_ended_task,
 )
 _VOLUME = "VOLUME /declared"
@@ -86,6 +88,16 @@ async def _failure(case: Awaitable[None]) -> str:
     return ""
 
 
+def _translate_pids(containers: Containers) -> None:
+    """Let `start` return pids of this process's namespace, as on a real host. A private engine has its own."""
+    start = containers.start
+
+    async def translated(container: Container, *rest: Any) -> Running:
+        return (await start(container, *rest))._replace(pid=await asyncio.to_thread(cases.pid_of, container.id))
+
+    containers.start = translated
+
+
 async def _run_cases(kind: str, folder: Path, cgroup: str, url: str, with_cases: bool, seeds: list[str]) -> None:
     settings = BackendSettings("cluster-1", "node-1", url, folder / "native", folder / "paused", cgroup_parent=cgroup)
     database, secrets = MemoryDatabase(), SecretsAndConfigs()
@@ -93,7 +105,10 @@ async def _run_cases(kind: str, folder: Path, cgroup: str, url: str, with_cases:
 
     def start() -> AbstractAsyncContextManager[Node]:
         files = TaskFiles(folder / "mounts", secrets)
-        return running(Node(open_backend(kind, settings), database, files, hook_records=folder / "hooks"))
+        backend = open_backend(kind, settings)
+        if kind == "docker":
+            _translate_pids(backend.containers)
+        return running(Node(backend, database, files, hook_records=folder / "hooks"))
 
     async def view(seed: str) -> tuple[str, str]:
         async with at_once:

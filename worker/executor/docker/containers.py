@@ -8,6 +8,7 @@ from http import HTTPStatus
 from core.errors import FailedPrecondition
 from core.logs import logger
 from core.model import LogOptions, RunOptions, Task
+from core.ready import valid_settings
 from worker.engine.calls import EngineError, Object, ignoring
 from worker.executor.containers import (
     OUT_OF_MEMORY,
@@ -29,7 +30,7 @@ from worker.executor.docker.config import (
     mount_config,
     published_ports,
 )
-from worker.executor.docker.health import health_of_state, why_unhealthy
+from worker.executor.docker.health import health_of_state, why_unhealthy, with_start_period
 from worker.executor.docker.run_options import is_about_tuning
 from worker.executor.docker.swarm_writers import SwarmWriters
 from worker.executor.docker.table import ContainerTable, record_health
@@ -62,6 +63,11 @@ class DockerContainers(ContainerTable):
         options = task.spec.container.run_options or RunOptions()
         config = container_config(task, self._labels[CLUSTER_LABEL], self._labels[NODE_LABEL], version, new.attachments)
         config["Image"] = new.image
+        check = config.get("Healthcheck") or {}
+        if (period := valid_settings(task.spec.service_labels).start_period) and "StartPeriod" not in check:
+            with ignoring(HTTPStatus.NOT_FOUND):  # then `create` raises NoImage
+                of_image = ((await self._engine.inspect_image(new.image)).get("Config") or {}).get("Healthcheck") or {}
+                config["Healthcheck"] = with_start_period(check, of_image, period, version) or None
         files = (mount_config(mount, version) for mount in new.files)
         config["HostConfig"]["Mounts"] = [*config["HostConfig"].get("Mounts", ()), *files]
         if new.main is not None:
@@ -98,7 +104,7 @@ class DockerContainers(ContainerTable):
         address = next(
             (found["IPAddress"] for found in (settings["Networks"] or {}).values() if found["IPAddress"]), ""
         )
-        return Running(pid, address, published_ports(task, settings["Ports"]))
+        return Running(pid, address, published_ports(task, settings["Ports"]), bool(details["State"].get("Health")))
 
     async def stop(self, container: Container) -> None:
         try:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from core.model import Mount, Task
+from core.ready import valid_settings
 from worker.executor.containers import Container
 from worker.executor.native.cgroups import Cgroup
 from worker.executor.native.folder import TaskFolder
@@ -26,7 +27,9 @@ class NativeContainer(Container):
         self.runtime = runtime
         self.cgroup = Cgroup(record.cgroup)
         self.state = State()
-        self.check = effective_check(record.task.spec.container.health_check, record.image_config)
+        spec = record.task.spec
+        start_period = valid_settings(spec.service_labels).start_period
+        self.check = effective_check(spec.container.health_check, record.image_config, start_period)
         self.health = Health()
         """It has a meaning only with a `check`."""
         self.pause_count = 0

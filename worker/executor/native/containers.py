@@ -186,7 +186,7 @@ class NativeContainers:
                 await self._job(self._start(own, attachments))
             elif own.is_running:  # an earlier daemon may have been killed just before this step
                 await self._lifecycle.release(own)
-        return Running(own.state.pid, own.state.address, own.state.ports)
+        return Running(own.state.pid, own.state.address, own.state.ports, own.check is not None)
 
     async def stop(self, container: Container) -> None:
         own = _own(container)

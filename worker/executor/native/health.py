@@ -39,8 +39,13 @@ class Health:
     """The last results; the newest is the last."""
 
 
-def effective_check(own: HealthCheck | None, image_config: Mapping[str, Any]) -> HealthCheck | None:
-    """Return the check with each value from the task, else from the image, else the default. None if there is none."""
+def effective_check(
+    own: HealthCheck | None, image_config: Mapping[str, Any], start_period: int = 0
+) -> HealthCheck | None:
+    """Return the check with each value from the task, else from the image, else the default. None if there is none.
+
+    If the task has no start period, it is at least `start_period` (ns).
+    """
     own, image = own or HealthCheck(), image_config.get("Healthcheck") or {}
     test = tuple(own.test or image.get("Test") or ())
     if test[:1] not in (("CMD",), ("CMD-SHELL",)):
@@ -50,7 +55,7 @@ def effective_check(own: HealthCheck | None, image_config: Mapping[str, Any]) ->
         test=test,
         interval=interval,
         timeout=own.timeout or image.get("Timeout") or _TIMEOUT,
-        start_period=own.start_period or image.get("StartPeriod") or 0,
+        start_period=own.start_period or max(image.get("StartPeriod") or 0, start_period),
         start_interval=own.start_interval or image.get("StartInterval") or min(interval, _START_INTERVAL),
         retries=own.retries or image.get("Retries") or _RETRIES,
     )

@@ -1,0 +1,90 @@
+"""Warns of what a deployment does to running services: outages, and lost data in unnamed volumes."""
+
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from functools import cache
+
+from core import ready
+from core.errors import PyswarmError
+from core.routes import valid_routes
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.deployment.desired import NOUNS, DesiredStack
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.safe_defaults import START_FIRST, obstacle
+from pyswarm.client.lookups import network_names
+from pyswarm.client.stopping import is_job
+from pyswarm.client.workloads import main_of
+from pyswarm.common.spec_changes import changes, versions
+
+
+def restarted(client: Client, desired: DesiredStack, existing: Mapping[str, Json]) -> list[Json]:
+    """Return the desired specs that replace the tasks of existing services. The specs' images must be resolved."""
+    specs = [spec for spec in desired.services if spec["Name"] in existing and not is_job(spec)]
+    networks = network_names(client) if specs else {}
+    bodies = {(noun, body["Name"]): body for noun in NOUNS for body in desired.files[noun]}
+    is_new = cache(lambda item: item in bodies and not has_data(client, item[0], bodies[item]))
+
+    def restarts(spec: Json) -> bool:
+        current = existing[spec["Name"]]["Spec"]
+        found = changes(current, spec, networks)
+        return any(change.restarts_tasks for change in found) or any(map(is_new, versions(current)))
+
+    return list(filter(restarts, specs))
+
+
+def has_data(client: Client, noun: str, body: Json) -> bool:
+    """Return whether the secret or config in the cluster has the data of `body`."""
+    path = path_to(f"/{noun}s", body["Name"])
+    return bool(client.post(f"/pyswarm{path}/compare", {"Data": body["Data"]})["Same"])
+
+
+def warn_of_side_effects(
+    client: Client, desired: DesiredStack, replaced: Sequence[Json], others: Collection[Json], reporter: Reporter
+) -> None:
+    """Warn of the outages of the services `replaced`, and of the unnamed volumes of these and of `others`."""
+    specs = {spec["Name"]: spec for spec in desired.services}
+    for spec in (*replaced, *(other for other in others if other not in replaced and not is_job(other))):
+        tasks = _running_tasks(client, spec["Name"])
+        if tasks and spec in replaced and (text := outage(spec, specs, tasks)):
+            reporter.warn(text)
+        for path in _image_volumes(client, tasks[0], spec) if tasks else ():
+            reporter.warn(
+                f"WARNING: the data of {spec['Name']} in {path} is lost with each task, because its image declares a "
+                "volume there that has no name: to keep it, mount a named volume at this path"
+            )
+
+
+def outage(spec: Json, specs: Mapping[str, Json], tasks: Sequence[Json]) -> str:
+    """Return why clients notice the replacement of the running `tasks`, and what avoids it; empty if they do not."""
+    ports, update = ready.valid_settings(spec["Labels"]).ports, spec.get("UpdateConfig") or {}
+    if ports is None or update.get("Order") == START_FIRST:
+        return ""
+    name, reason = spec["Name"], obstacle(spec, specs)
+    opened = sorted({port for task in tasks for port in task["Status"].get("Readiness", {}).get("OpenPorts", ())})
+    if opened and not (ports or reason):
+        return (
+            f"! {name} listens, but names no port, so its clients fail while it restarts. If two of its tasks may "
+            f"run at the same time, add `expose: {opened}`"
+        )
+    if not (ports or opened) or 0 < update.get("Parallelism", 1) < len(tasks):
+        return ""
+    sites = ", ".join(dict.fromkeys(route.key.removesuffix("/") for route in valid_routes(spec["Labels"])))
+    subject = f"{sites} is down while {name} restarts" if sites else f"{name} is down while it restarts"
+    return f"! {subject}: {reason or 'its `update_config` has the order stop-first'}"
+
+
+def _running_tasks(client: Client, name: str) -> list[Json]:
+    tasks = client.get("/tasks", {"filters": {"service": [name], "desired-state": ["running"]}})
+    return [task for task in tasks if task["Status"]["State"] == "running"]
+
+
+def _image_volumes(client: Client, task: Json, spec: Json) -> list[str]:
+    """Return the paths of the task's volumes that only its image asks for; none if its node does not respond."""
+    templates = (task["Spec"], spec["TaskTemplate"])
+    stated = {mount["Target"].rstrip("/") for item in templates for mount in item["ContainerSpec"].get("Mounts") or ()}
+    container = task["Status"].get("ContainerStatus", {}).get("ContainerID")
+    if container and not main_of(spec):  # a sidecar may have the volumes of its main task
+        with suppress(PyswarmError):
+            mounts = client.get(f"{path_to('/containers', container)}/json")["Mounts"]
+            return sorted({mount["Destination"] for mount in mounts if mount["Type"] == "volume"} - stated)
+    return []

@@ -1,0 +1,2 @@
+FROM django
+CMD ["redis-server", "--protected-mode", "no", "--save", ""]

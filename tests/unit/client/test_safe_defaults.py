@@ -1,0 +1,103 @@
+"""The defaults of the release policy `safe`."""
+
+from pathlib import Path
+
+import pytest
+
+from core import ready
+from core.clock import SECOND
+from core.volumes import SHARING
+from pyswarm.client.compose.load import load
+from pyswarm.client.compose.services import service_body
+from pyswarm.client.connection import Json
+from pyswarm.client.deployment.safe_defaults import obstacle, with_safe_defaults
+from pyswarm.common.spec_changes import changes
+
+SHOP = """
+services:
+  web:
+    build: .
+    x-routes: [{host: shop.test, port: 8000}]
+    volumes: [media:/media]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+  worker: {build: ., volumes: [media:/media]}
+  migrate: {build: ., volumes: [media:/media]}
+  nightly: {build: ., deploy: {mode: replicated-job}}
+  db: {image: postgres, ports: ["5432:5432"], volumes: [data:/data], healthcheck: {test: pg_isready}}
+  dump: {image: postgres, volumes: [data:/data]}
+volumes: {media: {}, data: {}}
+"""
+
+
+def specs_of(text: str, folder: Path, is_safe: bool = True) -> dict[str, Json]:
+    (folder / "compose.yaml").write_text(text)
+    stack = load([str(folder / "compose.yaml")], {}, name="s")
+    services = [service_body(stack, "s", key) for key in stack.services]
+    return {item["Name"]: item for item in (with_safe_defaults(services, stack) if is_safe else services)}
+
+
+def orders(spec: Json) -> list[str | None]:
+    return [spec.get(key, {}).get("Order") for key in ("UpdateConfig", "RollbackConfig")]
+
+
+def sharing(spec: Json) -> str | None:
+    return spec["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["VolumeOptions"]["Labels"].get(SHARING)
+
+
+def test_only_the_web_server_starts_first_and_no_task_is_replaced(tmp_path: Path):
+    safe, plain = specs_of(SHOP, tmp_path), specs_of(SHOP, tmp_path, is_safe=False)
+    assert safe["s_web"]["UpdateConfig"] == {"Parallelism": 1, "Monitor": 20 * SECOND, "Order": "start-first"}
+    assert [orders(safe[name]) for name in ("s_web", "s_worker", "s_db")] == [["start-first"] * 2, *[[None] * 2] * 2]
+    assert [sharing(safe[name]) for name in ("s_web", "s_worker", "s_db")] == ["all", "all", None]
+    assert ready.settings_of(safe["s_db"]["Labels"]) == ready.Settings(frozenset({5432}), 300 * SECOND)
+    assert [safe[name] == plain[name] for name in ("s_migrate", "s_nightly")] == [True, True]
+    assert not any(change.restarts_tasks for name in safe for change in changes(plain[name], safe[name], {}))
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("worker: {build: .,", "worker: {build: ./other,"),
+        ("worker: {build: .,", "worker: {build: ., scale: 2,"),
+        ("worker: {build: ., volumes: [media:/media]", "worker: {build: ., volumes: ['media:/media:ro']"),
+        ("{media: {}", "{media: {labels: {pyswarm.volume.sharing: one}}"),
+    ],
+)
+def test_sharing_is_not_guessed(old: str, new: str, tmp_path: Path):
+    web = specs_of(SHOP.replace(old, new), tmp_path)["s_web"]
+    assert (sharing(web) == "all", orders(web)) == (False, [None, None])
+
+
+def test_label_lists_the_tcp_ports(tmp_path: Path):
+    text = 'services: {a: {image: a, ports: ["53:53/udp", "1:80"], expose: [81, "90-91/tcp", "54/udp"]}}'
+    assert specs_of(text, tmp_path)["s_a"]["Labels"][ready.LABEL] == "80,81,90,91"
+
+
+@pytest.mark.parametrize(
+    ("keys", "reason"),
+    [
+        ("ports: [{target: 80, published: 80, mode: host}]", "mode host"),
+        ("network_mode: host", "host's network"),
+        ("networks: {n: {ipv4_address: 10.9.0.9}}", "fixed address"),
+        ("devices: [/dev/ttyUSB0]", "device"),
+        ("deploy: {placement: {max_replicas_per_node: 1}}", "max_replicas_per_node"),
+        ("deploy: {labels: {pyswarm.ordered: 'true'}}", "ordered"),
+        ("volumes: [/srv:/srv]", "write to /srv"),
+        ("volumes: [vol:/v]", "volume s_vol allows one writer"),
+        ("deploy: {update_config: {order: stop-first}}", ""),
+        ("deploy: {labels: {pyswarm.ready: 'off'}}", ""),
+    ],
+)
+def test_service_stays_stop_first(keys: str, reason: str, tmp_path: Path):
+    rest = "volumes: {vol: {}}\nnetworks: {n: {ipam: {config: [{subnet: 10.9.0.0/24}]}}}"
+    specs = specs_of(f"services: {{a: {{image: a, expose: [80], {keys}}}}}\n{rest}", tmp_path)
+    assert "start-first" not in orders(specs["s_a"])
+    assert reason in obstacle(specs["s_a"], specs)
+
+
+def test_volume_of_a_sidecar_keeps_its_main_service_stop_first(tmp_path: Path):
+    text = (
+        "services: {a: {image: a, expose: [80]}, b: {image: b, x-sidecar-of: a, volumes: [vol:/v]}}\nvolumes: {vol: {}}"
+    )
+    specs = specs_of(text, tmp_path)
+    assert (orders(specs["s_a"]), "UpdateConfig" in specs["s_b"]) == ([None, None], False)

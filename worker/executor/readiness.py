@@ -1,0 +1,155 @@
+"""Checks whether a task accepts clients: reads its sockets, and sends a request for its routes."""
+
+import asyncio
+import re
+import socket
+import ssl
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from http import HTTPStatus
+
+from core import ready
+from core.errors import FailedPrecondition
+from core.model import Peers, PublishMode, Readiness, ReadyState, Task
+from core.model.routes import Route
+from core.routes import H2C, HTTPS, OFF, valid_routes
+from worker.listeners import listeners_of
+from worker.network.namespace import call_inside
+
+WATCH_TIME = 600.0
+"""A port that a running task opens later than this (s) is not reported, so that later tasks do not wait for it."""
+_FIRST_PAUSE, _LONGEST_PAUSE, _LONGEST_WATCH_PAUSE = 0.05, 1.0, 10.0
+_FIRST_REPORT, _LONGEST_REPORT_PAUSE = 1.0, 15.0
+"""Seconds. Each report is an entry of the Raft log, so a quick start has none, and a changing reason has few."""
+_RESPONSE_TIMEOUT, _PEER_TIMEOUT = 60.0, 5.0
+_STATUS_LINE = re.compile(rb"HTTP/\d\.\d (\d{3})")
+
+
+class ReadinessCheck:
+    """The check of one task. `pid` is a process in the task's network."""
+
+    def __init__(self, task: Task, pid: int, ports: frozenset[int]) -> None:
+        self._task, self._pid, self._ports = task, pid, ports
+        self._peers = task.peers or Peers()
+        routes = sorted(valid_routes(task.spec.service_labels), key=lambda route: len(route.path), reverse=True)
+        self._routes = {route.port: route for route in routes}
+        """For each port, the route with the shortest path."""
+        published = (port.target_port for port in task.ports if port.publish_mode is PublishMode.INGRESS)
+        self._through_ingress = {*self._routes, *published}
+        self.latest = Readiness(port=min(self._routes or ports, default=0))
+
+    @property
+    def holds_task(self) -> bool:
+        """Whether the task must wait. A port without a route may be unused, unless another task has opened it."""
+        return bool(self._routes or (self._ports and self._peers.listen))
+
+    async def until_ready(self, report: Callable[[Readiness], None]) -> None:
+        """Return when the task is ready. Meanwhile, call `report` when the reason has changed."""
+        begin, reporting = time.monotonic(), asyncio.create_task(self._keep_reporting(report))
+        try:
+            while (found := await self._check()).state is not ReadyState.READY:
+                self.latest = found
+                await asyncio.sleep(_pause(time.monotonic() - begin, _LONGEST_PAUSE))
+            self.latest = found
+        finally:
+            reporting.cancel()
+
+    async def watch(self, age: float) -> Readiness | None:
+        """Return once a running task has opened one of the ports, or any port if none is named.
+
+        `age` is the time (s) since the task's start. Return None after `WATCH_TIME`.
+        """
+        begin = time.monotonic() - age
+        while (age := time.monotonic() - begin) < WATCH_TIME:
+            if self.is_settled(found := await self.of_sockets()):
+                return found
+            await asyncio.sleep(_pause(age, _LONGEST_WATCH_PAUSE))
+        return None
+
+    def is_settled(self, found: Readiness) -> bool:
+        """Return whether `watch` has nothing more to find."""
+        return found.state is ReadyState.READY or (not self._ports and bool(found.open_ports))
+
+    async def of_sockets(self, port: int = 0) -> Readiness:
+        """Return the readiness of `port`, or of any of the label's ports, without a connection."""
+        sockets = await asyncio.to_thread(listeners_of, self._pid) or ()
+        return ready.of_sockets(self._task, sockets, [port] if port else self._ports, self._through_ingress)
+
+    async def _keep_reporting(self, report: Callable[[Readiness], None]) -> None:
+        reported, pause = None, _FIRST_REPORT
+        while True:
+            await asyncio.sleep(pause)
+            if self.latest != reported:
+                report(reported := self.latest)
+                pause = min(pause * 1.5, _LONGEST_REPORT_PAUSE)
+
+    async def _check(self) -> Readiness:
+        if not self._routes:
+            return await self.of_sockets()
+        for route in self._routes.values():
+            if (found := await self._check_route(route)).state is not ReadyState.READY:
+                break
+        return found
+
+    async def _check_route(self, route: Route) -> Readiness:
+        found = await self.of_sockets(route.port)
+        if found.state is not ReadyState.READY or route.protocol == H2C:
+            return found
+        silent = replace(found, state=ReadyState.NO_RESPONSE)
+        if self.latest.state is not ReadyState.SERVER_ERROR:
+            self.latest = silent  # a server that loads its application holds the request
+        status = await self._status(ready.ingress_address(self._task) or "127.0.0.1", route, _RESPONSE_TIMEOUT)
+        if status is None:
+            return silent
+        if status < HTTPStatus.INTERNAL_SERVER_ERROR or await self._is_error_usual(route):
+            return found
+        return replace(found, state=ReadyState.SERVER_ERROR, http_status=status)
+
+    async def _is_error_usual(self, route: Route) -> bool:
+        """Return whether an older task responds with a server error too, or if none responds to a restart."""
+        status = await self._status(self._peers.address, route, _PEER_TIMEOUT) if self._peers.address else None
+        return self._peers.has_run if status is None else status >= HTTPStatus.INTERNAL_SERVER_ERROR
+
+    async def _status(self, address: str, route: Route, timeout: float) -> int | None:
+        """Return the status of the response to a request for the route, or None if there is no response."""
+        with suppress(OSError, FailedPrecondition):
+            async with asyncio.timeout(timeout):
+                status = await self._request("HEAD", address, route)
+                return await self._request("GET", address, route) if status == HTTPStatus.NOT_IMPLEMENTED else status
+        return None
+
+    async def _request(self, method: str, address: str, route: Route) -> int | None:
+        host, family = route.host.replace("*", "www"), socket.AF_INET6 if ":" in address else socket.AF_INET
+        with await asyncio.to_thread(call_inside, self._pid, lambda: socket.socket(family)) as sock:
+            sock.setblocking(False)
+            await asyncio.get_running_loop().sock_connect(sock, (address, route.port))
+            context = _without_verification() if route.protocol == HTTPS else None
+            reader, writer = await asyncio.open_connection(
+                sock=sock.dup(), ssl=context, server_hostname=context and host
+            )
+        try:
+            # Without the router's headers, many applications would only redirect to HTTPS.
+            writer.write(
+                f"{method} {route.path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: pyswarm-ready\r\nAccept: */*\r\n"
+                f"X-Forwarded-Proto: {'http' if route.tls == OFF else 'https'}\r\nConnection: close\r\n\r\n".encode()
+            )
+            with suppress(asyncio.IncompleteReadError):
+                match = _STATUS_LINE.match(await reader.readexactly(len("HTTP/1.1 200")))
+                return int(match[1]) if match else None
+            return None
+        finally:
+            writer.close()
+
+
+def _pause(age: float, longest: float) -> float:
+    """Return the seconds until the next check, which grow with the task's age."""
+    return min(max(_FIRST_PAUSE, age / 20), longest)
+
+
+def _without_verification() -> ssl.SSLContext:
+    """Return a context that accepts any certificate, as the router does for tasks."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context

@@ -16,13 +16,13 @@ from raft import Member
 
 _SERVED_SINCE = {Protocol.UDP: 2, Protocol.SCTP: 3}
 """The first feature level (core.levels) of nodes that serve published ports of these protocols."""
-NEEDS_UPDATE = "cannot be served by this node's version of pyswarm"
+_TOO_OLD = "cannot be served by this node's version of pyswarm"
 
 
 def unsupported_ports(level: int, published: Collection[Binding]) -> list[PortError]:
     """Return an error for each published port that a node of this feature level does not serve."""
     return [
-        PortError(binding.port, f"port {binding} {NEEDS_UPDATE}", binding.protocol, binding.host_ip)
+        PortError(binding.port, f"port {binding} {_TOO_OLD}", binding.protocol, binding.host_ip)
         for binding in sorted(published)
         if max(FIRST, level) < (host_addresses.SINCE if binding.host_ip else _SERVED_SINCE.get(binding.protocol, FIRST))
     ]

@@ -1,6 +1,7 @@
 """Findings about nodes, and what they mean for a service: its ports, its networks, and errors of the daemons."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from core.model import Network, Node, NodeDescription, NodeState, Service, Task
 from core.model.network import is_encrypted
@@ -74,8 +75,10 @@ def _not_ready(view: View, node: Node) -> Finding:
     cause = f" ({node.status.message})" if node.status.message else ""
     if node.status.state is not NodeState.DOWN:
         return Finding(Code.NODE, Severity.WARNING, f"node has no session with the leader yet{cause}")
-    remedy, command = "start or reconnect it; if it is gone for good", f"pyswarm node rm {node.id}"
-    return Finding(Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", remedy, command=command)
+    found = Finding(Code.NODE, Severity.ERROR, f"node is down{cause}: {effect}", "start or reconnect it")
+    if data or node.manager is not None:  # the findings about its data and the quorum have the first steps
+        return found
+    return replace(found, remedy=f"{found.remedy}; if it is gone for good", command=f"pyswarm node rm {node.id}")
 
 
 def on_nodes(view: View, service: Service, live: Sequence[Task]) -> Iterator[Finding]:

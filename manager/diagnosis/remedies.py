@@ -1,12 +1,13 @@
 """Describes a service's problems for the user, with remedies."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from core.clock import SECOND
 from core.images import is_cluster_image
 from core.labels import STACK
 from core.model import (
+    Node,
     NodeDescription,
     NodeState,
     PortError,
@@ -24,7 +25,7 @@ from manager.scheduler.failures import FAILURE_WINDOW
 from manager.scheduler.requirements import OVERLAY
 from manager.store import View
 from manager.tasks import is_dirty, was_evicted
-from manager.version_skew import NEEDS_UPDATE
+from manager.version_skew import unsupported_ports
 
 
 class Remedy(NamedTuple):
@@ -181,12 +182,13 @@ def unserved_ports(view: View, service: Service) -> dict[str, str]:
         if errors and node.status.state is not NodeState.DOWN:
             host = node.description.hostname if node.description else node.id
             messages = "; ".join(error.message for error in errors)
-            found[node.id] = f"{messages}: {_advice_for_ports(errors).format(host=host)}"
+            found[node.id] = f"{messages}: {_advice_for_ports(node, errors).format(host=host)}"
     return found
 
 
-def _advice_for_ports(errors: Iterable[PortError]) -> str:
-    if all(NEEDS_UPDATE in error.message for error in errors):
+def _advice_for_ports(node: Node, errors: Sequence[PortError]) -> str:
+    bindings = {error.binding for error in errors}
+    if node.description and len(unsupported_ports(node.description.level, bindings)) == len(bindings):
         return _UPDATE
     return _ANOTHER_NODE if all(error.protocol is Protocol.SCTP for error in errors) else _ANOTHER_PORT
 

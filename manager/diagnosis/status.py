@@ -145,7 +145,7 @@ def _phase(service: Service, slots: Sequence[Slot], done: int, total: int) -> Ph
     if service.cron is not None and not service.cron.is_running:
         return Phase.SCHEDULED
     mode, has_ended = service.spec.mode, all(is_dead(slot.task) for slot in slots)
-    if any(slot.is_abandoned for slot in slots) and (has_ended or not mode.is_job):
+    if done < total and any(slot.is_abandoned for slot in slots) and (has_ended or not mode.is_job):
         return Phase.FAILED
     if done != total or not (slots or mode in (ServiceMode.REPLICATED, ServiceMode.REPLICATED_JOB)):
         return Phase.STARTING

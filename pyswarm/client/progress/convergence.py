@@ -59,17 +59,17 @@ class Convergence:
         lines += _lines(service, status, is_rollback)
         is_scaled = total != self._total and "Replicated" in service["Spec"]["Mode"]
         self._total = total
-        error = _final_failure(status) or self._rejections.error(status)
         if done != total:
             self._failed = self._failed or (self.converged and not is_scaled)
             self._converged_at = None
+            error = _final_failure(status) or self._rejections.error(status)
             return Report([*lines, *([Line(VERIFY, "Detected task failure")] if self._failed else [])], error=error)
         self._failed = False
         self._converged_at = now if self._converged_at is None else self._converged_at
         remaining = _monitor(service) - (now - self._converged_at)
         if remaining > 0 or phase not in _SETTLED:
             wait = f"Waiting {max(math.ceil(remaining), 1)} seconds to verify that tasks are stable..."
-            return Report([*lines, Line(VERIFY, wait)], error=error)
+            return Report([*lines, Line(VERIFY, wait)])
         end = [Line(VERIFY, f"Service {self.reference} converged")]
         return Report([*lines, *end, *([Line("rollback", "rollback completed")] if is_rollback else [])], done=True)
 

@@ -41,7 +41,7 @@ def status_from(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> 
     update = service.get("UpdateStatus") or {}
     phase = _PHASES.get(update.get("State", ""))
     abandoned = sum(slot["Abandoned"] for slot in slots)
-    if not phase and abandoned and not (is_job and active):
+    if not phase and abandoned and done < total and not (is_job and active):
         phase = "failed"
     elif not phase:
         phase = "starting" if done != total or (is_global and not slots) else "running" if active else "complete"

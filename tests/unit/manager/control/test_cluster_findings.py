@@ -65,6 +65,7 @@ def test_lost_home_is_a_finding_about_its_node_its_volume_and_its_service():
     own = of_service(cluster.store, db, cluster.now)
     of_node, of_volume, *of_db = merged([*own, *of_objects(cluster.store, cluster.now)])
     assert of_node.message.endswith("except those that stay with its volumes")
+    assert of_node.command == "", "the removal of a node with data is not offered"
     assert (of_volume.subject.name, of_volume.services) == ("data", ("db",))
     assert f"db.1 waits for its data: {of_volume.message}" in [item.message for item in of_db]
 

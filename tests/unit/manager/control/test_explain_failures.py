@@ -331,7 +331,7 @@ async def test_explanation_advises_to_update_nodes_that_do_not_support_a_protoco
 ) -> None:
     published = {Binding(protocol, 53), Binding(Protocol.TCP, 80)}
     assert unsupported_ports(LEVEL, published) == []
-    await put(world, "old", port_errors=tuple(unsupported_ports(level, published)))
+    await put(world, "old", level=level, port_errors=tuple(unsupported_ports(level, published)))
     service = await world.create()
     ports = (PortConfig(protocol=protocol, target_port=53, published_port=53),)
     await world.write(lambda tx: tx.update(replace(tx.service(service.id), endpoint=Endpoint(ports))))

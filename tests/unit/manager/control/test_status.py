@@ -56,6 +56,16 @@ def test_old_result_does_not_count_after_a_return_to_its_spec(end: TaskState):
     assert status_of(cluster.store, returned, cluster.now).phase is Phase.STARTING
 
 
+def test_failed_slot_that_is_about_to_be_scaled_away_is_no_failure():
+    cluster = SmallCluster(nodes=1)
+    web = cluster.create(spec(2, restart=NEVER))
+    cluster.run_agents()
+    cluster.report(cluster.tasks(web.id)[1].id, TaskState.FAILED)
+    assert status(cluster, web).phase is Phase.FAILED
+    scaled = replace(web, spec=replace(web.spec, replicas=1))
+    assert status_of(cluster.store, scaled, cluster.now).phase is Phase.RUNNING
+
+
 def reject(cluster: SmallCluster, service, times: int, pause: int = 6) -> None:
     for _ in range(times):
         (task,) = cluster.live(service.id)

@@ -13,7 +13,7 @@ from core.units import format_duration
 from manager.control.releases.one_shots import busy_one_shots, is_busy
 from manager.control.services import port_holders
 from manager.diagnosis import Code, Finding, Phase, RouteCheck, ServiceStatus, Severity, status_of
-from manager.diagnosis.remedies import has_failed
+from manager.diagnosis.remedies import has_failed, reason_of
 from manager.orchestrator.rollout import DEFAULT_MONITOR
 from manager.orchestrator.start_conditions import has_completed
 from manager.orchestrator.update_status import config_of, failure_of
@@ -198,7 +198,7 @@ class Judge:
             message = reason or status.update_failure or (status.cause.message if status.cause else "its tasks fail")
         else:
             host = f" on {host_of(self._view, task)}" if task.node_id else ""
-            reason = reason or task.status.err or "it has exited with 0"
+            reason = reason or reason_of(task)
             message = f"task {task.service_name}.{task.place}{host} failed: {reason}"
         return ReleaseCause(code, message, service.spec.name, task.id if task else "")
 

@@ -6,7 +6,7 @@ import pytest
 
 from core.clock import SECOND
 from core.labels import STACK
-from core.model import FailureAction, NetworkSpec, SecretSpec, TaskState
+from core.model import FailureAction, NetworkSpec, Readiness, ReadyState, SecretSpec, TaskState
 from core.releases import NO_LIMIT, Cause, Revert, Spared, State
 from manager.control.releases.steps import cancel_release
 from manager.diagnosis import of_service
@@ -62,6 +62,20 @@ def test_task_that_never_starts_is_reverted_after_ten_minutes_and_the_old_task_s
     release = shop.finish(2, 40)
     assert (release.state, release.cause.code, release.cause.service) == (State.REVERTED, Cause.NO_PROGRESS, "web")
     assert shop.serving("web") == old
+
+
+def test_task_that_listens_at_a_wrong_address_is_reverted_after_a_minute() -> None:
+    shop = Shop()
+    shop.deploy(server("web", "web:1"))
+    shop.send(server("web", "slow:9999"))
+    shop.run(2)
+    task = shop.tasks(shop.named("web").id)[-1]
+    readiness = Readiness(ReadyState.WRONG_ADDRESS, 80, "127.0.0.1")
+    shop.report_status(task.node_id, task.id, replace(task.status, readiness=readiness, err="not ready"))
+    shop.run(58)
+    assert release_of(shop, 2).state == State.RUNNING
+    release = shop.finish(2, 10)
+    assert (release.state, release.cause.code, release.cause.task_id) == (State.REVERTED, Cause.NOT_READY, task.id)
 
 
 def test_deadline_ends_a_release_but_not_in_the_first_minute_of_a_leader() -> None:

@@ -32,6 +32,7 @@ from core.model import TaskState
 from manager.control import ControlApi
 from manager.manager import Manager
 from manager.store import View
+from manager.streams import Streams
 from pyswarm.daemon.api.app import make_app
 from pyswarm.daemon.http.server import Server
 from pyswarm.daemon.node_api import LocalNode
@@ -65,6 +66,9 @@ class _Node:
 
     def status(self) -> LocalNode:
         return LocalNode(state="active", is_manager=True)
+
+    def streams(self) -> Streams:
+        return self._manager.streams
 
     def attachments(self) -> None:
         return None

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from core.autoscale import LABEL, MEMORY_WARNING, SINCE, Autoscale, Metric, autoscale_of, settings_for
 from core.canary import valid_canary
-from core.errors import InvalidArgument
+from core.errors import InvalidArgument, ServiceRefused
 from core.label_families import InvalidLabel
 from core.model import Service, ServiceMode, ServiceSpec
 from core.routes import route_fields
@@ -28,7 +28,7 @@ def check_autoscale(view: View, spec: ServiceSpec, service: Service | None) -> N
     try:
         settings = autoscale_of(spec.labels)
     except InvalidLabel as error:
-        raise InvalidArgument(f"service {spec.name}: {error.message}") from None
+        raise ServiceRefused(spec.name, error.message) from None
     if settings is None:
         return
     if reason := _obstacle(spec, settings) or _bound_volume(view, spec, settings, service):

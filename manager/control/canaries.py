@@ -1,7 +1,7 @@
 """Checks that a service's old and new tasks can run side by side, and promotes canaries."""
 
 from core.canary import canary_of
-from core.errors import FailedPrecondition, InvalidArgument
+from core.errors import FailedPrecondition, InvalidArgument, ServiceRefused
 from core.model import EndpointSpec, PublishMode, Service, ServiceMode, ServiceSpec, Volume
 from core.routes import route_fields, valid_routes
 from core.volumes import SHARING, Sharing, settings_of
@@ -24,7 +24,7 @@ def check_canary(view: View, spec: ServiceSpec, service: Service | None) -> None
         if canary_of(spec.labels) is None:
             return
     except InvalidArgument as error:
-        raise InvalidArgument(f"service {spec.name}: {error.message}") from None
+        raise ServiceRefused(spec.name, error.message) from None
     if reason := _obstacle(spec) or _exclusive_volume(view, spec):
         raise InvalidArgument(f"service {spec.name} cannot have a canary, because {reason}, or leave out the canary")
     if service is not None and needs_canary(view, service, spec) and (change := _shared_change(view, service, spec)):

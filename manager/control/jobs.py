@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from core.cron import CRON, PAUSED, SWARM_CRONJOB, cron_of, valid_cron
-from core.errors import InvalidArgument
+from core.errors import InvalidArgument, ServiceRefused
 from core.model import CronRun, CronStatus, JobStatus, Service, ServiceSpec
 from core.one_offs import ONE_OFF
 from core.sidecars import valid_sidecar
@@ -32,7 +32,7 @@ def check_cron(view: View, spec: ServiceSpec, service: Service | None) -> None:
         if cron_of(spec.labels) is None:
             return
     except InvalidArgument as error:
-        raise InvalidArgument(f"service {spec.name}: {error.message}") from None
+        raise ServiceRefused(spec.name, error.message) from None
     if not spec.mode.is_job:
         raise InvalidArgument(
             f"service {spec.name} has the label {CRON}, but is not a job: create it with the mode replicated-job or "

@@ -1,7 +1,7 @@
 """Checks that a sidecar and its main service can run as a group."""
 
 from core.canary import valid_canary
-from core.errors import FailedPrecondition, InvalidArgument
+from core.errors import FailedPrecondition, InvalidArgument, ServiceRefused
 from core.labels import STACK
 from core.model import DependencyCondition, DNSConfig, Placement, RunOptions, ServiceSpec
 from core.routes import ROUTER_NAME, route_fields
@@ -17,7 +17,7 @@ def check_sidecar(view: View, spec: ServiceSpec) -> None:
     try:
         sidecar = sidecar_of(spec.labels)
     except InvalidArgument as error:
-        raise InvalidArgument(f"service {spec.name}: {error.message}") from None
+        raise ServiceRefused(spec.name, error.message) from None
     if sidecar is not None and level_of(view) < SINCE:
         raise TooNew(f"the label {SIDECAR_OF}", SINCE)
     check_group(view, spec)

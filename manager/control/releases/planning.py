@@ -101,7 +101,7 @@ def about_service(name: str) -> Iterator[None]:
     except ServiceRefused:
         raise
     except (InvalidArgument, NotFound, AlreadyExists, FailedPrecondition) as error:
-        raise ServiceRefused(name, error.message.removeprefix(f"service {name}: ")) from None
+        raise ServiceRefused(name, error.message) from None
 
 
 def with_credentials(spec: ServiceSpec, credentials: str = "", current: ServiceSpec | None = None) -> ServiceSpec:

@@ -5,7 +5,7 @@ from functools import lru_cache
 
 from aiohttp import web
 
-from core.errors import InvalidArgument
+from core.errors import InvalidArgument, ServiceRefused
 from core.ids import is_id
 from core.levels import COMPLETE_SPEC_HEADER, WITH_STACK_HEADER
 from core.model import MountType, Service, ServiceSpec
@@ -194,7 +194,7 @@ async def check(request: web.Request) -> web.Response:
         try:
             validate_service_spec(spec)
         except InvalidArgument as error:
-            raise InvalidArgument(f"service {spec.name}: {error.message}") from None
+            raise ServiceRefused(spec.name, error.message) from None
     view, _ = await cluster.read_state()
     for spec in specs:
         check_fixed_addresses(view, spec)

@@ -36,7 +36,7 @@ def across_restarts(
         try:
             return call()
         except PyswarmError as error:
-            if not _is_temporary(error):
+            if not is_temporary(error):
                 raise
             waited = time.monotonic() - begin
             if waited > max(timeout, _TIMEOUT):
@@ -47,7 +47,8 @@ def across_restarts(
         time.sleep(INTERVAL)
 
 
-def _is_temporary(error: PyswarmError) -> bool:
+def is_temporary(error: PyswarmError) -> bool:
+    """Return whether the error may end by itself, as during a restart of the daemon or an election."""
     if isinstance(error, ApiError):
         return error.status in (UNAVAILABLE, _LEADER_TIMEOUT)
     return isinstance(error, CannotConnect | Unavailable)

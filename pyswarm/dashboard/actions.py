@@ -19,6 +19,7 @@ from pyswarm.dashboard.views.buttons import digest, fingerprint
 from pyswarm.dashboard.views.canary import errors_text
 from pyswarm.dashboard.views.problems import explanation_of
 from pyswarm.dashboard.views.reasons import with_commands
+from pyswarm.dashboard.views.releases import releases_of, releases_path
 from pyswarm.dashboard.views.settings import difference
 from pyswarm.dashboard.views.sidecars import sidecar_names
 from pyswarm.dashboard.views.tasks import is_between_runs, is_wanted, node_name
@@ -54,6 +55,8 @@ class Plan:
 
 def reads_for_plan(cluster: Cluster, request: Json) -> list[str]:
     """Return the paths of API calls whose responses `plan` needs."""
+    if request.get("collection") == "stacks":
+        return [releases_path(str(request.get("id")))]
     if request.get("action") != "drain":
         return []
     node_id = str(request.get("id"))
@@ -67,6 +70,9 @@ def plan(cluster: Cluster, request: Json) -> Plan:
     Raise FailedPrecondition if the object's settings are not those that the user has seen.
     """
     collection, item_id, action = (str(request.get(key)) for key in ("collection", "id", "action"))
+    value = str(request.get("value", "")).strip()
+    if collection == "stacks":
+        return _plan_for_stack(item_id, releases_of(cluster, item_id), action, value, request.get("shown"))
     known: Mapping[str, Json] = {"services": cluster.services, "nodes": cluster.nodes}.get(collection, {})
     make, item = _PLANS.get((collection, action)), known.get(item_id)
     if make is None:
@@ -74,7 +80,23 @@ def plan(cluster: Cluster, request: Json) -> Plan:
     if item is None:
         raise NotFound("the service or node was removed in the meantime")
     _check_unchanged(cluster, item, request.get("shown"))
-    return make(cluster, item, str(request.get("value", "")).strip())
+    return make(cluster, item, value)
+
+
+def _plan_for_stack(stack: str, releases: Sequence[Json], action: str, value: str, shown: Json) -> Plan:
+    if action not in ("cancel", "rollback"):
+        raise InvalidArgument("there is no such action")
+    if not releases or releases[0]["Number"] != shown:
+        raise FailedPrecondition("somebody has deployed the stack in the meantime. Look at its releases and try again")
+    if action == "cancel":
+        effect = f"Ends release {shown}, stops a migration that runs, and restores the services that it has changed."
+        return Plan(("stack", "cancel", stack), effect, is_risky=True, flags=_DETACH)
+    numbers = [str(release["Number"]) for release in releases if release.get("Restorable")]
+    if value and value not in numbers:
+        raise InvalidArgument(f"give one of the releases whose settings are kept: {', '.join(numbers) or 'none'}")
+    target = f"release {value}" if value else "their state before the last deployment"
+    effect = f"Returns the services to {target}. Runs no migration or job, and undoes none."
+    return Plan(("stack", "rollback", stack, *filter(None, [value])), effect, flags=_DETACH)
 
 
 def _check_unchanged(cluster: Cluster, item: Json, shown: Json) -> None:

@@ -90,12 +90,16 @@ class Follower:
                     await self._changed.wait()
 
     async def refresh(self, collection: str, item_id: str) -> None:
-        """Read one service or node again.
+        """Read one service or node again, or the releases of a stack.
 
-        Raise InvalidArgument if `collection` is not `services` or `nodes`. Also raise the errors of Daemon.
+        Raise InvalidArgument if `collection` is not `services`, `nodes` or `stacks`. Also raise the errors of Daemon.
         """
+        if collection == "stacks":
+            path = path_to("/pyswarm/stacks", item_id) + "/releases"
+            self.cluster.responses[path] = await self._daemon.get(path)
+            return
         if collection not in ("services", "nodes"):
-            raise InvalidArgument("only services and nodes can be changed")
+            raise InvalidArgument("only services, nodes and stacks can be changed")
         found = await self._daemon.get(path_to(f"/{collection}", item_id))
         getattr(self.cluster, collection)[found["ID"]] = found
         await self._read_statuses()

@@ -209,7 +209,7 @@ async def test_image_is_built_only_if_its_registry_says_that_it_lacks_it(project
 
 async def test_without_a_registry_a_failed_pull_names_the_flag_and_a_removed_service_is_built_again(project, pyswarm):
     image = f"{ADDRESS}/web:1"
-    project.describe(web={"image": image, "build": "."})
+    project.describe(web={"image": image, "build": ".", "deploy": {"update_config": {"monitor": "1h"}}})
     for flags in ((), ("--rollback-on-failure",)):
         arguments = [item for item in project.arguments("deploy", "--timeout=1s", *flags) if item != "--detach"]
         failed = await pyswarm.run(*arguments)

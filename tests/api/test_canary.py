@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from core.levels import LEVEL
 from core.model import Service, Task, TaskState, TaskStatus
 from manager.store import Transaction
 from tests.support.docker_cli import DockerCli, Result
@@ -44,7 +45,14 @@ class Shop:
 
 
 @pytest.fixture
-async def shop(pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path) -> Shop:
+def level() -> int:
+    """Return the cluster's feature level. At level 5, the client carries out deployments itself."""
+    return LEVEL
+
+
+@pytest.fixture
+async def shop(pyswarm: PyswarmCli, cluster: MemoryCluster, level: int, tmp_path: Path) -> Shop:
+    await cluster.write(lambda tx: tx.update(replace(cluster.cluster, level=level)))
     made = Shop(pyswarm, tmp_path / "stack.yml")
     assert (await made.run("deploy", "old", "-d")).exit == 0
     return made
@@ -93,10 +101,12 @@ async def test_plan_shows_the_steps_and_an_impossible_canary_changes_nothing(
 
 
 @pytest.mark.parametrize(
-    ("end", "error"),
+    ("level", "end", "error"),
     [
-        ("crash", "update rolled back due to failure or early termination of task"),
-        ("rollback", "the canary was not promoted, because a user has rolled back or updated the service"),
+        (5, "crash", "update rolled back due to failure or early termination of task"),
+        (5, "rollback", "the canary was not promoted, because a user has rolled back or updated the service"),
+        (LEVEL, "crash", "shop_web: task shop_web.1 on vm failed: exit code 1"),
+        (LEVEL, "rollback", "has changed the service\nRelease 2 was superseded"),
     ],
 )
 async def test_deploy_shows_the_step_and_fails_with_the_canary(
@@ -117,6 +127,7 @@ async def test_deploy_shows_the_step_and_fails_with_the_canary(
     assert (result.exit, images(cluster)) == (1, ["old"])
 
 
+@pytest.mark.parametrize("level", [5])
 async def test_stack_rollback_after_a_failed_canary_keeps_the_last_good_version(
     shop: Shop, pyswarm: PyswarmCli, cluster: MemoryCluster
 ) -> None:
@@ -133,6 +144,7 @@ async def test_stack_rollback_after_a_failed_canary_keeps_the_last_good_version(
 
 
 @pytest.mark.parametrize("flags", [(), ("--force",)])
+@pytest.mark.parametrize("level", [5])
 async def test_stack_rollback_after_a_promotion_needs_no_canary(
     shop: Shop, pyswarm: PyswarmCli, cluster: MemoryCluster, flags: tuple[str, ...]
 ) -> None:

@@ -10,7 +10,7 @@ from core.model import ContainerSpec, NodeState, NodeStatus, ServiceSpec, TaskSp
 from core.model.status import NodeReport, ReportCode
 from pyswarm.cli.output.progress import Console
 from pyswarm.client.connection import Client
-from pyswarm.client.deployment.direct.waiting import wait_for_services
+from pyswarm.client.deployment.waiting import wait_for_services
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.progress.stack import ServiceProgress
 from tests.api.test_broken_services import EXIT, PUBLISHED, dashboard, get, listening, on_node, world  # noqa: F401

@@ -12,6 +12,7 @@ from tests.support.memory_cluster import START, MemoryCluster
 from tests.support.pyswarm_cli import PyswarmCli
 
 
+@pytest.mark.usefixtures("without_releases")
 async def test_deploy_names_the_service_and_the_reason_of_a_failed_update(
     pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
 ):

@@ -101,6 +101,7 @@ async def test_plan_shows_newer_data_that_a_service_does_not_use_after_a_rollbac
     )
 
 
+@pytest.mark.usefixtures("without_releases")
 async def test_failed_deployment_is_undone_and_does_not_change_the_next_rollback(
     pyswarm: PyswarmCli, cluster: MemoryCluster, deploy: Deploy
 ):
@@ -124,6 +125,7 @@ async def test_failed_deployment_is_undone_and_does_not_change_the_next_rollback
     assert state(cluster.store) == before
 
 
+@pytest.mark.usefixtures("without_releases")
 async def test_interrupted_deploy_says_that_it_will_not_return_to_the_earlier_state(
     pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
 ):
@@ -157,6 +159,7 @@ async def test_rollback_after_a_corrected_deployment_returns_to_the_state_before
     assert state(cluster.store) == {**before, "shop_db": ("mariadb:latest", 3, b"")}
 
 
+@pytest.mark.usefixtures("without_releases")
 async def test_failed_rollback_is_completed_by_the_next_one(
     pyswarm: PyswarmCli, cluster: MemoryCluster, deploy: Deploy
 ):
@@ -183,6 +186,7 @@ async def test_failed_rollback_is_completed_by_the_next_one(
     assert state(cluster.store) == after
 
 
+@pytest.mark.usefixtures("without_releases")
 async def test_deploy_recommends_a_rollback_if_it_cannot_return_to_the_earlier_state(
     pyswarm: PyswarmCli, cluster: MemoryCluster, deploy: Deploy
 ):
@@ -227,6 +231,7 @@ async def test_rollback_resumes_a_paused_rollback(pyswarm: PyswarmCli, cluster: 
     assert web.update_status is None or web.update_status.state is not UpdateState.ROLLBACK_PAUSED
 
 
+@pytest.mark.usefixtures("without_releases")
 async def test_deploy_changes_no_service_before_credentials_are_read_and_the_earlier_state_is_stored(
     pyswarm: PyswarmCli, cluster: MemoryCluster, deploy: Deploy, socket_path: Path
 ):

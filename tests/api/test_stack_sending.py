@@ -19,11 +19,11 @@ from pyswarm.client.compose.names import IMAGE
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.deploy import deploy_stack
 from pyswarm.client.deployment.desired import DesiredStack, desired_stack
-from pyswarm.client.deployment.direct.rollback import roll_back_stack
 from pyswarm.client.deployment.direct.sending import send_services
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.plan import plan_stack
 from pyswarm.client.deployment.removal import remove_stack
+from pyswarm.client.deployment.rollback import roll_back_stack
 from pyswarm.client.errors import ApiError, OperationFailed
 from pyswarm.daemon.node_api import InitRequest
 from tests.support.docker_cli import Result
@@ -229,7 +229,7 @@ async def test_another_front_end_gets_all_messages_of_a_stacks_life(cluster: Mem
         deploy_stack(client, with_replicas(1), options, reporter)
         planned = plan_stack(client, with_replicas(2), options, reporter)
         deploy_stack(client, with_replicas(2), options, reporter)
-        roll_back_stack(client, "shop", reporter, wait=False)
+        roll_back_stack(client, "shop", options, reporter)
         assert remove_stack(client, "shop", reporter, wait=False) == []
         return planned
 

@@ -63,7 +63,7 @@ async def test_deploy_shows_why_a_service_waits(pyswarm: PyswarmCli, cluster: Me
             "shop_web": TaskState.NEW,
         }
         explained = await pyswarm("service", "explain", "shop_web")
-        assert explained.stdout.startswith(f"no task of shop_web starts yet: shop_web {REASON}\n")
+        assert explained.lines[0].endswith(f"no task of shop_web starts yet: shop_web {REASON}")
         assert REASON in (await pyswarm("stack", "ps", "--no-trunc", "shop")).stdout
         await complete(cluster, "shop_migrate")
         await eventually("shop_web runs", lambda: states(cluster)["shop_web"] is TaskState.RUNNING)

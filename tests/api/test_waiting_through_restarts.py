@@ -8,8 +8,8 @@ import pytest
 from pyswarm.cli.output.progress import Console
 from pyswarm.client import retry
 from pyswarm.client.connection import Client
-from pyswarm.client.deployment.direct.waiting import wait_for_services
 from pyswarm.client.deployment.service_waiting import wait_until_converged
+from pyswarm.client.deployment.waiting import wait_for_services
 from pyswarm.client.errors import CannotConnect, OperationFailed
 from pyswarm.client.progress.stack import ServiceProgress
 from tests.support.api_server import serve

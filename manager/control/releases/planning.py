@@ -123,7 +123,8 @@ def _action(view: View, spec: ServiceSpec | None, service: Service | None, is_on
     if has_new_credentials or not is_same_spec(spec, service.spec):
         return Action.UPDATE
     is_due = spec.mode.is_job or not has_completed(view, service) if is_one_shot else state_of(service) in HALTED
-    return Action.RUN if is_named and is_due else Action.KEEP
+    lacks_schedule = service.cron is None and bool(valid_cron(spec.labels))  # an earlier version has stored it
+    return Action.RUN if is_named and (is_due or lacks_schedule) else Action.KEEP
 
 
 def _one_shots(specs: Collection[ServiceSpec]) -> set[str]:

@@ -138,7 +138,9 @@ class Judge:
         assert service.release is not None
         view, now, sent_at = self._view, self._now, service.release.at
         status, config = status_of(view, service, now), config_of(view, service)
-        monitor = DEFAULT_MONITOR if self._is_first else config.monitor or DEFAULT_MONITOR
+        monitor = config.monitor or DEFAULT_MONITOR
+        if self._is_first and self._release.options.is_ordered:  # the long period of `safe` only serves a revert
+            monitor = min(monitor, DEFAULT_MONITOR)
         new = [slot.task for slot in status.slots if slot.is_done and not 0 < slot.task.meta.created_at < sent_at]
         is_active = status.phase is Phase.CANARY or (member.is_one_shot and is_busy(view, service))
         last = now if is_active else max([sent_at, *(self._changed_at(task) for task in new)])

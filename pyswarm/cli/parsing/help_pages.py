@@ -101,9 +101,10 @@ EXAMPLES = {
     "service rebalance": ["pyswarm service rebalance --start-first web"],
     "stack deploy": [
         "pyswarm stack deploy -c docker-compose.yml shop",
-        "pyswarm stack deploy -c docker-compose.yml --prune --timeout 5m --rollback-on-failure shop",
+        "pyswarm stack deploy -c docker-compose.yml --prune -m 'Add coupons' shop",
         "pyswarm stack deploy -c docker-compose.yml --pull --builder node shop",
     ],
+    "stack rollback": ["pyswarm stack rollback shop", "pyswarm stack rollback --run-jobs shop 5"],
     "stack run": [
         "pyswarm stack run shop_web python manage.py createsuperuser",
         "pyswarm stack run -T web python - < script.py",

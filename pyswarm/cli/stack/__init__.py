@@ -5,6 +5,7 @@ from pyswarm.cli.parsing.commands import Group
 stack = Group(
     "stack",
     {
+        "cancel": ("pyswarm.cli.stack.releases", "cancel", "End the stack's running release, and revert it"),
         "config": ("pyswarm.cli.stack.show", "config", "Output the final config file, after merges and interpolations"),
         "deploy": ("pyswarm.cli.stack.deploy", "deploy", "Deploy a new stack or update an existing stack"),
         "explain": ("pyswarm.cli.stack.explain", "explain", "Show why services of the stack do not run as specified"),
@@ -12,8 +13,9 @@ stack = Group(
         "ls": ("pyswarm.cli.stack.show", "list_stacks", "List stacks"),
         "plan": ("pyswarm.cli.stack.plan", "plan", "Show what `deploy` would change"),
         "ps": ("pyswarm.cli.stack.show", "ps", "List the tasks in the stack"),
+        "releases": ("pyswarm.cli.stack.releases", "releases", "List the stack's releases"),
         "rm": ("pyswarm.cli.stack.remove", "remove", "Remove one or more stacks"),
-        "rollback": ("pyswarm.cli.stack.rollback", "rollback", "Return the stack to its state before the last change"),
+        "rollback": ("pyswarm.cli.stack.rollback", "rollback", "Return the stack to an earlier release"),
         "run": ("pyswarm.cli.stack.run", "run", "Run a command once in a new container of a service"),
         "services": ("pyswarm.cli.stack.show", "services", "List the services in the stack"),
     },

@@ -12,9 +12,11 @@ from pyswarm.cli.volume.notes import print_problems_of
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.deploy import deploy_stack
 from pyswarm.client.deployment.desired import desired_stack
+from pyswarm.client.deployment.releases import NOTHING_CHANGED, with_cluster_settings
 from pyswarm.client.deployment.routes import has_routes
 from pyswarm.client.inputs.mounts import named_volumes
 from pyswarm.client.lookups import objects_of
+from pyswarm.client.retry import across_restarts
 
 _IN_BACKGROUND = (
     "Since --detach=false was not specified, tasks will be created in the background.\n"
@@ -31,9 +33,13 @@ def deploy(client: Client, /, stack: str, **given: Any) -> None:
     options, console = options_of(given), Console(given["quiet"])
     if given["detach"] and options.wait:
         raise click.UsageError("--timeout and --rollback-on-failure cannot be used with --detach")
-    desired = desired_stack(client, read_stack(given, stack), stack, options, console)
+    files = read_stack(given, stack)
+    options = with_cluster_settings(client, options, console)
+    desired = across_restarts(
+        lambda: desired_stack(client, files, stack, options, console), NOTHING_CHANGED, console.warn
+    )
     offer_consent(client, desired.services)
-    if given["detach"] is None and has_routes(desired.services):
+    if given["detach"] is None and (options.is_safe or has_routes(desired.services)):
         options = options._replace(wait=True)
     if not options.wait and given["detach"] is None:
         click.echo(_IN_BACKGROUND, err=True)

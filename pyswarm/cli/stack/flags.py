@@ -8,9 +8,10 @@ from typing import Any, TypeVar
 import click
 
 from core.labels import STACK
+from core.releases import SAFE, SWARM
 from pyswarm.cli.output.printing import print_text
 from pyswarm.cli.parsing.completion import complete_names
-from pyswarm.cli.parsing.options import POSITIVE_DURATION, Choice
+from pyswarm.cli.parsing.options import POSITIVE_DURATION, Choice, Switch
 from pyswarm.cli.service.flags import quiet_progress_option
 from pyswarm.client.compose.load import Stack, load, project_name
 from pyswarm.client.compose.project import NoProject
@@ -108,6 +109,8 @@ def wait_options(command: F) -> F:
     return timeout(quiet_progress_option(command))
 
 
+message_option = click.option("-m", "--message", default="", help="Describe the release, for `stack releases`.")
+
 _SOURCE_OPTIONS = (
     click.option(
         "--resolve-image",
@@ -141,19 +144,27 @@ _SOURCE_OPTIONS = (
     click.option("--with-registry-auth", is_flag=True, help="Send registry authentication details to the nodes."),
 )
 _OPTIONS = (
+    message_option,
+    click.option(
+        "--release-policy",
+        type=Choice([SAFE, SWARM]),
+        help="Use these defaults instead of the cluster's: safe waits for readiness and undoes a failed release.",
+    ),
     click.option("--prune", is_flag=True, help="Remove the stack's services that are no longer in the files."),
     *_SOURCE_OPTIONS,
     click.option(
         "-d/ ",
         "--detach/--no-detach",
         default=None,
-        help="Exit immediately instead of waiting for the services (default: wait only if the stack has routes).",
+        help="Exit immediately instead of waiting for the services (default: wait, but under the policy swarm "
+        "only if the stack has routes).",
     ),
     wait_options,
     click.option(
         "--rollback-on-failure",
-        is_flag=True,
-        help="Return to the earlier state if the services do not come up. Implies --detach=false.",
+        cls=Switch,
+        help="Return to the earlier state if the services do not come up, also from a first release. Implies "
+        "--detach=false. With =false, the policy safe does not undo a failed release.",
     ),
 )
 
@@ -178,9 +189,11 @@ def options_of(given: Mapping[str, Any]) -> DeployOptions:
         prune=given["prune"],
         resolve_image=given["resolve_image"],
         with_registry_auth=given["with_registry_auth"],
-        wait=given["detach"] is False or given["timeout"] is not None or given["rollback_on_failure"],
+        wait=given["detach"] is False or given["timeout"] is not None or bool(given["rollback_on_failure"]),
         timeout=given["timeout"],
         rollback_on_failure=given["rollback_on_failure"],
+        policy=given["release_policy"],
+        message=given["message"],
         project_paths=given["project_paths"],
         leave_data=given["leave_data"],
         build=given["build"],

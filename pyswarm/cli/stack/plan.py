@@ -13,6 +13,7 @@ from pyswarm.cli.volume.notes import print_plan
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.desired import desired_stack, with_placeholder_ids
 from pyswarm.client.deployment.plan import plan_stack
+from pyswarm.client.deployment.releases import with_cluster_settings
 
 CHANGES = 2
 """The exit code if `deploy` would change anything."""
@@ -30,8 +31,9 @@ show_values_option = click.option(
 @click.pass_context
 def plan(ctx: click.Context, /, stack: str, show_values: bool, **given: Any) -> None:
     client: Client = ctx.obj
-    options, console = options_of(given), Console()
-    desired = desired_stack(client, read_stack(given, stack), stack, options, console)
+    files, console = read_stack(given, stack), Console()
+    options = with_cluster_settings(client, options_of(given), console)
+    desired = desired_stack(client, files, stack, options, console)
     lines = plan_stack(client, desired, options, console, show_values)
     for line in lines or ["No changes."]:
         print_text(line)

@@ -23,6 +23,7 @@ from pyswarm.client.images.dockerfile import base_images
 from pyswarm.client.images.inputs import Inputs
 from pyswarm.client.images.upload import IMAGES, check_daemon
 from pyswarm.client.lookups import services_by_name
+from pyswarm.client.retry import is_temporary
 from pyswarm.common.builds.recipe import MAIN
 
 _TAG = "latest"
@@ -170,4 +171,6 @@ def _failure_of(services: str) -> Iterator[None]:
     try:
         yield
     except PyswarmError as error:
+        if is_temporary(error):
+            raise
         raise OperationFailed(f"the build for {services} failed: {error.message}\nNo service was changed.") from None

@@ -1,16 +1,27 @@
-"""Deploys a stack."""
+"""Deploys a stack: as a release that the cluster carries out, or else directly."""
 
 from collections.abc import Mapping
 
+from core.releases import Action
 from pyswarm.client.connection import Client, Json
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.direct.deploy import deploy_directly
+from pyswarm.client.deployment.direct.sending import description
+from pyswarm.client.deployment.groups import independent_groups
 from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.release_waiting import ReleaseFailed, ReleaseWait
+from pyswarm.client.deployment.releases import NOTHING_CHANGED, try_release
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.stack_images import prepare_services
-from pyswarm.client.lookups import services_by_name
+from pyswarm.client.deployment.routes import report_removed_routes
+from pyswarm.client.deployment.service_waiting import report_schedules
+from pyswarm.client.deployment.stack_images import Headers, prepare_services
+from pyswarm.client.errors import OperationFailed
+from pyswarm.client.lookups import objects_of, services_by_name
 from pyswarm.client.project_files.upload import store_archive
+from pyswarm.client.retry import across_restarts
+from pyswarm.client.texts.releases import changed_services, heading, not_deployed
+from pyswarm.client.workloads import is_cron_job
 from pyswarm.common.rights import gained_rights
 
 
@@ -19,15 +30,57 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
 
     Raise OperationFailed if a change fails or the services do not come up. The message says which state the stack has.
     """
+    before, headers, hints = across_restarts(
+        lambda: _prepare(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn
+    )
+    _warn_of_rights(desired, before, reporter)
+    response = options.has_releases and try_release(client, desired, headers, options, reporter)
+    if not response:
+        deploy_directly(client, desired, before, headers, hints, options, reporter)
+        return
+    stack, release = desired.name, response.get("Release")
+    _report_changes(desired, before, response, options, reporter)
+    try:
+        ReleaseWait(client, stack, before, options, reporter).run(release, [item["Name"] for item in desired.services])
+    except OperationFailed as error:
+        lines = [error.message]
+        if isinstance(error, ReleaseFailed) and error.is_reverted and options.rollback_on_failure:
+            lines.append(not_deployed(stack, bool(before)))
+        raise OperationFailed("\n".join(lines) + hints) from None
+    if any(map(is_cron_job, desired.services)):
+        report_schedules(objects_of(client, "services", stack), reporter)
+
+
+def _prepare(
+    client: Client, desired: DesiredStack, options: DeployOptions, reporter: Reporter
+) -> tuple[dict[str, Json], dict[str, Headers], str]:
+    """Store the images and files. Return the stack's services, their credentials, and lines to add to an error."""
     builds = StackBuilds(client, desired, options, reporter)
     builds.run()
     for archive in desired.copied.archives:
         store_archive(client, archive, reporter.start_progress())
     before = services_by_name(client, desired.name)
     headers = prepare_services(client, desired.services, before, builds.services, options, reporter)
-    _warn_of_rights(desired, before, reporter)
-    hints = "".join(f"\n{hint}" for hint in builds.hints)
-    deploy_directly(client, desired, before, headers, hints, options, reporter)
+    return before, headers, "".join(f"\n{hint}" for hint in builds.hints)
+
+
+def _report_changes(
+    desired: DesiredStack, before: Mapping[str, Json], response: Json, options: DeployOptions, reporter: Reporter
+) -> None:
+    """Report what the release changes. Under the policy swarm, list all services in the words of `docker stack`."""
+    release = response.get("Release")
+    entries = changed_services(release) if release else []
+    for item in response.get("Objects") or ():
+        reporter.info(f"{'Creating' if item['Action'] == Action.CREATE else 'Updating'} {item['Kind']} {item['Name']}")
+    changed = (before[item["Name"]]["Spec"] for item in entries if item["Name"] in before)
+    report_removed_routes(changed, desired.services, reporter)
+    if options.is_safe:
+        reporter.info(heading(release) if release else "No changes.")
+        return
+    for name in sorted(item["Name"] for item in entries if item["Action"] == Action.REMOVE):
+        reporter.info(f"Removing service {name}")
+    for (service,) in independent_groups(desired.services, 1):
+        reporter.info(description(service, before.get(service["Name"])))
 
 
 def _warn_of_rights(desired: DesiredStack, existing: Mapping[str, Json], reporter: Reporter) -> None:

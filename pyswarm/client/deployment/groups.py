@@ -50,7 +50,7 @@ def independent_groups(services: Iterable[Json], size: int) -> Iterator[list[Jso
     The order of the services changes only where a prerequisite has to come earlier.
     """
     by_name = {service["Name"]: service for service in services}
-    needed = _prerequisites(by_name)
+    needed = prerequisites(by_name)
     group: dict[str, Json] = {}
     for name in _in_order(by_name, needed):
         if len(group) == size or group.keys() & needed[name]:
@@ -61,7 +61,7 @@ def independent_groups(services: Iterable[Json], size: int) -> Iterator[list[Jso
         yield list(group.values())
 
 
-def _prerequisites(services: Mapping[str, Json]) -> dict[str, list[str]]:
+def prerequisites(services: Mapping[str, Json]) -> dict[str, list[str]]:
     """Return, for each service, its dependencies and the services that bind its volumes to a node.
 
     A service with one replica binds its volumes. If other services with the same volume were created first, their tasks

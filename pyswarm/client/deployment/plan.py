@@ -8,6 +8,7 @@ from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.builds import StackBuilds
 from pyswarm.client.deployment.desired import NOUNS, DesiredStack, add_ids
 from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.releases import try_release
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.side_effects import has_data, restarted, warn_of_side_effects
 from pyswarm.client.deployment.stack_images import prepare_services
@@ -32,6 +33,8 @@ def plan_stack(
     needed_builds = builds.plan()
     known = [item for item in desired.services if item["Name"] in existing]
     prepare_services(client, known, existing, builds.services, options, reporter)
+    if options.has_releases:
+        try_release(client, desired, {}, options, reporter, is_dry_run=True)
     warn_of_side_effects(client, desired, restarted(client, desired, existing), known, reporter)
     changed = _services(client, desired, existing, options.prune, show_values)
     return [*needed_builds, *_new_objects(client, desired), *changed]

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Sequence
 
 from core.routes import route_fields, valid_routes
 from pyswarm.client.connection import Client, Json
+from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.errors import unless_not_found
 
 
@@ -27,6 +28,12 @@ def removed_routes(current: Iterable[Json], desired: Iterable[Json]) -> dict[str
     """Return the routes that only the `current` specs have. The result maps each host and path to a service's name."""
     kept = _owners(desired)
     return {key: name for key, name in _owners(current).items() if key not in kept}
+
+
+def report_removed_routes(current: Iterable[Json], desired: Iterable[Json], reporter: Reporter) -> None:
+    """Report the routes that a stack loses. A route that moves to another service is not lost."""
+    for key, name in removed_routes(current, desired).items():
+        reporter.info(f"Removing route {key} of service {name}")
 
 
 def _owners(specs: Iterable[Json]) -> dict[str, str]:

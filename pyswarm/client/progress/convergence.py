@@ -27,6 +27,8 @@ class Convergence:
 
     reference: str
     before: Json = None
+    is_stable: bool = False
+    """Whether the monitoring period is known to be over."""
     _rollback_cause: str = field(default="", init=False)
     _canary: Json = field(default=None, init=False)
     """The TaskTemplate of the first canary update that was seen."""
@@ -66,7 +68,7 @@ class Convergence:
             return Report([*lines, *([Line(VERIFY, "Detected task failure")] if self._failed else [])], error=error)
         self._failed = False
         self._converged_at = now if self._converged_at is None else self._converged_at
-        remaining = _monitor(service) - (now - self._converged_at)
+        remaining = 0 if self.is_stable else _monitor(service) - (now - self._converged_at)
         if remaining > 0 or phase not in _SETTLED:
             wait = f"Waiting {max(math.ceil(remaining), 1)} seconds to verify that tasks are stable..."
             return Report([*lines, Line(VERIFY, wait)])

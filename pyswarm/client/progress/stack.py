@@ -30,6 +30,8 @@ class ServiceProgress:
     before: Json | None = None
     is_rollback: bool = False
     is_one_shot: bool = False
+    is_stable: bool = False
+    """Whether the monitoring period is known to be over."""
     done: bool = field(default=False, init=False)
     error: str = field(default="", init=False)
     text: str = field(default="", init=False)
@@ -56,7 +58,9 @@ class ServiceProgress:
             self.done, self.text = True, runs_later
             return Line(self.name, self.text)
         if self._wait is None:
-            self._wait = JobProgress() if "JobStatus" in service else Convergence(self.name, self.before)
+            self._wait = (
+                JobProgress() if "JobStatus" in service else Convergence(self.name, self.before, self.is_stable)
+            )
         report = self._wait.report(service, status, now)
         is_open = (
             self.is_one_shot

@@ -14,7 +14,7 @@ from pyswarm.dashboard.views.problems import problem_reads
 from pyswarm.dashboard.views.routes import route_reads, routes_page
 from pyswarm.dashboard.views.service import find_service, service_page, service_reads
 from pyswarm.dashboard.views.services import pinned_image
-from pyswarm.dashboard.views.stacks import stack_page, stacks_page
+from pyswarm.dashboard.views.stacks import stack_page, stack_reads, stacks_page
 from pyswarm.dashboard.views.task import task_page, task_reads
 from pyswarm.dashboard.views.tasks import node_name
 from pyswarm.dashboard.views.volumes import volume_page, volumes_page
@@ -37,7 +37,7 @@ _OBJECTS: Mapping[str, Callable[[Context], Json]] = {
     "volume": volume_page,
 }
 """The pages of single objects. The second part of their path is the object's name or ID."""
-_READS = {"service": service_reads, "task": task_reads}
+_READS = {"service": service_reads, "task": task_reads, "stack": stack_reads}
 _WITH_ROUTES = {"": False, "find": False, "routes": True, "service": True, "stack": True}
 """The pages that show routes, and whether they also show the traffic."""
 

@@ -7,14 +7,15 @@ from urllib.parse import urlencode
 from core.labels import STACK
 from pyswarm.client.formatting import natural_sort_key
 from pyswarm.dashboard.cluster import Cluster, Json
-from pyswarm.dashboard.views.parts import Column, Context, Tone, cell, facts, link, missing, table, tabs
+from pyswarm.dashboard.views.parts import Column, Context, Page, Tone, cell, facts, link, missing, table, tabs
 from pyswarm.dashboard.views.problems import problem_parts
+from pyswarm.dashboard.views.releases import last_release, release_buttons, releases_of, releases_path, releases_table
 from pyswarm.dashboard.views.routes import routes_tables
 from pyswarm.dashboard.views.services import services_table
 from pyswarm.dashboard.views.tasks import log_part
 from pyswarm.dashboard.views.volume_table import volumes_of, volumes_tables
 
-TABS = {"": "Services", "logs": "Logs"}
+TABS = {"": "Services", "releases": "Releases", "logs": "Logs"}
 _FIRST_STACK = "pyswarm stack deploy -c docker-compose.yml shop"
 
 
@@ -40,17 +41,29 @@ def stacks_page(context: Context) -> Json:
     return {"title": "Stacks", "area": "stacks", "parts": [part]}
 
 
+def stack_reads(cluster: Cluster, page: Page) -> list[str]:
+    """Return the paths of further API calls that the page needs."""
+    return [releases_path(name) for name in page.path[1:2]]
+
+
 def stack_page(context: Context) -> Json:
     name = context.page.path[1]
     services = _stacks(context.cluster).get(name)
     if services is None:
         return {**missing("stack", name), "area": "stacks"}
-    shown = facts(Services=str(len(services)), Running=_show_count(_count(context.cluster, name, services)))
+    releases, tab = releases_of(context.cluster, name), context.page.path[2:]
+    running = _show_count(_count(context.cluster, name, services))
+    shown = facts(Services=str(len(services)), Running=running, Release=last_release(releases))
+    actions = None if context.is_read_only else release_buttons(name, releases)
+    if tab == ("releases",):
+        parts = [releases_table(context, releases)]
+    else:
+        parts = [_log(name, services)] if tab == ("logs",) else _services(context, services)
     return {
         "title": name,
         "area": "stacks",
-        "heading": {"facts": shown, "tabs": tabs(context.page, ("stack", name), TABS)},
-        "parts": [_log(name, services)] if context.page.path[2:] == ("logs",) else _services(context, services),
+        "heading": {"facts": shown, "tabs": tabs(context.page, ("stack", name), TABS), "actions": actions},
+        "parts": parts,
     }
 
 

@@ -9,18 +9,19 @@ from pyswarm.client.deployment.desired import DesiredStack
 from pyswarm.client.deployment.direct.history import Specs, read_record, recorded_deployment, write_record
 from pyswarm.client.deployment.direct.rollback import plan_restoration, restore, wait_until_restored
 from pyswarm.client.deployment.direct.sending import send_services
-from pyswarm.client.deployment.direct.waiting import wait_for_services
 from pyswarm.client.deployment.options import DeployOptions
 from pyswarm.client.deployment.removal import SUPPORTING_COLLECTIONS, remove_objects
 from pyswarm.client.deployment.reporter import Reporter
-from pyswarm.client.deployment.routes import removed_routes
+from pyswarm.client.deployment.routes import report_removed_routes
 from pyswarm.client.deployment.service_waiting import report_schedules
 from pyswarm.client.deployment.stack_images import Headers
 from pyswarm.client.deployment.supporting_objects import create_objects
+from pyswarm.client.deployment.waiting import wait_for_services
 from pyswarm.client.errors import OperationFailed, fail_if
 from pyswarm.client.lookups import name_of, network_names, objects_of, services_by_name, specs_of
 from pyswarm.client.progress.stack import ServiceProgress
 from pyswarm.client.stopping import is_job
+from pyswarm.client.texts.releases import how_to_undo, not_deployed, what_stays
 from pyswarm.client.workloads import awaited_to_complete, is_cron_job, main_of, with_kept_count
 from pyswarm.common.spec_changes import changes, other_versions
 
@@ -47,7 +48,7 @@ def deploy_directly(
         create_objects(client, desired, reporter)
         earlier = _earlier_specs(client, desired, before, options.prune)
         with recorded_deployment(client, stack, before, former, earlier):
-            _report_removed_routes(desired, earlier, reporter)
+            report_removed_routes(filter(None, earlier.values()), desired.services, reporter)
             fail_if(
                 remove_objects(
                     client, "services", _obsolete_services(desired, before) if options.prune else [], reporter
@@ -63,7 +64,7 @@ def deploy_directly(
                 services = [ServiceProgress(name, before.get(name), is_one_shot=name in awaited) for name in names]
                 has_ended = wait_for_services(client, stack, services, reporter, options.timeout)
                 if may_undo and earlier and not has_ended:
-                    advice = _how_to_undo(stack, bool(before))
+                    advice = how_to_undo(stack, bool(before))
                     reporter.info(f"--rollback-on-failure no longer applies. If the services do not come up, {advice}")
     except PyswarmError as error:
         if not may_undo and (former is None or former.is_finished) and _has_specs(client, stack, before):
@@ -75,8 +76,7 @@ def deploy_directly(
             reporter.warn(f"{error.message}\nReturning to the earlier state of {stack}.")
             _undo(client, stack, earlier, before, known, options, reporter)
             write_record(client, stack, former)
-        end = "its earlier state is back" if before else "all its new objects are removed"
-        raise OperationFailed(f"{stack} was not deployed: {end}{hints}") from None
+        raise OperationFailed(not_deployed(stack, bool(before)) + hints) from None
 
 
 def _has_specs(client: Client, stack: str, services: Mapping[str, Json]) -> bool:
@@ -86,28 +86,12 @@ def _has_specs(client: Client, stack: str, services: Mapping[str, Json]) -> bool
     return False
 
 
-def _report_removed_routes(desired: DesiredStack, earlier: Specs, reporter: Reporter) -> None:
-    """Report the routes that the stack loses. A route that moves to another service is not lost."""
-    for key, name in removed_routes(filter(None, earlier.values()), desired.services).items():
-        reporter.info(f"Removing route {key} of service {name}")
-
-
-def _how_to_undo(stack: str, existed: bool) -> str:
-    """Return advice for undoing a deployment. `existed` is whether the stack had services before."""
-    undo = "return to the earlier state: pyswarm stack rollback" if existed else "remove the stack: pyswarm stack rm"
-    return f"{undo} {stack}"
-
-
 @contextmanager
 def _advice_in_errors(stack: str, existed: bool, hints: str) -> Iterator[None]:
     try:
         yield
     except PyswarmError as error:
-        advice = _how_to_undo(stack, existed)
-        raise OperationFailed(
-            f"{error.message}\nThe changes so far stay in the cluster. Correct the cause and deploy again, or {advice}"
-            + hints
-        ) from None
+        raise OperationFailed(f"{error.message}\n{what_stays(stack, existed)}{hints}") from None
 
 
 def _undo(

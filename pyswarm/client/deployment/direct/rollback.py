@@ -10,13 +10,13 @@ from pyswarm.client.deployment.direct.sending import (
     is_same_spec,
     send_services,
 )
-from pyswarm.client.deployment.direct.waiting import wait_for_services
 from pyswarm.client.deployment.plan import lines_for
 from pyswarm.client.deployment.port_order import port_holders
 from pyswarm.client.deployment.removal import remove_objects
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import check_routes
 from pyswarm.client.deployment.stack_images import Headers, image_of, registry_headers
+from pyswarm.client.deployment.waiting import wait_for_services
 from pyswarm.client.errors import OperationFailed, fail_if, unless_not_found
 from pyswarm.client.lookups import network_names, services_by_name, services_of, specs_of
 from pyswarm.client.progress.stack import ServiceProgress
@@ -37,7 +37,7 @@ class Restoration(NamedTuple):
     """The headers with the registry credentials for each of `specs`, by the service's name."""
 
 
-def roll_back_stack(
+def roll_back_directly(
     client: Client,
     stack: str,
     reporter: Reporter,
@@ -107,7 +107,7 @@ def restore(client: Client, restoration: Restoration, reporter: Reporter, show_v
     def describe(service: Json, known: Json | None) -> str:
         if not known:
             return description(service, None)
-        return "\n".join(_lines(known["Spec"], service, specs, networks, show_values))
+        return "\n".join(restored_lines(known["Spec"], service, specs, networks, show_values))
 
     send_services(
         client, restoration.specs, restoration.existing, restoration.headers, reporter, describe, is_rollback=True
@@ -137,7 +137,9 @@ def _needs_update(service: Json | None, spec: Json) -> bool:
     return not is_same_spec(spec, service["Spec"])
 
 
-def _lines(current: Json, spec: Json, specs: Specs, networks: Mapping[str, str], show_values: bool) -> Iterator[str]:
+def restored_lines(
+    current: Json, spec: Json, specs: Specs, networks: Mapping[str, str], show_values: bool
+) -> Iterator[str]:
     """Yield the lines that describe how the service changes. `specs` has the services that stay in the stack."""
     name, spec = spec["Name"], with_kept_count(spec, current)
     previous = [f"{noun} {item}: previous data" for noun, item in other_versions(current, spec)]

@@ -2,13 +2,14 @@
 
 import math
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 
 from core.clock import SECOND
 from core.units import format_duration
 from pyswarm.client.connection import Client
 from pyswarm.client.deployment.explanations import failure_reasons
+from pyswarm.client.deployment.options import DEFAULT_TIMEOUT
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.service_waiting import read_findings
 from pyswarm.client.deployment.statuses import with_statuses
@@ -20,15 +21,18 @@ from pyswarm.client.progress.verification import FAILURE_TIMEOUT, Verification, 
 from pyswarm.client.retry import INTERVAL, across_restarts
 from pyswarm.client.texts.findings import VOLUME, attention, labelled
 
-DEFAULT_TIMEOUT = 600 * SECOND
-
 
 def wait_for_services(
-    client: Client, stack: str, services: Sequence[ServiceProgress], reporter: Reporter, timeout: int | None = None
+    client: Client,
+    stack: str,
+    services: Sequence[ServiceProgress],
+    reporter: Reporter,
+    timeout: int | None = None,
+    silent: Collection[str] = (),
 ) -> bool:
     """Show the services' progress until all have converged. An interrupt ends the wait, but not the change.
 
-    Return False after an interrupt.
+    Return False after an interrupt. The services in `silent` have a line only while they are not done.
 
     Raise OperationFailed with the reasons if a service fails, or after `timeout` nanoseconds. If `timeout` is 0,
     there is no limit. If `timeout` is None, the limit is DEFAULT_TIMEOUT, or FAILURE_TIMEOUT for failing tasks.
@@ -58,19 +62,24 @@ def wait_for_services(
         while True:
             report = across_restarts(poll, hint, reporter.warn, time_left())
             warnings = [] if report.error else warnings_of(services)  # the error repeats them
-            show([*report.lines, *warnings])
+            hidden = {service.name for service in services if service.done and service.name in silent}
+            show([*(line for line in report.lines if line.label not in hidden), *warnings])
             if report.done:
                 _conclude(stack, services, reporter)
                 return True
             if report.error or time_left() < 0:
-                period = "" if report.error else f" within {format_duration(limit)}"
                 lines = across_restarts(reasons, hint, reporter.warn, time_left())
-                raise OperationFailed("\n".join([f"{stack} did not come up{period}:", *lines]))
+                raise OperationFailed("\n".join([not_up(stack, None if report.error else limit), *lines]))
             time.sleep(INTERVAL)
     except KeyboardInterrupt:
         reporter.info("Operation continuing in background.")
         reporter.info(f"Use `pyswarm stack ps {stack}` to check progress.")
         return False
+
+
+def not_up(stack: str, limit: int | None) -> str:
+    """Return the first line of a failure. `limit` is the time (ns) that has passed, if that is the cause."""
+    return f"{stack} did not come up{f' within {format_duration(limit)}' if limit else ''}:"
 
 
 def _conclude(stack: str, services: Sequence[ServiceProgress], reporter: Reporter) -> None:

@@ -1,0 +1,67 @@
+"""`stack releases` and `stack cancel`."""
+
+import time
+
+import click
+
+from pyswarm.cli.output.printing import Listing, print_listing, print_text
+from pyswarm.cli.output.progress import Console
+from pyswarm.cli.output.template import Row
+from pyswarm.cli.parsing.commands import command
+from pyswarm.cli.service.flags import detach_option, quiet_progress_option
+from pyswarm.cli.stack.flags import stack_argument
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.releases import path_of, require_releases, with_cluster_settings
+from pyswarm.client.deployment.rollback import cancel_release
+from pyswarm.client.formatting import ago
+from pyswarm.client.texts.releases import author_of, cause_of, changed_services, commit_of, message_of
+
+_COLUMNS = ("Release", "State", "Created", "By", "Commit", "Restorable", "Message")
+LISTING = Listing(
+    headings={name: name.upper() for name in (*_COLUMNS, "Changed", "Cause")},
+    raw={},
+    table="\t".join(f"{{{{.{name}}}}}" for name in _COLUMNS),
+    quiet="{{.Release}}",
+)
+
+
+@command("releases", "List the stack's releases, the newest first.")
+@stack_argument
+@click.option("--format", "template", default="", help="Format output using a Go template, or `json`.")
+@click.option("-q", "--quiet", is_flag=True, help="Only display the numbers.")
+@click.pass_obj
+def releases(client: Client, stack: str, template: str, quiet: bool) -> None:
+    require_releases(with_cluster_settings(client, DeployOptions(), Console()), "stack releases")
+    found = client.get(path_of(stack, "releases"))
+    if not found:
+        raise click.ClickException(f"stack {stack} has no releases: only `pyswarm stack deploy` makes them")
+    print_listing(LISTING, [_row(release) for release in found], template, quiet)
+    if "Cause" in found[0] and LISTING.is_table(template, quiet):
+        print_text(f"Release {found[0]['Number']}: {cause_of(found[0]['Cause'])}", err=True)
+    if names := found[0].get("Differs"):
+        print_text(f"Changed since release {found[0]['Number']}, without a release: {', '.join(names)}", err=True)
+
+
+def _row(release: Json) -> Row:
+    return Row(
+        Release=str(release["Number"]),
+        State=release["State"],
+        Created=ago(release["CreatedAt"], time.time()),
+        By=author_of(release),
+        Commit=commit_of(release),
+        Restorable="yes" if release.get("Restorable") else "",
+        Message=message_of(release),
+        Changed=",".join(item["Name"] for item in changed_services(release)),
+        Cause=cause_of(release["Cause"]) if "Cause" in release else "",
+    )
+
+
+@command("cancel", "End the stack's running release, also a migration that hangs, and revert it.")
+@stack_argument
+@detach_option
+@quiet_progress_option
+@click.pass_obj
+def cancel(client: Client, stack: str, detach: bool, quiet: bool) -> None:
+    console = Console(quiet)
+    cancel_release(client, stack, with_cluster_settings(client, DeployOptions(wait=not detach), console), console)

@@ -1,0 +1,173 @@
+"""Shows a release until it has ended. The leader decides how it ends, whether or not a client waits."""
+
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import TypeVar
+
+from core.clock import SECOND
+from core.releases import ACTIVE, Action, Cause, Progress, Revert, State
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.deployment.explanations import failure_reasons
+from pyswarm.client.deployment.options import DEFAULT_TIMEOUT, DeployOptions
+from pyswarm.client.deployment.releases import path_of
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.service_waiting import read_findings
+from pyswarm.client.deployment.statuses import with_statuses
+from pyswarm.client.deployment.waiting import not_up, wait_for_services
+from pyswarm.client.errors import OperationFailed
+from pyswarm.client.lookups import objects_of
+from pyswarm.client.progress.report import Line
+from pyswarm.client.progress.stack import ServiceProgress, warnings_of
+from pyswarm.client.progress.verification import Verification
+from pyswarm.client.retry import INTERVAL, across_restarts
+from pyswarm.client.texts.findings import findings_of, lines_of, problems_in
+from pyswarm.client.texts.releases import cause_of, changed_services, ending, progress_of
+
+_ENDED_BY_USERS = (Cause.CANCELLED, Cause.SUPERSEDED, Cause.CHANGED)
+_UNDER_WAY = (Progress.UPDATING, Progress.WATCHING)
+_IN_REVERT = (Progress.REVERTING, Progress.REVERTED)
+T = TypeVar("T")
+
+
+class ReleaseFailed(OperationFailed):
+    """The release has ended without success."""
+
+    def __init__(self, release: Json) -> None:
+        super().__init__("\n".join(ending(release)))
+        self.is_reverted = release["State"] == State.REVERTED
+
+
+class ReleaseWait:
+    """Waits for a stack's release, as `options` demand. `before` has the stack's services before it, by name."""
+
+    def __init__(
+        self, client: Client, stack: str, before: Mapping[str, Json], options: DeployOptions, reporter: Reporter
+    ) -> None:
+        self._client = client
+        self._stack = stack
+        self._before = before
+        self._options = options
+        self._reporter = reporter
+        self._advice = f"Check it with `pyswarm stack releases {stack}`, or end it with `pyswarm stack cancel {stack}`."
+        self._details: dict[str, ServiceProgress] = {}
+
+    def run(self, release: Json | None, others: Sequence[str] = ()) -> None:
+        """Wait for `release`, which is None if nothing changes. An interrupt ends the wait, but not the release.
+
+        Raise ReleaseFailed, or OperationFailed if the wait takes too long. Also raise it if a service has an error that
+        fails no release, such as a missing certificate. This includes the unchanged services among `others`, so that a
+        repeated deployment of a broken stack does not succeed.
+        """
+        waits = self._options.wait
+        try:
+            release = release and (self.until_end(release) if waits else self._until_sent(release))
+        except KeyboardInterrupt:
+            if release:
+                undo = ", which undoes it if it fails" if release["Revert"] != Revert.NEVER else ""
+                self._reporter.info(f"Release {release['Number']} continues in the cluster{undo}.\n{self._advice}")
+            return
+        if release and "Cause" in release and (waits or _is_refused(release)):
+            raise ReleaseFailed(release)
+        if waits:
+            if release:
+                self._reporter.status(next(ending(release)))
+            changed = [item["Name"] for item in changed_services(release or {}) if item["Action"] != Action.REMOVE]
+            names = list(dict.fromkeys([*changed, *others]))
+            services = [
+                ServiceProgress(name, self._before.get(name), is_rollback=True, is_stable=True) for name in names
+            ]
+            silent = names if self._options.is_safe else changed
+            wait_for_services(self._client, self._stack, services, self._reporter, self._options.timeout, silent)
+
+    def until_end(self, release: Json) -> Json:
+        """Show the progress, then the cause of a failure, and then the revert. Return the ended release."""
+        is_told, show, begin = False, self._reporter.start_progress(), time.monotonic()
+        limit = self._options.timeout if release["Revert"] == Revert.NEVER else 0  # else it is the leader's deadline
+        for found in self._polls(release):
+            if not is_told:
+                show(self._retried(partial(self._lines, found)))
+            if "Cause" in found and not is_told:
+                self._reporter.warn("\n".join(self._cause_lines(found)))
+                is_told, show = True, self._reporter.start_progress()
+            if is_told:
+                show(
+                    [
+                        Line(item["Name"], item["Progress"])
+                        for item in found["Services"]
+                        if item.get("Progress") in _IN_REVERT
+                    ]
+                )
+            if found["State"] not in ACTIVE:
+                break
+            if limit and time.monotonic() - begin > limit / SECOND:
+                late = [self._details[item["Name"]] for item in found["Services"] if item.get("Progress") in _UNDER_WAY]
+                reasons = self._retried(partial(_reasons, self._client, late))
+                end = f"Release {found['Number']} continues. {self._advice}"
+                raise OperationFailed("\n".join([not_up(self._stack, limit), *reasons, end]))
+        return found
+
+    def _until_sent(self, release: Json) -> Json:
+        """Return the release once each service has its spec, or waits for another service."""
+        for found in self._polls(release):
+            waiting = [item for item in found["Services"] if item.get("Progress") == Progress.WAITING]
+            if found["State"] != State.RUNNING or all(item.get("WaitsFor") for item in waiting):
+                break
+        return self.until_end(found) if _is_refused(found) else found
+
+    def _polls(self, release: Json) -> Iterator[Json]:
+        path = path_of(self._stack, f"releases/{release['Number']}")
+        while True:
+            yield self._retried(lambda: self._client.get(path))
+            time.sleep(INTERVAL)
+
+    def _retried(self, call: Callable[[], T]) -> T:
+        advice = f"The release continues in the cluster. {self._advice}"
+        seconds = max(self._options.timeout or 0, DEFAULT_TIMEOUT) / SECOND
+        return across_restarts(call, advice, self._reporter.warn, seconds)
+
+    def _lines(self, release: Json) -> list[Line]:
+        """Return a line for each changed service, and then the problems for which the release waits."""
+        items = [item for item in release["Services"] if "Progress" in item]
+        if cause := release.get("Cause"):
+            done = [Line(item["Name"], progress_of(item)) for item in items if item["Progress"] == Progress.DONE]
+            is_failed = "Service" in cause and cause["Code"] not in _ENDED_BY_USERS
+            return [*done, *([Line(cause["Service"], Progress.FAILED)] if is_failed else [])]
+        texts = {item["Name"]: progress_of(item) for item in items}
+        busy = {item["Name"]: item for item in items if item["Progress"] in _UNDER_WAY}
+        services = objects_of(self._client, "services", self._stack) if busy else []
+        states = with_statuses(self._client, services, self._stack) if busy else {}
+        for name, item in busy.items():
+            if name not in self._details:
+                is_rollback, is_one_shot = release.get("IsRollback", False), item.get("OneShot", False)
+                self._details[name] = ServiceProgress(name, self._before.get(name), is_rollback, is_one_shot)
+                self._details[name].verification = Verification(partial(read_findings, self._client, name))
+            if name in states:
+                detail = self._details[name]
+                detail.line(*states[name], time.monotonic())
+                texts[name] = texts[name] if detail.done or detail.error else detail.text  # only the leader decides
+        return [*(Line(*pair) for pair in texts.items()), *warnings_of([self._details[name] for name in busy])]
+
+    def _cause_lines(self, release: Json) -> Iterator[str]:
+        """Yield why the release has failed, with the last output of the task that has caused it."""
+        cause = release["Cause"]
+        if cause["Code"] in _ENDED_BY_USERS:
+            yield cause_of(cause)
+            return
+        yield not_up(self._stack, self._options.timeout if cause["Code"] == Cause.DEADLINE else None)
+        yield cause_of(cause)
+        name = cause.get("Service")
+        found = next((findings_of(item) for item in release["Services"] if item["Name"] == name), [])
+        # A revert may have removed the service or its waiting tasks, so an earlier poll can have the only findings.
+        earlier = self._details[name].verification.causes if name in self._details else []
+        for finding in problems_in(found) or earlier:
+            message, *rest = lines_of(finding)
+            yield from (line for line in (f"    {message}", *rest) if line.strip() not in cause["Message"])
+
+
+def _reasons(client: Client, services: Sequence[ServiceProgress]) -> list[str]:
+    return list(failure_reasons(client, services))
+
+
+def _is_refused(release: Json) -> bool:
+    return bool(release.get("Cause", {}).get("Code") == Cause.REFUSED)

@@ -1,0 +1,112 @@
+"""The API calls for releases. The leader checks and carries out a release; the client only describes it."""
+
+import secrets
+from collections.abc import Mapping
+
+from core.releases import NO_LIMIT, SAFE, SINCE, SWARM, Revert
+from pyswarm.client.connection import Client, Json, path_to
+from pyswarm.client.deployment.desired import DesiredStack
+from pyswarm.client.deployment.groups import prerequisites
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.origin import commit_in, sender
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.stack_images import Headers
+from pyswarm.client.errors import ApiError, OperationFailed
+from pyswarm.client.retry import across_restarts
+
+_TOO_LARGE = 413
+REGISTRY_AUTH = "X-Registry-Auth"
+NOTHING_CHANGED = "No service was changed."
+
+
+def path_of(stack: str, rest: str) -> str:
+    return f"{path_to('/pyswarm/stacks', stack)}/{rest}"
+
+
+def with_cluster_settings(client: Client, options: DeployOptions, reporter: Reporter) -> DeployOptions:
+    """Return `options` with the cluster's release policy unless they have one, and with `has_releases`."""
+    try:
+        cluster = client.get("/swarm")
+    except ApiError:
+        if not client.get("/info")["Swarm"]["ControlAvailable"]:
+            raise  # a worker responds with the same status as a manager without a leader
+        cluster = across_restarts(lambda: client.get("/swarm"), NOTHING_CHANGED, reporter.warn)
+    policy = options.policy or cluster["Spec"].get("ReleasePolicy", SWARM)
+    options = options._replace(policy=policy, has_releases=cluster.get("FeatureLevel", 0) >= SINCE)
+    if policy == SAFE:
+        require_releases(options, "the release policy safe")
+    return options
+
+
+def require_releases(options: DeployOptions, what: str) -> None:
+    """Raise OperationFailed if the cluster has no releases. `what` is the command or setting that needs them."""
+    if not options.has_releases:
+        raise OperationFailed(f"{what} needs releases, which this cluster lacks: update pyswarm on all managers")
+
+
+def try_release(
+    client: Client,
+    desired: DesiredStack,
+    headers: Mapping[str, Headers],
+    options: DeployOptions,
+    reporter: Reporter,
+    is_dry_run: bool = False,
+) -> Json:
+    """Send the release, and return the response; None if the stack is too large for a release."""
+    try:
+        return submit(client, desired.name, "releases", _release_of(desired, headers, options), reporter, is_dry_run)
+    except ApiError as error:
+        if error.status != _TOO_LARGE:
+            raise
+        reporter.warn(
+            f"WARNING: {error.reason}\n"
+            "`stack deploy` changes the services one by one instead. "
+            "Updates do not wait for migrations, and only --rollback-on-failure undoes a failure."
+        )
+        return None
+
+
+def _release_of(desired: DesiredStack, headers: Mapping[str, Headers], options: DeployOptions) -> Json:
+    """Return the request for a release. `headers` has the registry credentials by the services' names."""
+    after = prerequisites({spec["Name"]: spec for spec in desired.services})
+    services = [
+        {"Spec": spec, "After": after[name], "RegistryAuth": headers.get(name, {}).get(REGISTRY_AUTH, "")}
+        for spec in desired.services
+        for name in [spec["Name"]]
+    ]
+    paused = (spec for spec in desired.services if (spec.get("UpdateConfig") or {}).get("FailureAction") == "pause")
+    return {
+        "Services": services,
+        "Networks": desired.networks,
+        "Secrets": desired.files["secret"],
+        "Configs": desired.files["config"],
+        "Prune": options.prune,
+        "KeepPaused": [spec["Name"] for spec in paused],
+        **commit_in(desired.source.folder),
+        **settings_of(options),
+    }
+
+
+def settings_of(options: DeployOptions) -> Json:
+    """Return the fields that the requests for a release and for a rollback share."""
+    has_deadline = options.timeout and options.revert != Revert.NEVER
+    return {
+        "Ordered": options.is_safe,
+        "Revert": options.revert,
+        "Timeout": options.timeout if has_deadline else NO_LIMIT if options.timeout == 0 else 0,
+        "Message": options.message,
+        **sender(),
+    }
+
+
+def submit(client: Client, stack: str, call: str, request: Json, reporter: Reporter, is_dry_run: bool = False) -> Json:
+    """Send the request to the stack's `call`, and return the response. Repeat it across restarts of managers.
+
+    The leader recognizes a repeated request by its id, and so does not carry it out twice.
+    """
+    request, query = {**request, "RequestID": secrets.token_hex(16)}, {"dryRun": True} if is_dry_run else None
+    advice = f"`pyswarm stack releases {stack}` shows whether the release was stored."
+    response = across_restarts(lambda: client.post(path_of(stack, call), request, query), advice, reporter.warn)
+    for warning in response.get("Warnings") or ():
+        reporter.warn_once(warning)
+    return response

@@ -1,0 +1,99 @@
+"""Returns a stack to an earlier release, and cancels a release that runs."""
+
+from collections.abc import Iterator, Mapping
+
+from core.releases import Action, Outcome, State
+from pyswarm.client.connection import Client, Json
+from pyswarm.client.deployment.direct.history import read_record
+from pyswarm.client.deployment.direct.rollback import restored_lines, roll_back_directly
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.release_waiting import ReleaseFailed, ReleaseWait
+from pyswarm.client.deployment.releases import (
+    NOTHING_CHANGED,
+    REGISTRY_AUTH,
+    path_of,
+    require_releases,
+    settings_of,
+    submit,
+)
+from pyswarm.client.deployment.reporter import Reporter
+from pyswarm.client.deployment.stack_images import image_of, registry_headers
+from pyswarm.client.errors import ApiError, OperationFailed
+from pyswarm.client.lookups import network_names, services_by_name, specs_of
+from pyswarm.client.retry import across_restarts
+from pyswarm.client.texts.releases import changed_services, ending, heading
+
+
+def roll_back_stack(
+    client: Client,
+    stack: str,
+    options: DeployOptions,
+    reporter: Reporter,
+    number: int | None = None,
+    run_jobs: bool = False,
+    show_values: bool = False,
+) -> None:
+    """Return the stack to the release `number`, or else to its state before the last change.
+
+    Raise OperationFailed if this state is not stored, or if the services do not come up.
+    """
+    if number is not None:
+        require_releases(options, "a rollback to a numbered release")
+
+    def read() -> tuple[object, dict[str, Json], dict[str, str]]:
+        return read_record(client, stack), services_by_name(client, stack), network_names(client)
+
+    record, before, networks = across_restarts(read, NOTHING_CHANGED, reporter.warn)
+    # Each release deletes the record of a direct deployment. So if there is one, it is newer than all releases.
+    if number is None and (record or not options.has_releases):
+        roll_back_directly(
+            client, stack, reporter, options.with_registry_auth, options.wait, options.timeout, show_values
+        )
+        return
+    request = {"To": number, "RunJobs": run_jobs, **settings_of(options)}
+    try:
+        entries = changed_services(submit(client, stack, "rollback", request, reporter, True).get("Release", {}))
+    except ApiError as error:
+        raise OperationFailed(error.reason) from None
+    if options.with_registry_auth:
+        request["RegistryAuth"] = {
+            item["Name"]: registry_headers(client, image_of(item["Spec"]), True, reporter)[REGISTRY_AUTH]
+            for item in entries
+            if "Spec" in item
+        }
+    response = submit(client, stack, "rollback", request, reporter)
+    if response["Outcome"] == Outcome.UNCHANGED:
+        reporter.info(f"{stack} is in its earlier state already")
+    elif options.is_safe:
+        reporter.info(heading(response["Release"]))
+    for line in _changes(entries, specs_of(before), networks, show_values):
+        reporter.info(line)
+    if skipped := response.get("Skipped"):
+        reporter.warn(f"Not rolled back, because they would run again: {', '.join(skipped)}. --run-jobs includes them")
+    ReleaseWait(client, stack, before, options, reporter).run(response.get("Release"))
+
+
+def _changes(
+    entries: list[Json], specs: Mapping[str, Json], networks: Mapping[str, str], show_values: bool
+) -> Iterator[str]:
+    """Yield a text for each of a rollback's services. `specs` has the stack's present specs."""
+    removed = sorted(item["Name"] for item in entries if item["Action"] == Action.REMOVE)
+    yield from (f"Removing service {name}" for name in removed)
+    kept = {name: spec for name, spec in specs.items() if name not in removed}
+    for item in entries:
+        if item["Name"] in kept:
+            yield "\n".join(restored_lines(kept[item["Name"]], item["Spec"], kept, networks, show_values))
+    yield from (f"Creating service {item['Name']}" for item in entries if item["Action"] == Action.CREATE)
+
+
+def cancel_release(client: Client, stack: str, options: DeployOptions, reporter: Reporter) -> None:
+    """End the stack's running release, and revert it. Raise ReleaseFailed if the wait shows that the revert fails."""
+    require_releases(options, "stack cancel")
+    release = client.post(path_of(stack, "cancel"))
+    reporter.info(f"Cancelling release {release['Number']} of {stack}")
+    if options.wait:
+        release = ReleaseWait(client, stack, {}, options, reporter).until_end(release)
+        if "RevertCause" in release or release["State"] == State.SUPERSEDED:
+            raise ReleaseFailed(release)
+        for line in ending(release):
+            reporter.status(line)

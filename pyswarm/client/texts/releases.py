@@ -1,0 +1,109 @@
+"""Texts for the API's releases. This module does no I/O."""
+
+from collections.abc import Iterator
+
+from core.clock import SECOND
+from core.releases import Action, Cause, Progress, Spared, State
+from core.units import format_duration
+from pyswarm.client.connection import Json
+from pyswarm.client.formatting import seconds_of
+
+_SHORT_COMMIT = 7
+_SPARED = {
+    Spared.ONE_SHOT: "a one-shot service",
+    Spared.FIRST_RELEASE: "it has no earlier release",
+    Spared.PAUSED: "its failure_action is pause",
+    Spared.DATA: "its new image may have converted its data",
+}
+
+
+def changed_services(release: Json) -> list[Json]:
+    """Return the entries of the services that the release creates, updates, runs or removes."""
+    return [item for item in release.get("Services", ()) if item["Action"] not in (Action.KEEP, Action.SKIP)]
+
+
+def commit_of(release: Json) -> str:
+    """Return the short commit, with `-dirty` if its files had changes; an empty string if there is no commit."""
+    return str(release.get("Commit", ""))[:_SHORT_COMMIT] + ("-dirty" if release.get("Dirty") else "")
+
+
+def author_of(release: Json) -> str:
+    """Return the user and the machine that have sent the release."""
+    return "@".join(filter(None, (release.get("ClientUser"), release.get("ClientHost")))) or release.get("By", "")
+
+
+def message_of(release: Json) -> str:
+    """Return the user's message in one line. A rollback without one gets a description."""
+    target = f" to release {release['RollbackTo']}" if release.get("RollbackTo") else ""
+    return " ".join(release.get("Message", "").split()) or (f"Rollback{target}" if release.get("IsRollback") else "")
+
+
+def heading(release: Json) -> str:
+    """Return a line like `Release 8 of shop, commit 3fa9c1d: 2 services change, 4 are unchanged`."""
+    changed = len(changed_services(release))
+    kept = len(release["Services"]) - changed
+    commit = f", commit {commit_of(release)}" if commit_of(release) else ""
+    counts = "1 service changes" if changed == 1 else f"{changed} services change"
+    counts += f", {kept} {'is' if kept == 1 else 'are'} unchanged" if kept else ""
+    return f"Release {release['Number']} of {release['Stack']}{commit}: {counts}"
+
+
+def progress_of(item: Json) -> str:
+    """Return how far a release has come with one of its services."""
+    tasks = f"{item.get('Running', 0)} out of {item.get('Desired', 0)} tasks"
+    match item["Progress"]:
+        case Progress.WAITING:
+            return f"waits for {', '.join(item['WaitsFor'])}" if item.get("WaitsFor") else "starting"
+        case Progress.UPDATING:
+            return tasks
+        case Progress.WATCHING:
+            return f"{tasks}, waiting to verify that they are stable"
+        case Progress.DONE if item["Action"] == Action.REMOVE:
+            return "removed"
+        case Progress.DONE:
+            return "complete" if item.get("OneShot") else "converged"
+    return str(item["Progress"])
+
+
+def cause_of(cause: Json) -> str:
+    return ": ".join(filter(None, (cause.get("Service"), cause["Message"])))
+
+
+def ending(release: Json) -> Iterator[str]:
+    """Yield the lines that say how a release has ended, and which state the stack has."""
+    stack, name = release["Stack"], f"Release {release['Number']}"
+    if release["State"] == State.SUCCEEDED:
+        seconds = round(seconds_of(release["EndedAt"]) - seconds_of(release["CreatedAt"]))
+        yield f"{name} succeeded in {format_duration(seconds * SECOND)}"
+        return
+    if release["State"] == State.SUPERSEDED:
+        yield f"{name} was superseded, and is not reverted. See `pyswarm stack releases {stack}`"
+        return
+    for item in release["Services"]:
+        if reason := item.get("NotReverted"):
+            yield f"Not undone: {item['Name']} ({_SPARED.get(reason, reason)})"
+    if release["State"] == State.REVERTED:
+        verb = "cancelled and reverted" if release["Cause"]["Code"] == Cause.CANCELLED else "reverted"
+        yield f"{name} was {verb}" + (f": release {release['Previous']} serves" if release.get("Previous") else "")
+        return
+    if failure := release.get("RevertCause"):
+        yield f"The revert has failed too: {cause_of(failure)}"
+    existed = any(item["Action"] != Action.CREATE for item in release["Services"])
+    yield f"{name} failed. {what_stays(stack, existed)}"
+
+
+def not_deployed(stack: str, existed: bool) -> str:
+    """Return the last line after --rollback-on-failure has undone a deployment."""
+    return f"{stack} was not deployed: {'its earlier state is back' if existed else 'all its new objects are removed'}"
+
+
+def what_stays(stack: str, existed: bool) -> str:
+    """Return advice after a failure that was not undone. `existed` is whether the stack had services before."""
+    return (
+        f"The changes so far stay in the cluster. Correct the cause and deploy again, or {how_to_undo(stack, existed)}"
+    )
+
+
+def how_to_undo(stack: str, existed: bool) -> str:
+    undo = "return to the earlier state: pyswarm stack rollback" if existed else "remove the stack: pyswarm stack rm"
+    return f"{undo} {stack}"

@@ -1,0 +1,55 @@
+"""The releases of a stack, and the buttons that cancel the newest one or roll it back."""
+
+from collections.abc import Sequence
+
+from core.releases import ACTIVE, State
+from pyswarm.client.formatting import seconds_of
+from pyswarm.client.texts.releases import author_of, cause_of, changed_services, commit_of, message_of
+from pyswarm.dashboard.cluster import Cluster, Json
+from pyswarm.dashboard.views.parts import Column, Context, Tone, age, cell, link, table
+
+_TONES: dict[str, Tone] = {State.SUCCEEDED: "good", State.SUPERSEDED: "idle", **dict.fromkeys(ACTIVE, "busy")}
+
+
+def releases_path(stack: str) -> str:
+    return link("pyswarm", "stacks", stack, "releases")
+
+
+def releases_of(cluster: Cluster, stack: str) -> list[Json]:
+    """Return the stack's releases, the newest first; none until they are read, or if the cluster has no releases."""
+    return list(cluster.responses.get(releases_path(stack)) or ())
+
+
+def last_release(releases: Sequence[Json]) -> Json:
+    """Return a cell with the number and the state of the newest release, which also identifies this state."""
+    if not releases:
+        return ""
+    return cell(f"{releases[0]['Number']} {releases[0]['State']}", tone=_TONES.get(releases[0]["State"], "bad"))
+
+
+def release_buttons(stack: str, releases: Sequence[Json]) -> Json:
+    """Return Cancel while a release runs, and else Roll back if there is a release to return to."""
+    is_active = bool(releases) and releases[0]["State"] in ACTIVE
+    if len(releases) < 2 and not is_active:
+        return None
+    field = {"label": "Release (empty: the state before the last one)", "value": "", "kind": "number"}
+    rollback = {"name": "rollback", "text": "Roll back", "field": field}
+    button = {"name": "cancel", "text": "Cancel release"} if is_active else rollback
+    target = {"collection": "stacks", "id": stack, "shown": releases[0]["Number"]}
+    return {"name": stack, "target": target, "buttons": [button]}
+
+
+def releases_table(context: Context, releases: Sequence[Json]) -> Json:
+    empty = "The stack has no releases. Only `pyswarm stack deploy` makes them."
+    return table(context.page, _COLUMNS, releases, lambda item: str(item["Number"]), empty=empty)
+
+
+_COLUMNS: list[Column[Json]] = [
+    Column("Release", lambda item: last_release([item])),
+    Column("Ago", lambda item: age(seconds_of(item["CreatedAt"]))),
+    Column("By", author_of, is_minor=True),
+    Column("Commit", commit_of, is_minor=True),
+    Column("Message", message_of, is_long=True),
+    Column("Changed", lambda item: ", ".join(s["Name"] for s in changed_services(item)), is_minor=True, is_long=True),
+    Column("Cause", lambda item: cause_of(item["Cause"]) if "Cause" in item else ""),
+]

@@ -1,0 +1,206 @@
+"""What `stack deploy`, `releases`, `rollback` and `cancel` send and show under the policy `safe`."""
+
+import asyncio
+import json
+import subprocess
+from base64 import b64encode
+from dataclasses import replace
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from core.errors import Unavailable
+from core.model import LogLine, Task, TaskState
+from pyswarm.cli.output.progress import Console
+from pyswarm.client.connection import Client
+from pyswarm.client.deployment.options import DeployOptions
+from pyswarm.client.deployment.rollback import roll_back_stack
+from pyswarm.client.errors import ApiError
+from tests.support.docker_cli import Result
+from tests.support.memory_cluster import START, MemoryCluster
+from tests.support.pyswarm_cli import PyswarmCli
+from tests.support.waiting import eventually
+
+AFTER_MIGRATION = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+NO_NODE = {"deploy": {"placement": {"constraints": ["node.labels.disk==ssd"]}}}
+
+
+class Shop:
+    def __init__(self, pyswarm: PyswarmCli, cluster: MemoryCluster, folder: Path) -> None:
+        self.pyswarm, self.cluster, self.file = pyswarm, cluster, folder / "compose.yaml"
+        self.command = ("stack", "deploy", "--resolve-image=never", "-c", str(self.file), "shop")
+
+    def write(self, version: int, migrates: bool = False, **web: object) -> None:
+        own = {"image": f"app:{version}", "environment": {"PASSWORD": f"hidden{version}"}}
+        services = {"db": {"image": "db"}, "web": own | web | (AFTER_MIGRATION if migrates else {})}
+        self.file.write_text(json.dumps({"services": services | ({"migrate": own} if migrates else {})}))
+
+    async def deploy(self, version: int, *flags: str, **web: object) -> Result:
+        self.write(version, **web)
+        return await self.pyswarm.run(*self.command, *flags)
+
+    def image(self, name: str = "web") -> str:
+        return self.cluster.store.service_by_name(f"shop_{name}").spec.task.container.image
+
+    async def migration(self) -> Task:
+        def find() -> Task | None:
+            running = (task for task in self.cluster.store.tasks() if task.status.state is TaskState.RUNNING)
+            return next((task for task in running if task.service_name == "shop_migrate"), None)
+
+        await eventually("a migration runs", find)
+        return find()
+
+    async def end_migration(self, error: str = "") -> None:
+        task = await self.migration()
+        self.cluster.lines.append(LogLine(task.service_id, task.node_id, task.id, START, True, b"column exists\n"))
+        status = replace(task.status, state=TaskState.FAILED if error else TaskState.COMPLETE, err=error)
+        await self.cluster.write(lambda tx: tx.update(replace(task, status=status)))
+
+
+@pytest.fixture
+async def shop(pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path) -> Shop:
+    """Return a stack whose first release has succeeded."""
+    spec = replace(cluster.cluster.spec, release_policy="safe", release_history=5)
+    await cluster.write(lambda tx: tx.update(replace(cluster.cluster, spec=spec)))
+    shop = Shop(pyswarm, cluster, tmp_path)
+    first = await shop.deploy(1)
+    assert (first.exit, first.stderr) == (0, "")
+    return shop
+
+
+async def test_deploy_names_only_what_changes_and_an_unchanged_stack_makes_no_release(shop: Shop):
+    heading, progress, end = (await shop.deploy(2)).stdout.splitlines()
+    assert (heading, progress) == ("Release 2 of shop: 1 service changes, 1 is unchanged", "shop_web: converged")
+    assert end.startswith("Release 2 succeeded in ")
+    assert (await shop.deploy(2)).stdout == "No changes.\n"
+    assert (await shop.pyswarm("stack", "releases", "-q", "shop")).stdout == "2\n1\n"
+
+
+async def test_releases_show_the_commit_and_the_message(shop: Shop, tmp_path: Path):
+    git = ("git", "-C", str(tmp_path), "-c", "user.name=ann", "-c", "user.email=ann@shop.test")
+    for step in (("init",), ("add", "compose.yaml"), ("commit", "-m", "Start")):
+        await asyncio.to_thread(subprocess.run, [*git, *step], check=True, capture_output=True)
+    commit = (await asyncio.to_thread(subprocess.check_output, [*git, "rev-parse", "HEAD"], text=True))[:7]
+    assert f"commit {commit}-dirty:" in (await shop.deploy(2, "-m", "Add\ncoupons \x1b[2J")).stdout
+    await shop.pyswarm("service", "update", "--detach", "--env-add", "A=b", "shop_db")
+    listed = await shop.pyswarm("stack", "releases", "--format", "{{.Release}} {{.State}} {{.Commit}}", "shop")
+    assert listed.stdout == f"2 succeeded {commit}-dirty\n1 succeeded \n"
+    assert listed.stderr == "Changed since release 2, without a release: shop_db\n"
+    table = (await shop.pyswarm("stack", "releases", "shop")).stdout
+    assert "Add coupons" in table
+    assert "\x1b" not in table
+
+
+async def test_failed_migration_is_shown_with_its_output_and_changes_no_other_service(shop: Shop):
+    deploying = asyncio.create_task(shop.deploy(2, migrates=True))
+    for _ in range(3):
+        await shop.end_migration("task: non-zero exit (1)")
+    failed = await deploying
+    assert (failed.exit, shop.image()) == (1, "app:1")
+    assert failed.stderr.startswith("shop did not come up:\nshop_migrate: task shop_migrate.1 on vm failed: task: non")
+    assert failed.stderr.count("| column exists") == 1
+    assert failed.stderr.endswith("Release 2 was reverted: release 1 serves\n")
+
+
+async def test_interrupt_leaves_the_release_running_and_cancel_ends_it(shop: Shop):
+    shop.write(2, migrates=True)
+    async with shop.pyswarm.on_a_terminal(*shop.command) as terminal:
+        await terminal.shows("shop_web: waits for shop_migrate")
+        terminal.press(b"\x03")
+        await terminal.ended()
+    assert "Release 2 continues in the cluster, which undoes it if it fails" in terminal.text
+    task = await shop.migration()
+    assert "Release 2 was cancelled" in (await shop.pyswarm("stack", "cancel", "shop")).stdout
+    assert (shop.cluster.tasks[task.id].status.state, shop.image()) == (TaskState.SHUTDOWN, "app:1")
+    assert "no release of shop is in progress" in (await shop.pyswarm.run("stack", "cancel", "shop")).stderr
+
+
+async def test_superseded_deployment_exits_with_1(shop: Shop):
+    shop.write(2, migrates=True)
+    async with shop.pyswarm.on_a_terminal(*shop.command) as terminal:
+        await terminal.shows("waits for shop_migrate")
+        assert (await shop.deploy(3, "--detach")).exit == 0
+        assert await terminal.ended() == 1
+    assert "release 3 has superseded it" in terminal.text
+
+
+async def test_timeout_reverts_unless_the_flag_forbids_it(shop: Shop):
+    failed = await shop.deploy(2, "--timeout=1s", **NO_NODE)
+    assert (failed.exit, shop.image(), "waits for a node" in failed.stderr) == (1, "app:1", True)
+    failed = await shop.deploy(2, "--timeout=1s", "--rollback-on-failure=false", migrates=True)
+    assert (failed.exit, "Release 3 continues" in failed.stderr) == (1, True)
+    await shop.end_migration()
+    assert shop.image() == "app:2"
+
+
+async def test_unchanged_deployment_fails_if_a_service_does_not_work(shop: Shop):
+    await shop.pyswarm("node", "update", "--availability=drain", "vm")
+    failed = await shop.deploy(1, "--timeout=1s")
+    assert (failed.exit, failed.stdout.splitlines()[0], "shop_db: " in failed.stderr) == (1, "No changes.", True)
+
+
+async def test_rollback_to_a_release_prints_no_value_and_runs_a_migration_only_on_request(shop: Shop, monkeypatch):
+    for version in (2, 3):
+        deploying = asyncio.create_task(shop.deploy(version, migrates=True))
+        await shop.end_migration()
+        assert (await deploying).exit == 0
+    monkeypatch.chdir(shop.file.parent)
+    shop.file.write_text(json.dumps({"name": "shop", **json.loads(shop.file.read_text())}))
+    done = await shop.pyswarm("stack", "rollback", "2")
+    assert (shop.image(), shop.image("migrate")) == ("app:2", "app:3")
+    assert "shop_migrate. --run-jobs includes them" in done.stderr
+    assert ("PASSWORD" in done.stdout, "hidden" in done.stdout + done.stderr) == (True, False)
+    await shop.pyswarm("stack", "rollback", "--detach", "--run-jobs", "shop", "2")
+    assert shop.image("migrate") == "app:2"
+    assert "has no release 9" in (await shop.pyswarm.run("stack", "rollback", "shop", "9")).stderr
+
+
+async def test_rollback_happens_once_if_its_response_is_lost(shop: Shop, socket_path: Path):
+    await shop.deploy(2)
+    lost = []
+
+    class LosesResponse(Client):
+        def post(self, path, body=None, query=None, headers=None):
+            response = super().post(path, body, query, headers)
+            if not (query or lost):
+                lost.append(path)
+                raise ApiError(503, "the leader has changed")
+            return response
+
+    client, options = LosesResponse(f"unix://{socket_path}"), DeployOptions(has_releases=True)
+    await asyncio.to_thread(roll_back_stack, client, "shop", options, Console())
+    assert (lost, shop.image()) == (["/pyswarm/stacks/shop/rollback"], "app:1")
+
+
+async def test_deploy_waits_for_a_leader_before_it_sends_the_release(shop: Shop):
+    shop.write(2)
+    shop.cluster.error = Unavailable("the cluster has no leader")
+    async with shop.pyswarm.on_a_terminal(*shop.command) as terminal:
+        await terminal.shows("Waiting for the daemon")
+        shop.cluster.error = None
+        assert await terminal.ended() == 0
+    assert shop.image() == "app:2"
+
+
+async def test_stack_that_is_too_large_for_a_release_is_deployed_directly_with_a_warning(shop: Shop):
+    random = Random(0)
+    services = {
+        f"s{n}": {"image": "app", "labels": {"data": b64encode(random.randbytes(50_000)).decode()}} for n in range(20)
+    }
+    shop.file.write_text(json.dumps({"services": services}))
+    done = await shop.pyswarm(*shop.command, "--detach")
+    assert "changes the services one by one" in done.stderr
+    assert len(shop.cluster.services) == 22
+
+
+@pytest.mark.usefixtures("without_releases")
+async def test_cluster_without_releases_refuses_their_commands_and_the_policy(
+    pyswarm: PyswarmCli, cluster: MemoryCluster, tmp_path: Path
+):
+    shop = Shop(pyswarm, cluster, tmp_path)
+    assert (await shop.deploy(1, "--detach")).exit == 0
+    commands = [(*shop.command, "--release-policy=safe"), ("stack", "rollback", "shop", "1")]
+    for command in (*commands, ("stack", "releases", "shop"), ("stack", "cancel", "shop")):
+        refused = await pyswarm.run(*command)
+        assert (refused.exit, "update pyswarm on all managers" in refused.stderr) == (1, True)

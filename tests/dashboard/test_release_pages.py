@@ -1,0 +1,36 @@
+"""A stack's releases in a browser, with a cluster in memory."""
+
+import pytest
+from playwright.async_api import Page, expect
+
+from tests.dashboard.test_pages import MARKUP, open_without_reload
+from tests.dashboard.test_volume_pages import browser, check_accessibility, dashboard, page
+from tests.dashboard.test_workload_pages import press
+from tests.support.dashboards import Dashboard
+from tests.support.pyswarm_cli import PyswarmCli
+
+__all__ = ["browser", "dashboard", "page"]
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(600)]
+
+
+async def test_stack_page_lists_releases_cancels_one_and_rolls_back(page: Page, dashboard: Dashboard):
+    async def deploy(version: int, monitor: str = "1s") -> None:
+        file = f"services: {{web: {{image: 'app:{version}', deploy: {{update_config: {{monitor: {monitor}}}}}}}}}"
+        flags = ("--detach", "--resolve-image=never", "-m", MARKUP, "-c", "-")
+        await PyswarmCli(dashboard.path)("stack", "deploy", *flags, "shop", stdin=file)
+
+    def image() -> str:
+        return dashboard.cluster.store.service_by_name("shop_web").spec.task.container.image
+
+    await deploy(1)
+    await deploy(2)
+    await deploy(3, monitor="1h")
+    await open_without_reload(page, "/stack/shop/releases")
+    await expect(page.locator("tbody tr", has_text="3 running")).to_contain_text(MARKUP)
+    await check_accessibility(page)
+    await press(page, "Cancel release")
+    await expect(page.locator("tbody tr", has_text="3 reverted")).to_contain_text("has cancelled the release")
+    assert image() == "app:2"
+    await press(page, "Roll back")
+    await expect(page.locator("tbody tr", has_text="4 succeeded")).to_contain_text("Rollback")
+    assert image() == "app:1"

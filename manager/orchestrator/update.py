@@ -215,11 +215,11 @@ class UpdateSupervisor:
     ) -> None:
         old = in_order(task for task in tasks if is_live(task))
         # With start-first, one old task is kept until the new task runs. An old task with desired state READY has
-        # not been started, so it is not kept.
+        # not been started, so it is not kept. Neither is one that waits for the service's dependencies.
         kept = next((task for task in old if task.status.state is TaskState.RUNNING), old[0])
         start_first = config.order is UpdateOrder.START_FIRST
         for task in old:
-            if task is not kept or not start_first or task.desired_state < TaskState.RUNNING:
+            if task is not kept or not start_first or task.desired_state < TaskState.RUNNING or service.wait_reason:
                 want(tx, task, TaskState.SHUTDOWN)
         new = successor(service, kept, self._ids, now)
         tx.create(replace(new, desired_state=TaskState.RUNNING) if start_first else new)

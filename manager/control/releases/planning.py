@@ -53,7 +53,10 @@ def plan_release(view: View, request: ReleaseRequest) -> Release:
     current = {name: service.spec for name, service in services.items()}
     wanted = {name: spec for name, spec in (current | dict(goal.specs)).items() if name not in goal.removed}
     inherited = _inherited(releases[0], services) if releases else {}
-    one_shots = _one_shots(wanted.values()) | (_one_shots(current.values()) - wanted.keys())
+    marked = {name for name, service in services.items() if service.release and service.release.is_one_shot}
+    # Only new files can turn a one-shot service into another kind.
+    former_one_shots = (marked | _one_shots(current.values())) - {item.spec.name for item in request.services}
+    one_shots = _one_shots(wanted.values()) | former_one_shots
     after = {item.spec.name: item.after for item in request.services}
     changed, kept, earlier = [], [], {}
     for name in sorted({*wanted, *current, *inherited}):

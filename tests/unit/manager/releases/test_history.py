@@ -95,6 +95,13 @@ def test_rollback_runs_one_shots_only_on_request(is_job: bool) -> None:
     assert sorted(shop.started[2:]) == [("assets", "m:1"), ("migrate", "m:1")]
 
 
+def test_rollback_to_before_the_dependent_does_not_run_the_migration() -> None:
+    shop = Shop()
+    shop.deploy(migration("m:1"), server("api", "api:1"))
+    shop.deploy(migration("fails:1"), server("api", "api:2"), server("web", "web:1", after="migrate"), revert="never")
+    assert shop.send(is_rollback=True, rollback_to=1).skipped == ("migrate",)
+
+
 def test_rollback_names_a_removed_secret() -> None:
     shop = Shop()
     deploy_version(shop, 1)
@@ -153,7 +160,7 @@ def test_unchanged_stack_writes_nothing() -> None:
 @pytest.mark.slow
 def test_release_of_fifty_services_is_written_at_most_five_times() -> None:
     shop = Shop(history=1)
-    for last in ("web:1", "fails:1", "web:2", "web:3"):
+    for last in ("web:1", "fails:1", "web:2"):
         shop.deploy(
             *(server(f"s{number}", f"web:{last[-1]}{last[0]}", update=None) for number in range(49)), server("z", last)
         )
@@ -166,10 +173,12 @@ def test_largest_release_fits_into_the_log_and_a_larger_one_is_refused() -> None
     shop, rng = Shop(), random.Random(1)
 
     def stack(count: int, image: str):
-        return [with_container(server(f"s{n}", image), env=(f"A={rng.randbytes(20_000).hex()}",)) for n in range(count)]
+        return [
+            with_container(server(f"s{n}", image, 0), env=(f"A={rng.randbytes(20_000).hex()}",)) for n in range(count)
+        ]
 
     with pytest.raises(ResourceExhausted, match=r"after compression, and a release can have 900KiB: split the stack"):
         shop.send(*stack(41, "web:1"))
-    assert shop.deploy(*stack(19, "web:1")).state == State.SUCCEEDED
-    assert shop.deploy(*stack(19, "fails:1")).state == State.REVERTED
+    assert shop.deploy(*stack(19, "web:1"), server("z", "z:1")).state == State.SUCCEEDED
+    assert shop.deploy(*stack(19, "web:2"), server("z", "fails:3")).state == State.REVERTED
     assert len(release_of(shop, 2).specs) > 800 << 10

@@ -160,6 +160,8 @@ class ContainerStatus:
     exit_code: int = 0
     address: str = ""
     """The address on the node's bridge."""
+    image_volumes: tuple[str, ...] = ()
+    """The paths of the image's `VOLUME` instructions."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,6 +17,7 @@ MAX_TEXT = 1_000
 _MAX_NAME = 256
 """The maximum size of a port's name or a container's id in bytes."""
 _MAX_PORTS = 1_000
+_MAX_VOLUMES = 10
 _PORT_SIZE = 32
 """The approximate size of a port in a status, in bytes. The port's name is not included."""
 
@@ -80,6 +81,9 @@ def _checked(status: TaskStatus) -> TaskStatus:
             raise InvalidArgument("the id of a container is too long")
         if container.address:
             _check_address(container.address)
+        if container.image_volumes:  # an image decides these, so they are cut and not refused
+            paths = tuple(path for path in container.image_volumes if _bytes(path) <= _MAX_NAME)[:_MAX_VOLUMES]
+            status = replace(status, container=replace(container, image_volumes=paths))
     if (readiness := status.readiness) is not None:
         if len(readiness.open_ports) > MAX_OPEN_PORTS:
             raise InvalidArgument("a status has too many open ports")

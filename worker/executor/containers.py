@@ -106,6 +106,8 @@ class Running(NamedTuple):
     """The task's host-mode ports, with the numbers that they have on the host."""
     has_health_check: bool = False
     """Whether the spec or the image has one."""
+    image_volumes: Collection[str] = ()
+    """The paths of the image's `VOLUME` instructions."""
 
 
 class LogEntry(NamedTuple):

@@ -391,7 +391,8 @@ class ContainerController:
                 self._record_exit(container, error.exit_code)
             raise
         self._started.set()
-        status = ContainerStatus(container_id=container.id, pid=running.pid, address=running.address)
+        volumes = tuple(sorted(running.image_volumes))
+        status = ContainerStatus(container.id, running.pid, address=running.address, image_volumes=volumes)
         self._observed = Observed(status, running.ports)
         self._has_health_check = running.has_health_check
 

@@ -15,6 +15,7 @@ from pyswarm.client.deployment.releases import NOTHING_CHANGED, try_release
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.routes import report_removed_routes
 from pyswarm.client.deployment.service_waiting import report_schedules
+from pyswarm.client.deployment.side_effects import restarted, warn_of_side_effects
 from pyswarm.client.deployment.stack_images import Headers, prepare_services
 from pyswarm.client.errors import OperationFailed
 from pyswarm.client.lookups import objects_of, services_by_name
@@ -34,6 +35,7 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
         lambda: _prepare(client, desired, options, reporter), NOTHING_CHANGED, reporter.warn
     )
     _warn_of_rights(desired, before, reporter)
+    warn_of_side_effects(client, desired, restarted(client, desired, before), (), reporter)
     response = options.has_releases and try_release(client, desired, headers, options, reporter)
     if not response:
         deploy_directly(client, desired, before, headers, hints, options, reporter)
@@ -47,6 +49,10 @@ def deploy_stack(client: Client, desired: DesiredStack, options: DeployOptions, 
         if isinstance(error, ReleaseFailed) and error.is_reverted and options.rollback_on_failure:
             lines.append(not_deployed(stack, bool(before)))
         raise OperationFailed("\n".join(lines) + hints) from None
+    if options.wait:  # only a container shows its image's volumes
+        warn_of_side_effects(
+            client, desired, (), [spec for spec in desired.services if spec["Name"] not in before], reporter
+        )
     if any(map(is_cron_job, desired.services)):
         report_schedules(objects_of(client, "services", stack), reporter)
 

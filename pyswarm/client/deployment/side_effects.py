@@ -1,17 +1,16 @@
 """Warns of what a deployment does to running services: outages, and lost data in unnamed volumes."""
 
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
 from functools import cache
+from posixpath import normpath
 
 from core import ready
-from core.errors import PyswarmError
 from core.routes import valid_routes
 from pyswarm.client.connection import Client, Json, path_to
 from pyswarm.client.deployment.desired import NOUNS, DesiredStack
 from pyswarm.client.deployment.reporter import Reporter
 from pyswarm.client.deployment.safe_defaults import START_FIRST, obstacle
-from pyswarm.client.lookups import network_names
+from pyswarm.client.lookups import filters_for, network_names, services_by_name
 from pyswarm.client.stopping import is_job
 from pyswarm.client.workloads import main_of
 from pyswarm.common.spec_changes import changes, versions
@@ -43,11 +42,19 @@ def warn_of_side_effects(
 ) -> None:
     """Warn of the outages of the services `replaced`, and of the unnamed volumes of these and of `others`."""
     specs = {spec["Name"]: spec for spec in desired.services}
-    for spec in (*replaced, *(other for other in others if other not in replaced and not is_job(other))):
-        tasks = _running_tasks(client, spec["Name"])
+    checked = [*replaced, *(other for other in others if other not in replaced and not is_job(other))]
+    filters = {**filters_for(desired.name), "desired-state": {"running": True}}
+    running: dict[str, list[Json]] = {}
+    for task in client.get("/tasks", {"filters": filters}) if checked else ():
+        if task["Status"]["State"] == "running":
+            running.setdefault(task["ServiceID"], []).append(task)
+    services = services_by_name(client, desired.name) if running else {}
+    for spec in checked:
+        tasks = running.get(services.get(spec["Name"], {}).get("ID"), [])
         if tasks and spec in replaced and (text := outage(spec, specs, tasks)):
             reporter.warn(text)
-        for path in _image_volumes(client, tasks[0], spec) if tasks else ():
+        # A sidecar may have the volumes of its main task.
+        for path in _unnamed_volumes(spec, tasks[0]) if tasks and not main_of(spec) else ():
             reporter.warn(
                 f"WARNING: the data of {spec['Name']} in {path} is lost with each task, because its image declares a "
                 "volume there that has no name: to keep it, mount a named volume at this path"
@@ -73,18 +80,10 @@ def outage(spec: Json, specs: Mapping[str, Json], tasks: Sequence[Json]) -> str:
     return f"! {subject}: {reason or 'its `update_config` has the order stop-first'}"
 
 
-def _running_tasks(client: Client, name: str) -> list[Json]:
-    tasks = client.get("/tasks", {"filters": {"service": [name], "desired-state": ["running"]}})
-    return [task for task in tasks if task["Status"]["State"] == "running"]
-
-
-def _image_volumes(client: Client, task: Json, spec: Json) -> list[str]:
-    """Return the paths of the task's volumes that only its image asks for; none if its node does not respond."""
-    templates = (task["Spec"], spec["TaskTemplate"])
-    stated = {mount["Target"].rstrip("/") for item in templates for mount in item["ContainerSpec"].get("Mounts") or ()}
-    container = task["Status"].get("ContainerStatus", {}).get("ContainerID")
-    if container and not main_of(spec):  # a sidecar may have the volumes of its main task
-        with suppress(PyswarmError):
-            mounts = client.get(f"{path_to('/containers', container)}/json")["Mounts"]
-            return sorted({mount["Destination"] for mount in mounts if mount["Type"] == "volume"} - stated)
-    return []
+def _unnamed_volumes(spec: Json, task: Json) -> list[str]:
+    """Return the paths of the volumes that the task's image declares, and at which `spec` mounts nothing."""
+    container = spec["TaskTemplate"]["ContainerSpec"]
+    mounted = [mount["Target"] for mount in container.get("Mounts") or ()]
+    mounted += [text.partition(":")[0] for text in (container.get("RunOptions") or {}).get("Tmpfs") or ()]
+    declared = task["Status"].get("ContainerStatus", {}).get("ImageVolumes", ())
+    return sorted(set(map(normpath, declared)) - set(map(normpath, mounted)))

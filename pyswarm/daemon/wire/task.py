@@ -74,4 +74,5 @@ def _show_container(container: ContainerStatus) -> Json:
         "ContainerID": container.container_id,
         "PID": container.pid,
         "ExitCode": container.exit_code,
+        **omit_zero(ImageVolumes=list(container.image_volumes)),
     }

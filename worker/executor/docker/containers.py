@@ -104,7 +104,8 @@ class DockerContainers(ContainerTable):
         address = next(
             (found["IPAddress"] for found in (settings["Networks"] or {}).values() if found["IPAddress"]), ""
         )
-        return Running(pid, address, published_ports(task, settings["Ports"]), bool(details["State"].get("Health")))
+        has_check, volumes = bool(details["State"].get("Health")), details.get("Config", {}).get("Volumes") or ()
+        return Running(pid, address, published_ports(task, settings["Ports"]), has_check, volumes)
 
     async def stop(self, container: Container) -> None:
         try:

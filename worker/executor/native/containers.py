@@ -186,7 +186,8 @@ class NativeContainers:
                 await self._job(self._start(own, attachments))
             elif own.is_running:  # an earlier daemon may have been killed just before this step
                 await self._lifecycle.release(own)
-        return Running(own.state.pid, own.state.address, own.state.ports, own.check is not None)
+        volumes = own.record.image_config.get("Volumes") or ()
+        return Running(own.state.pid, own.state.address, own.state.ports, own.check is not None, volumes)
 
     async def stop(self, container: Container) -> None:
         own = _own(container)

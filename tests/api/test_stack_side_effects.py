@@ -1,0 +1,90 @@
+"""`plan` and `deploy` under the release policy `safe`: outages, volumes of other stacks, a change of the policy."""
+
+from dataclasses import replace
+
+import pytest
+
+from core.model import Readiness
+from tests.support.docker_cli import Result
+from tests.support.memory_cluster import MemoryCluster
+from tests.support.pyswarm_cli import PyswarmCli
+
+pytestmark = pytest.mark.usefixtures("cluster")
+SHOP = """
+services:
+  web: {image: "web:%s", x-routes: [{host: shop.test, port: 80}], volumes: [media:/media]}
+  api: {image: "api:%s"}
+  cache: {image: "cache:%s", expose: [6379], healthcheck: {test: "true", interval: 1s}}
+  db: {image: postgres, ports: ["5432:5432"], volumes: [data:/data], secrets: [word]}
+volumes: {media: {}, data: {}}
+secrets: {word: {file: WORD}}
+"""
+
+
+@pytest.fixture
+def stack(pyswarm: PyswarmCli, tmp_path):
+    async def run(command: str, text: str, name: str = "shop", policy: str = "safe", word: str = "one") -> Result:
+        (tmp_path / "word").write_text(word)
+        flags = ("--resolve-image=never", "--detach", "-c-")
+        await pyswarm("update", "--release-policy", policy)
+        return await pyswarm.run("stack", command, *flags, name, stdin=text.replace("WORD", str(tmp_path / "word")))
+
+    return run
+
+
+def outages(result: Result) -> list[str]:
+    return [line for line in result.stderr.splitlines() if line.startswith("! ")]
+
+
+async def test_outages_of_restarted_services_are_announced_with_advice(stack, cluster: MemoryCluster):
+    first = await stack("deploy", SHOP.replace("%s", "1"))
+    assert (first.exit, outages(first)) == (0, [])
+    (api,) = (task for task in cluster.tasks.values() if task.service_name == "shop_api")
+    status = replace(api.status, readiness=Readiness(open_ports=(9000,)))
+    await cluster.write(lambda tx: tx.update(replace(api, status=status)))
+
+    (db,) = outages(await stack("plan", SHOP.replace("%s", "1"), word="two"))
+    assert db.startswith("! shop_db is down while it restarts: volume shop_data allows one writer")
+    for command in ("plan", "deploy"):
+        assert sorted(outages(await stack(command, SHOP.replace("%s", "2")))) == [
+            "! shop.test is down while shop_web restarts: volume shop_media allows one writer. If two tasks may write "
+            "to it, label it pyswarm.volume.sharing=all (never a database's volume)",
+            "! shop_api listens, but names no port, so its clients fail while it restarts. If two of its tasks may run "
+            "at the same time, add `expose: [9000]`",
+        ]
+
+
+async def test_volume_of_an_image_has_a_warning_whose_advice_ends_it(stack, cluster: MemoryCluster):
+    text = "services: {db: {image: postgres, volumes: [%s]}}\nvolumes: {data: {}}"
+    await stack("deploy", text % "")
+    (task,) = cluster.tasks.values()
+    status = replace(task.status, container=replace(task.status.container, image_volumes=("/data/",)))
+    await cluster.write(lambda tx: tx.update(replace(task, status=status)))
+    assert "the data of shop_db in /data is lost with each task" in (await stack("plan", text % "")).stderr
+    assert "is lost" not in (await stack("plan", text % "data:/data")).stderr
+
+
+async def test_change_of_the_policy_restarts_no_task(stack, cluster: MemoryCluster):
+    text = SHOP.replace("%s", "1")
+    assert "start_period" in (await stack("deploy", text, policy="swarm")).stderr
+    tasks = {(task.id, task.desired_state) for task in cluster.tasks.values()}
+    for policy, label in (("safe", "6379"), ("swarm", None)):
+        done = await stack("deploy", text, policy=policy)
+        assert (done.exit, "start_period" in done.stderr) == (0, policy == "swarm")
+        assert cluster.store.service_by_name("shop_cache").spec.labels.get("pyswarm.ready") == label
+        assert {(task.id, task.desired_state) for task in cluster.tasks.values()} == tasks
+        assert (await stack("plan", text, policy=policy)).stdout == "No changes.\n"
+
+
+async def test_new_mount_of_another_stack_s_volume_is_refused_unless_it_is_external(stack):
+    text = "services: {db: {image: postgres, volumes: [data:/data]}}\nvolumes: {data: {name: pgdata%s}}"
+    problem = "the stack shop mounts the volume pgdata too"
+    assert (await stack("deploy", text % "")).exit == 0
+    refused = await stack("deploy", text % "", "staging")
+    assert (refused.exit, f"2: volumes.data.name: {problem}" in refused.stderr) == (1, True)
+    external = await stack("deploy", text % ", external: true", "reports")
+    assert (external.exit, problem in external.stderr) == (0, False)
+    assert "mounts the volume" not in (await stack("plan", text % "")).stderr
+    for policy in ("swarm", "safe"):
+        warned = await stack("deploy", text % "", "staging", policy)
+        assert (warned.exit, f"WARNING: {problem}" in warned.stderr) == (0, True)

@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any
+from weakref import WeakValueDictionary
 
 from core.images import engine_name, is_cluster_image
 from core.logs import logger
@@ -29,6 +30,8 @@ class EngineCopies:
         self._endpoint = endpoint
         self._on_change = on_change
         self._pulls: SharedCalls[None] = SharedCalls()
+        self._turns = WeakValueDictionary[str, asyncio.Lock]()
+        """By digest. If two podman processes change the names of one image at the same time, a name can get lost."""
 
     async def pull(self, order: ImageOrder, platform: str) -> str:
         """Pull the image from the endpoint if needed, and return its name in the engine. Also raises PyswarmError."""
@@ -54,6 +57,10 @@ class EngineCopies:
                 self.names.discard(name)
 
     async def _pull(self, order: ImageOrder, name: str, platform: str) -> None:
+        async with self._turns.setdefault(order.reference.partition("@")[2], asyncio.Lock()):
+            await self._pull_and_tag(order, name, platform)
+
+    async def _pull_and_tag(self, order: ImageOrder, name: str, platform: str) -> None:
         async with self._endpoint.offer(order) as pull:
             try:
                 await self._download(pull, platform)

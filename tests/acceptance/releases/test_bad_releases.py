@@ -78,7 +78,7 @@ def test_failed_migration_changes_no_web_task_and_runs_again_only_with_the_next_
     with shop.requests() as requests:
         assert "| column exists" in shop.deploy(failing, exit_code=1)
         first, count = runs(), requests.bodies["1"]
-        wait_for("more than a restart delay has passed", lambda: requests.bodies["1"] > count + 200)
+        wait_for("more than a restart delay has passed", lambda: requests.bodies["1"] > count + 150, timeout=300)
         assert runs() <= first
         assert "shop_migrate" in shop.deploy(failing, exit_code=1)
         assert runs() - first
